@@ -10,7 +10,6 @@
  * rest of an unfinished entry are notified.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
 import type { GroupId } from '../base/ids.ts'
 import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../base/log-entry.ts'
 import type { Context, Done, Machine, MachineEvent, Need } from '../base/machine.ts'
@@ -21,8 +20,7 @@ import { commandSeed, decodePayload, type EntryPayload, isCheckPayload } from '.
 import { ExecutionView, needOf } from './execution.ts'
 import type { ProposalMarker } from './forwarding/proposal-marker.ts'
 import type { Waiters } from './forwarding/sent-proposals.ts'
-import { AHEAD_KEYS_MIN, fewerKeys, keysAhead, nextKeysMax, type Upcoming } from './look-ahead.ts'
-import { hashOf } from './state/location-index.ts'
+import { keysAhead, LookAhead, type Upcoming } from './look-ahead.ts'
 import type { StateStore } from './state/state-store.ts'
 import { SteppedCommand, WRITES_PER_STEP } from './stepped-command.ts'
 
@@ -31,8 +29,6 @@ const SLICE_MS = 4
 /** The number of commands between two clock reads. A command with many writes counts as several. */
 const COMMANDS_PER_CLOCK_READ = 32
 const WRITES_PER_COMMAND_LOG2 = 3
-/** The limit on prefetched keys that are remembered to detect waste. Several fetches may precede a key's command. */
-const PREFETCHED_KEYS_MAX = 2_048
 
 /**
  * The maximum number of consecutive state checks skipped because a later one is queued. The other replicas compared
@@ -111,10 +107,7 @@ export class Applier<Command, Reply> {
   #progress = 0
   #isStopped = false
   #commandsUntilClockRead = COMMANDS_PER_CLOCK_READ
-  #aheadKeysMax = AHEAD_KEYS_MIN
-  /** The hashes of the keys that recent fetches prefetched for later commands. The keys themselves can be large. */
-  readonly #prefetched = new Set<number>()
-  readonly #complete = new Set<number>()
+  readonly #lookAhead = new LookAhead()
 
   constructor(
     machine: Machine<Command, Reply>,
@@ -360,47 +353,20 @@ export class Applier<Command, Reply> {
     this.#isBusy = true
     const generation = this.#generation
     // Skip look-ahead while a large command is partly written, because later commands cannot run on that state.
-    const { keys, mayGrow } = this.#store.isPartlyWritten
+    const fetch = this.#store.isPartlyWritten
       ? { keys: need.keys, mayGrow: false }
-      : this.#withKeysAhead(need.keys)
-    this.#view.fulfil(keys, need.ranges, this.#memory.guard()).then(
+      : this.#lookAhead.plan(need.keys, (complete, keysMax) =>
+          keysAhead(this.#machine, this.#store, this.#view, this.#upcoming(), complete, keysMax),
+        )
+    this.#view.fulfil(fetch.keys, need.ranges, this.#memory.guard()).then(
       () => {
-        const keysMax = nextKeysMax(this.#aheadKeysMax, this.#view.fetchedBytes)
-        if (generation === this.#generation && (mayGrow || keysMax < this.#aheadKeysMax))
-          this.#aheadKeysMax = keysMax
+        if (generation === this.#generation) this.#lookAhead.onFetched(fetch, this.#view.fetchedBytes)
         this.#continueApplying(generation)
       },
       (error) => {
         if (generation === this.#generation) this.#fail(error)
       },
     )
-  }
-
-  /** Adds the keys that later commands need, so that one fetch serves them too. `mayGrow`: a higher limit would save fetches. */
-  #withKeysAhead(needed: readonly ByteString[]): {
-    readonly keys: readonly ByteString[]
-    readonly mayGrow: boolean
-  } {
-    // A prefetched key was gone by the time its command ran, usually because a flush invalidated it.
-    const wasPrefetchWasted = needed.some((key) => this.#prefetched.has(hashOf(key)))
-    if (wasPrefetchWasted) {
-      this.#aheadKeysMax = fewerKeys(this.#aheadKeysMax)
-      this.#complete.clear()
-    }
-    const ahead = keysAhead(
-      this.#machine,
-      this.#store,
-      this.#view,
-      this.#upcoming(),
-      this.#complete,
-      this.#aheadKeysMax,
-    )
-    if (this.#prefetched.size > PREFETCHED_KEYS_MAX) this.#prefetched.clear()
-    for (const key of ahead) this.#prefetched.add(hashOf(key))
-    return {
-      keys: ahead.size === 0 ? needed : [...new Set([...needed, ...ahead])],
-      mayGrow: !wasPrefetchWasted && needed.length > 0 && ahead.size >= this.#aheadKeysMax,
-    }
   }
 
   /** The commands after the waiting one: the rest of its entry, then the queued entries. */

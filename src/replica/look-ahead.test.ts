@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { ByteString } from '../base/bytes.ts'
 import type { Done, Machine, MachineView, Need } from '../base/machine.ts'
 import type { ExecutionView } from './execution.ts'
-import { AHEAD_KEYS_MIN, fewerKeys, keysAhead, nextKeysMax, type Upcoming } from './look-ahead.ts'
+import { AHEAD_KEYS_MIN, keysAhead, LookAhead, nextKeysMax, type Upcoming } from './look-ahead.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /** A command reads one key, then writes another. */
@@ -91,7 +91,35 @@ test('a command that needed no data is skipped by the next look-ahead', () => {
   assert.deepEqual(executed, commands.slice(1))
 })
 
-test('a wasted prefetch lowers the key limit', () => {
-  assert.equal(fewerKeys(512), 128)
-  assert.equal(fewerKeys(1), 1)
+type Miss = { readonly needed?: readonly ByteString[]; readonly upcoming?: number; readonly bytes?: number }
+
+/** The key limit of each fetch. Fetch i prefetches the keys `i:0`, `i:1` and so on, up to `upcoming` of them. */
+function limitsOf(...misses: readonly Miss[]): number[] {
+  const planner = new LookAhead()
+  const limits: number[] = []
+  for (const [number, { needed = ['new'], upcoming = 1_000, bytes = 0 }] of misses.entries()) {
+    const fetch = planner.plan(needed, (_complete, keysMax) => {
+      limits.push(keysMax)
+      return new Set(Array.from({ length: Math.min(upcoming, keysMax) }, (_, at) => `${number}:${at}`))
+    })
+    planner.onFetched(fetch, bytes)
+  }
+  return limits
+}
+
+test('a miss on a key of any recent prefetch lowers the key limit', () => {
+  assert.deepEqual(limitsOf({}, {}, {}, { needed: ['0:0'] }), [8, 16, 32, 16])
+})
+
+test('the key limit stays low while prefetches are wasted, and then recovers', () => {
+  const wasted = ['0:0', '1:0', '2:0'].map((key) => ({ needed: [key] }))
+  assert.deepEqual(limitsOf({}, ...wasted, {}, {}), [8, 4, 1, 1, 1, 2])
+})
+
+test('a fetch that does not reach the key limit can only lower it', () => {
+  assert.deepEqual(limitsOf({ upcoming: 7 }, { upcoming: 7, bytes: 100_000_000 }, {}), [8, 8, 2])
+})
+
+test('a fetch for a range does not raise the key limit', () => {
+  assert.deepEqual(limitsOf({ needed: [] }, {}), [8, 8])
 })

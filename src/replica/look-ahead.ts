@@ -11,6 +11,7 @@ import type { Done, Machine, Need } from '../base/machine.ts'
 import { commandSeed } from './entry-payload.ts'
 import type { ExecutionView } from './execution.ts'
 import type { EntryStamp } from './preparation.ts'
+import { hashOf } from './state/location-index.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /** The limit on commands examined per fetch. */
@@ -36,6 +37,44 @@ export type Upcoming<Command> = {
 
 /** The limit on commands remembered as needing no data: enough for a few fetches. */
 const COMPLETE_MAX = 4 * AHEAD_COMMANDS_MAX
+/** The limit on prefetched keys that are remembered to detect waste. Several fetches may precede a key's command. */
+const PREFETCHED_KEYS_MAX = 2_048
+
+/** `mayGrow`: a higher key limit would save fetches. */
+type Fetch = { readonly keys: readonly ByteString[]; readonly mayGrow: boolean }
+
+/** Adapts the key limit of an applier's fetches. */
+export class LookAhead {
+  #keysMax = AHEAD_KEYS_MIN
+  /** The hashes of the keys that recent fetches prefetched for later commands. The keys themselves can be large. */
+  readonly #prefetched = new Set<number>()
+  readonly #complete = new Set<number>()
+
+  /** Adds the keys that later commands need, so that one fetch serves them too. `predict` calls `keysAhead`. */
+  plan(
+    needed: readonly ByteString[],
+    predict: (complete: Set<number>, keysMax: number) => ReadonlySet<ByteString>,
+  ): Fetch {
+    // A prefetched key was gone by the time its command ran, usually because a flush invalidated it.
+    const wasPrefetchWasted = needed.some((key) => this.#prefetched.has(hashOf(key)))
+    if (wasPrefetchWasted) {
+      this.#keysMax = fewerKeys(this.#keysMax)
+      this.#complete.clear()
+    }
+    const ahead = predict(this.#complete, this.#keysMax)
+    if (this.#prefetched.size > PREFETCHED_KEYS_MAX) this.#prefetched.clear()
+    for (const key of ahead) this.#prefetched.add(hashOf(key))
+    return {
+      keys: ahead.size === 0 ? needed : [...new Set([...needed, ...ahead])],
+      mayGrow: !wasPrefetchWasted && needed.length > 0 && ahead.size >= this.#keysMax,
+    }
+  }
+
+  onFetched({ mayGrow }: Fetch, bytes: number): void {
+    const keysMax = nextKeysMax(this.#keysMax, bytes)
+    if (mayGrow || keysMax < this.#keysMax) this.#keysMax = keysMax
+  }
+}
 
 /**
  * Returns the needed keys that are not in memory; ranges are not prefetched. `complete` collects the positions of
@@ -99,6 +138,6 @@ export function nextKeysMax(keysMax: number, bytes: number): number {
 }
 
 /** Quarters the limit. Look-ahead costs as much as execution, so it backs off quickly when it does not help. */
-export function fewerKeys(keysMax: number): number {
+function fewerKeys(keysMax: number): number {
   return Math.max(1, keysMax >> 2)
 }
