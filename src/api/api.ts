@@ -232,10 +232,16 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
 }
 
 type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
+// `typeof create<O>` checks O against every overload, so the sharded ones constrain their parameter instead of O. With `string`
+// here, inference would remove the identical member of ShardedOptions from O.
+type WithShardKey = { readonly shardBy: NonNullable<unknown> }
 
 export interface Collections extends SchemaChanges {
   /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
-  create<const O extends ShardedOptions>(name: string, options: O): Promise<ShardedCollection<O>>
+  create<const O extends TypedOptions>(
+    name: string,
+    options: O & WithShardKey,
+  ): Promise<TypedCollection<O, O['shardBy'] & string>>
   /**
    * Creates, indexes and loads a collection with a column for each field of `schema`. If it exists, checks it against the
    * options and adds the optional fields, the defaults and the indexes that it lacks, unless a migration has removed them.
@@ -290,7 +296,10 @@ export interface Collections extends SchemaChanges {
     settings?: RebuildOptions,
   ): Promise<Collection>
   /** A typed handle on a sharded table. */
-  get<const O extends ShardedOptions>(name: string, options: O): ShardedCollection<O>
+  get<const O extends TypedOptions>(
+    name: string,
+    options: O & WithShardKey,
+  ): TypedCollection<O, O['shardBy'] & string>
   /**
    * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node.
    *
