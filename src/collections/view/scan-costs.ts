@@ -34,9 +34,10 @@ const GAP_COST = 300
 const ASSUMED_RESCORED = 100
 /** Real queries lie further from their neighbours than stored vectors do, and so rescore more rows. */
 const PROBE_FACTOR = 1.5
-/** A graph that is calibrated to this many candidates has the weight 1. */
+/** The weight of a dense graph is the square of its calibrated candidates in this unit, within the bounds below. */
 const NEUTRAL_CANDIDATES = 80
-const GRAPH_WEIGHT_MAX = 2.5
+const GRAPH_WEIGHT_MIN = 1.5
+const GRAPH_WEIGHT_MAX = 4
 /** AUTOINDEX gives shorter vectors half as many links. */
 const DENSE_GRAPH_DIMENSION_MIN = 256
 
@@ -112,11 +113,12 @@ export function planCodeScan(
 
 /**
  * Corrects `Proposer.costOf` for a comparison with a one-bit scan. In data that needs many candidates, neighbours share few links, so
- * each candidate also costs more comparisons. The weight errs in favour of the graph, whose lookups gain more from threads.
+ * each candidate also costs more comparisons. The weight errs in favour of the scan, whose recall does not depend on the data.
  */
 export function graphWeight({ field, calibratedCandidates = 0 }: ScanRequest): number {
-  const weight = Math.min(GRAPH_WEIGHT_MAX, (calibratedCandidates || NEUTRAL_CANDIDATES) / NEUTRAL_CANDIDATES)
-  return field.dimension < DENSE_GRAPH_DIMENSION_MIN ? weight / 2 : weight
+  if (field.dimension < DENSE_GRAPH_DIMENSION_MIN) return GRAPH_WEIGHT_MIN
+  const weight = (calibratedCandidates / NEUTRAL_CANDIDATES) ** 2
+  return Math.max(GRAPH_WEIGHT_MIN, Math.min(GRAPH_WEIGHT_MAX, weight))
 }
 
 /** Whether either kind of scan costs less than index lookups of `indexCost`. */

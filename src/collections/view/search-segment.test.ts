@@ -245,7 +245,7 @@ test('a one-bit scan replaces a costly graph, and covers the rows that a cheap o
     } as const
     const rest = { filter: null, partitions: null, expansion: 16, bounds: null, fields: [], trace }
     const request = { ...query, ...rest, calibratedCandidates, codeBuilder: view.codeBuilder }
-    const { rows } = finish(view.search(request, { costOf: () => 250_000, propose }))
+    const { rows } = finish(view.search(request, { costOf: () => 150_000, propose }))
     assert.deepEqual(
       rows.columns.get(KEY.id),
       makeColumn(
@@ -257,6 +257,7 @@ test('a one-bit scan replaces a costly graph, and covers the rows that a cheap o
   }
   assert.deepEqual(pathsOf(56, count), ['graph'])
   assert.equal(view.segments[0]?.tables[0]?.codes, null)
-  assert.deepEqual([pathsOf(320, count), pathsOf(320, count)], [['graph'], ['codes']])
+  // Text embeddings calibrate to 160 candidates or more.
+  assert.deepEqual([pathsOf(160, count), pathsOf(160, count)], [['graph'], ['codes']])
   assert.deepEqual(pathsOf(56, 5), ['graph', 'codes'])
 })
