@@ -1,5 +1,5 @@
 /**
- * Compares this checkout with the previous release on ordinary calls, with and without a memory limit. Needs root and cgroup v1.
+ * Compares this checkout with the previous release on ordinary calls, with and without a memory limit. Needs root and the cgroup memory controller.
  *
  *   node bench/releases/main.ts [--before 0.7.0] [--limit-mib 512] [--rounds 3]
  *

@@ -3,7 +3,7 @@
  * corrupts the spill files, and finally searches the same index with the vectors in memory and without the limit.
  *
  * Fails if the kernel kills the node, recall is below 0.99, a score is wrong, a restart rebuilds an index, the corrupt files are not
- * rebuilt, or any hit differs from memory. Needs root and the memory controller of cgroup version 1.
+ * rebuilt, or any hit differs from memory. Needs root and the cgroup memory controller.
  *
  *   node bench/vectors/on-disk.ts [--rows 1000000] [--dimension 768] [--limit-mib 2048]
  */
@@ -33,7 +33,7 @@ const { values } = parseArgs({
     'limit-mib': { type: 'string', default: '2048' },
   },
 })
-assert(CAN_LIMIT_MEMORY, 'this benchmark needs root and the memory controller of cgroup version 1')
+assert(CAN_LIMIT_MEMORY, 'this benchmark needs root and the cgroup memory controller')
 const count = Number(values.rows)
 const rows = new LatentRows(count, Number(values.dimension))
 const points = Array.from({ length: QUERIES }, () => rows.drawPoint())

@@ -10,7 +10,7 @@ import { type LoadKind, UnauthenticatedLoad } from './unauthenticated-loads.ts'
 
 const MIB = 1024 * 1024
 const collection_name = 'docs'
-const skip = !CAN_LIMIT_MEMORY && 'needs root and the memory controller of cgroup version 1'
+const skip = !CAN_LIMIT_MEMORY && 'needs root and the cgroup memory controller'
 
 type Client = {
   readonly name: string

@@ -31,7 +31,7 @@ const { values } = parseArgs({
     'documents-mib': { type: 'string', default: '2048' },
   },
 })
-assert(CAN_LIMIT_MEMORY, 'this test needs root and the memory controller of cgroup v1')
+assert(CAN_LIMIT_MEMORY, 'this test needs root and the cgroup memory controller')
 const documentsBytes = Number(values['documents-mib']) * MIB
 const ids = [...Array(documentsBytes / DOCUMENT_BYTES).keys()]
 /** 1: the document was replaced. 2: an update changed only this field. */

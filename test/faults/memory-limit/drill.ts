@@ -34,9 +34,11 @@ const minutes = Number(flags.minutes)
 const dataBytes = Number(flags['data-mib'] ?? Math.min(Math.max(80 * minutes, 48), 800)) * MIB
 assert(minutes >= 0 && dataBytes > 0, '--minutes and --data-mib take numbers')
 const BURST_BYTES = Number(flags['burst-mib'] ?? dataBytes / MIB / 8) * MIB
+/** The status by which Automake's test harness, and .ci/run, recognise a skip. */
+const EXIT_SKIPPED = 77
 if (!CAN_LIMIT_MEMORY) {
-  console.log('SKIPPED: the drill needs root and the memory controller of cgroup v1')
-  process.exit(0)
+  console.log('SKIPPED: the drill needs root and the cgroup memory controller')
+  process.exit(EXIT_SKIPPED)
 }
 
 const root = await mkdtemp(join(tmpdir(), 'holdfast-drill-'))

@@ -41,7 +41,7 @@ assert(
   limitMib >= 512 && dimension >= DIRECTIONS && words > 0,
   'the minimums are 512 MiB, 8 dimensions and one word',
 )
-assert(CAN_LIMIT_MEMORY, 'this test needs root and the memory controller of cgroup v1')
+assert(CAN_LIMIT_MEMORY, 'this test needs root and the cgroup memory controller')
 const batchRows = Math.ceil(MIB / (4 * dimension + 8 * words + 256))
 const OPTIONS = {
   dimension,

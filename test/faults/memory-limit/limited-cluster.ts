@@ -18,7 +18,7 @@ export class LimitedCluster {
 
   /** The first node uses the directory `n1` under `root`, which may hold data. The others join it. */
   constructor(root: string, count: number, limitMib: number, moreFlags: readonly string[] = []) {
-    assert(CAN_LIMIT_MEMORY, 'this test needs root and the memory controller of cgroup v1')
+    assert(CAN_LIMIT_MEMORY, 'this test needs root and the cgroup memory controller')
     this.cgroups = Array.from({ length: count }, () => createMemoryCgroup(limitMib * MIB))
     this.nodes = this.cgroups.map(({ launcher }, at) => {
       const id = `n${at + 1}`
