@@ -9,7 +9,7 @@ import { compile, run, withServer, writeSource } from './consumer-project.ts'
 import { installed, PINNED, scratch } from './installations.ts'
 
 const PAGES =
-  'atomic deploying errors indexes keys library queries queues schema-changes search tables testing transactions'
+  'atomic deploying errors indexes keys library migrations queries queues reports schema-changes search sharded-tables tables testing transactions user-input'
 
 after(() => rmSync(scratch, { recursive: true, force: true }))
 const release = checkoutOf(LATEST_RELEASE.name)
