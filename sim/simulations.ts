@@ -4,6 +4,7 @@
  * clusters, whose transports and nodes also mask some of those bugs.
  */
 
+import { runCuts } from './backup/run-cuts.ts'
 import { runCommits } from './commits/run-commits.ts'
 import { runInterference } from './library/run-interference.ts'
 import { runLibrary } from './library/run-library.ts'
@@ -23,6 +24,7 @@ export const SIMULATION_NAMES = [
   'moves',
   'snapshots',
   'commits',
+  'cuts',
   'interference',
   'ingestion',
   'migrations',
@@ -76,6 +78,9 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return runSnapshotSeed(seed)
     case 'commits':
       await runCommits(seed)
+      return
+    case 'cuts':
+      await runCuts(seed)
       return
     case 'interference':
       return runInterference(seed)

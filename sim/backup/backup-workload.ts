@@ -175,7 +175,7 @@ export class BackupWorkload {
       isFull: false,
       verifies: 'new',
       keepMs: null,
-      freeze: async () => this.freeze(),
+      freeze: async () => ({ sources: this.freeze() }),
       assertSound: async () => undefined,
       yieldLoop: async () => undefined,
       onProgress: () => undefined,

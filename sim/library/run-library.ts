@@ -25,8 +25,8 @@ const RESTART_MS = 30_000
 const EXIT_MS = 50
 const UNCACHED_STORE = { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 10, cacheBytes: 0 }
 
-type Run = Scenario & {
-  readonly random: SimRandom
+type Nodes = Scenario & { readonly random: SimRandom }
+type Run = Nodes & {
   readonly clients: LibraryClients
   readonly keys: readonly string[]
 }
@@ -102,17 +102,16 @@ const OUTAGES: readonly Fault[] = [
   (run, forMs) => freeze(run, allExceptLeader(run), forMs),
 ]
 
-const FAULTS: readonly Fault[] = [
+export const NODE_FAULTS: readonly ((run: Nodes, forMs: number) => Promise<void>)[] = [
   (run, forMs) => crash(run, [pickLeader(run)], forMs),
   (run, forMs) => isolate(run, [pickLeader(run)], forMs),
   (run, forMs) => freeze(run, [run.random.pick(run.cluster.nodes)], 2 * forMs),
-  stopGracefully,
-  moveSlots,
-  resetPeers,
 ]
 
+const FAULTS: readonly Fault[] = [...NODE_FAULTS, stopGracefully, moveSlots, resetPeers]
+
 /** The leader of a random group, or any node if there is none. */
-function pickLeader({ cluster: { nodes }, random }: Run): SimNode {
+function pickLeader({ cluster: { nodes }, random }: Nodes): SimNode {
   const leaders = nodes.flatMap((node) =>
     node.replicas.filter(({ id, raft }) => raft.leader === id).map(() => node),
   )
@@ -124,7 +123,7 @@ function allExceptLeader(run: Run): readonly SimNode[] {
   return run.cluster.nodes.filter((node) => node !== leader)
 }
 
-async function crash({ cluster, random }: Run, nodes: readonly SimNode[], forMs: number): Promise<void> {
+async function crash({ cluster, random }: Nodes, nodes: readonly SimNode[], forMs: number): Promise<void> {
   for (const node of nodes) {
     assert.ifError(node.failure)
     node.crash(random.pick(['close', 'reset', 'nothing'] as const), random.chance(0.5))
@@ -139,14 +138,14 @@ async function crash({ cluster, random }: Run, nodes: readonly SimNode[], forMs:
 }
 
 /** Cuts each of `nodes` off from its peers, but not from the clients. */
-async function isolate({ cluster }: Run, nodes: readonly SimNode[], forMs: number): Promise<void> {
+async function isolate({ cluster }: Nodes, nodes: readonly SimNode[], forMs: number): Promise<void> {
   const others = cluster.nodes.filter((node) => !nodes.includes(node)).map(({ host }) => host)
   cluster.network.partition([others, ...nodes.map(({ host }) => [host])])
   await cluster.run(forMs)
   cluster.network.heal()
 }
 
-async function freeze({ cluster }: Run, nodes: readonly SimNode[], forMs: number): Promise<void> {
+async function freeze({ cluster }: Nodes, nodes: readonly SimNode[], forMs: number): Promise<void> {
   for (const { clock } of nodes) clock?.freeze()
   await cluster.run(forMs)
   for (const { clock } of nodes) clock?.thaw()

@@ -17,6 +17,7 @@ import { BUCKET_MUTANTS } from './buckets.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
+import { CUT_MUTANTS } from './cuts.ts'
 import { FIELD_MUTANTS } from './fields.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
@@ -56,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...COLLECTION_SNAPSHOT_MUTANTS,
+  ...CUT_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...CLOCK_MUTANTS,
   ...SECOND_LOSS_MUTANTS,

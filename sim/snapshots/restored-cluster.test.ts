@@ -58,7 +58,7 @@ for (const ending of ['exported', 'dropped with its collection'] as const) {
       await settle('a drop', user.admin.insist('DropCollection', ofCollection(user.collection)))
     const unpinned = await backUp(old)
 
-    // A backup freezes the data groups first and the control group last.
+    // A backup without a consistent cut freezes the data groups first and the control group last.
     const groups = [
       ...unpinned.groups.filter(({ group }) => group === CONTROL_GROUP),
       ...pinned.groups.filter(({ group }) => group !== CONTROL_GROUP),

@@ -211,7 +211,12 @@ export type BackupInfo = {
   readonly records: number
   /** The bytes that this backup wrote. */
   readonly storedBytes: number
-  /** The backup is valid, but a later step, such as deleting expired backups, failed. */
+  /**
+   * Whether all groups were captured at one consistent cut: if the backup has a write, it has every write that was acknowledged
+   * before that one began. Absent if the node runs a release before 0.8.
+   */
+  readonly isConsistent?: boolean
+  /** The backup can be restored, but it has no consistent cut, or a later step such as deleting expired backups failed. */
   readonly warning: string | null
 }
 

@@ -119,4 +119,7 @@ export const FEATURE_VERSIONS = {
   pinnedKeySlots: 7,
   /** Staging collections and frozen shards. */
   rebuilds: 7,
+
+  /** Peer requests that pause a leader's proposals for a consistent cut. */
+  consistentCuts: 8,
 } as const

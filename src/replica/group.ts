@@ -96,6 +96,7 @@ export class Group<Command, Reply> {
   #isStopped = false
   #ticks = 0
   #isQuiescent = false
+  #proposalPauses = 0
   /** The last log index at the previous tick. */
   #tickedIndex: LogIndex | null = null
   /** The tick of the last message from the leader. */
@@ -246,6 +247,21 @@ export class Group<Command, Reply> {
   /** `bytes`: the command's approximate size in the log. */
   propose(command: Command, bytes: number, responder: Responder<Reply>): void {
     if (this.#admission.propose(command, bytes, responder)) this.schedule()
+  }
+
+  /** Like `propose`, but ahead of the commands that are not in the log yet. */
+  proposeFirst(command: Command, bytes: number, responder: Responder<Reply>): void {
+    if (this.#admission.propose(command, bytes, responder)) this.#proposer.prioritizeLast()
+    this.schedule()
+  }
+
+  /** Keeps new commands out of the log while this replica leads. Call the result once, to end the pause. */
+  pauseProposals(): () => void {
+    this.#proposalPauses += 1
+    return () => {
+      this.#proposalPauses -= 1
+      this.schedule()
+    }
   }
 
   /** Withdraws the commands that are not in the log yet, and returns their responders without calling them. */
@@ -555,8 +571,10 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
-    // Only a leader delays proposals, while its log is full or its clock is uncertain. A former leader must fail them at once.
-    const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeUncertain)
+    // Only a leader delays proposals: during a pause, or while its log is full or its clock is uncertain. A former leader must fail them at once.
+    const isHeld =
+      this.isLeader &&
+      (this.#proposalPauses > 0 || this.#compactor.isFull || this.#world.transport.isTimeUncertain)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()

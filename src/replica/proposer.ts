@@ -140,6 +140,11 @@ export class Proposer<Command, Reply> {
     return this.#push({ command, bytes, responder, from: null, place: 0 })
   }
 
+  /** Moves the command that was added last ahead of the other pending commands. This cancels a running preparation. */
+  prioritizeLast(): void {
+    this.#pending.unshift(...this.#pending.splice(-1))
+  }
+
   /**
    * Adds a command from a gateway on another node. The gateway learns the outcome from its own log, so there is no
    * responder. The command is appended only in the term that it was sent for, because the gateway resends it when it

@@ -16,6 +16,7 @@ export const RequestKind = {
   viewWarmth: 17,
   copiedRecords: 18,
   archive: 19,
+  pause: 22,
   diskSpace: 24,
   balance: 30,
   discover: 20,

@@ -408,6 +408,7 @@ export class NodeParts implements RunningNode {
     this.#node.moves?.stop()
     this.#collections.stop()
     await this.#node.snapshots?.stop()
+    this.#node.cuts.stop()
     this.#logSource.stop()
     this.#backups?.history.stop()
     await this.#node.archiver?.stop()

@@ -1,5 +1,6 @@
 /** Backs up the whole database, as `holdfast backup create` does. */
 import { mkdir } from 'node:fs/promises'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import type { BackupInfo, BackupOptions } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import type { AdminContext } from './context.ts'
@@ -16,8 +17,17 @@ export function backupOperations({ node, toStoreUrl }: AdminContext): BackupOper
         throw invalidArgument('to must be the path of a directory or the URL of an object store')
       const url = to === undefined ? null : toStoreUrl(to)
       if (url !== null && url !== to) await createDestination(url)
-      const { name, location, isFull, records, storedBytes, problem } = await node.backup(url, full)
-      return { name, url: location, isFull, records, storedBytes, warning: problem }
+      const {
+        name,
+        location,
+        isFull,
+        records,
+        storedBytes,
+        isConsistent = false,
+        problem,
+      } = await node.backup(url, full)
+      const warning = problem ?? (isConsistent ? null : NO_CUT)
+      return { name, url: location, isFull, records, storedBytes, isConsistent, warning }
     },
   }
 }

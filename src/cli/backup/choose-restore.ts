@@ -1,8 +1,9 @@
 /** Turns the flags of `backup restore` into a plan: a backup, and the part of the archive to replay on it. */
 
 import { listDestructive } from '../../server/archive/archive-history.ts'
-import { planRestore, type RestorePlan } from '../../server/archive/replay-plan.ts'
+import { planLacksCut, planRestore, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
@@ -71,8 +72,9 @@ export async function warnOfPlan(
       `restoring cluster ${manifest.clusterId}, which succeeded ${parent.id} because ${parent.reason}\n`,
     )
   context.writeError(successorWarnings(await listBackups(source.store), manifest.clusterId))
-  if (replay === null) return
   const archive = new Archive(source, manifest.clusterId)
+  if (await planLacksCut(archive, plan)) context.writeError(`warning: ${NO_CUT}\n`)
+  if (replay === null) return
   const end = reachedMs < atMs ? (await archive.bounds(replay.last - 1))?.last : undefined
   if (end !== undefined && (await archive.intactHeader(end)) === null)
     context.writeError(
@@ -84,7 +86,7 @@ export async function warnOfPlan(
     last: replay.last,
   })
   const newest =
-    rest?.findLast(({ timeMs }) => timeMs <= atMs) ??
+    rest?.findLast(({ timeMs }) => timeMs <= replay.untilMs) ??
     (await listDestructive(archive, 1, { first: replay.first, last: replay.point }))?.[0]
   if (newest === undefined) return
   const extent = atMs === Number.POSITIVE_INFINITY ? 'the whole archive, including ' : ''

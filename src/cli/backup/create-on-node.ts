@@ -6,6 +6,7 @@ import { storageError } from '../../base/errors/errors.ts'
 import { showDuration } from '../../runtime/options/quantities.ts'
 import type { ArchiveStatus } from '../../server/archive/archive-status.ts'
 import type { BackupStatus, FinishedBackup, RunningBackup } from '../../server/backup/backup-status.ts'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
@@ -128,5 +129,6 @@ function renderFinished(made: FinishedBackup): string {
   const seconds = (tookMs / 1_000).toFixed(1)
   const gone = removed.length === 0 ? '' : `; ${removed.length} expired and deleted`
   const fault = problem === null ? '' : `\n  post-backup maintenance failed: ${problem}`
-  return `${name}: ${records} records, ${showBytes(storedBytes)} written (${kind}) in ${seconds} s to ${location}${gone}${fault}\n`
+  const warning = made.isConsistent === false ? `\n  warning: ${NO_CUT}` : ''
+  return `${name}: ${records} records, ${showBytes(storedBytes)} written (${kind}) in ${seconds} s to ${location}${gone}${fault}${warning}\n`
 }

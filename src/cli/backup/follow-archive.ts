@@ -13,6 +13,7 @@ import { realPathOf } from '../../env-node/real-path.ts'
 import { Standby } from '../../server/archive/standby.ts'
 import { beginRestore, finishRestore } from '../../server/backup/restore-node.ts'
 import { RestoredState } from '../../server/backup/restored-state.ts'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { writeAdvice } from '../../storage/advice-file.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
@@ -168,7 +169,8 @@ async function untilPromoted(
     if (refusal !== null) await refuse(refusal)
     else if (isPromoted && reachedMs !== null) {
       const stale = problem === null ? '' : `warning: later writes may be missing: ${problem.message}\n`
-      return { reachedMs, warnings: tracker.warnings + stale }
+      const inconsistent = standby.lacksCut ? `warning: ${NO_CUT}\n` : ''
+      return { reachedMs, warnings: tracker.warnings + stale + inconsistent }
     }
     const endMs = performance.now() + STORE_POLL_MS
     while (performance.now() < endMs && (isPromoted || !existsSync(trigger))) await delay(FILE_POLL_MS)

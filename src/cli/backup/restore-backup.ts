@@ -5,9 +5,10 @@ import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
-import type { RestorePlan } from '../../server/archive/replay-plan.ts'
+import { lacksCut, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -36,6 +37,7 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
         return restoreCollection({ source, url, atMs, usesArchive }, flags.collection, flags, context)
       const plan = await chooseRestore(source, flags, atMs, usesArchive)
       if (flags.name === undefined) await warnOfPlan(source, plan, atMs, context)
+      else if (lacksCut(plan.manifest)) context.writeError(`warning: ${NO_CUT}\n`)
       const restore = flags.prefix === undefined ? fillDirectory : writeKeys
       context.write(await restore(source, plan, describeReached(plan, atMs), flags, context))
     })

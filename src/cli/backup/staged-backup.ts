@@ -112,7 +112,7 @@ function stage(staging: Staging, store: ObjectStore, collection: QualifiedName |
             {
               ...{ holder: 'backup restore', clusterId, nodeId, version: HOLDFAST_VERSION },
               ...({ isFull: true, verifies: 'none', keepMs: null } as const),
-              freeze: async () => sources,
+              freeze: async () => ({ sources }),
               assertSound: async () => undefined,
               yieldLoop: async () => undefined,
               onProgress: () => undefined,

@@ -47,7 +47,13 @@ type Run = (session: SnapshotSession, args: readonly string[], flags: SnapshotFl
 
 const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
   async create(session, args, { database = DEFAULT_DATABASE, description = '' }) {
-    const { id, name, collection } = await session.ask<SnapshotInfo>('create', database, ...args, description)
+    const { id, name, collection, warning } = await session.ask<SnapshotInfo>(
+      'create',
+      database,
+      ...args,
+      description,
+    )
+    if (warning !== undefined) session.context.writeError(`warning: ${warning}\n`)
     const snapshot = await session.follow(
       () => session.ask<SnapshotDetails>('describe', database, collection, String(id)),
       ({ state, problem }) => (state === 'PENDING' && problem === '' ? 'exporting' : null),

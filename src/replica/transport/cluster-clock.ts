@@ -10,7 +10,7 @@ import { IdleTick } from '../../env/idle-tick.ts'
 import type { Logger } from '../../env/logger.ts'
 
 /** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
-const TOLERANCE_MS = 500
+export const TOLERANCE_MS = 500
 /**
  * Corrections below this size are not logged and do not make the time uncertain. Otherwise both would flap for a clock at
  * the edge of the tolerance.

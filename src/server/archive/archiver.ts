@@ -1,7 +1,7 @@
 /**
  * Archives the cluster's Raft entries while this node leads the control group (docs/internals/design/log-archive.md).
  *
- * Failure model: a failed round changes nothing and is repeated after the interval. Writes never wait for the archiver.
+ * Failure model: a failed round changes nothing and is repeated after the interval. Writes never wait for the store.
  * If entries are compacted before they are archived, or the store loses an object, it records a gap, begins a new
  * chain and starts a backup.
  */
@@ -15,6 +15,7 @@ import type { StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { ArchiveOptions, BackupOptions, BackupWorld } from '../backup/backup-options.ts'
 import { assertFit } from '../backup/backup-service.ts'
 import type { HistoryOwner } from '../backup/history-owner.ts'
+import type { Cuts } from '../cut/cut-coordinator.ts'
 import type { ArchiveStatus } from './archive-status.ts'
 import { ArchiveWriter, type Head } from './archive-writer.ts'
 import { type BackupRunner, ChainBase } from './chain-base.ts'
@@ -40,6 +41,7 @@ export type ArchiverParts = {
   readonly world: BackupWorld
   readonly options: BackupOptions & { readonly to: string; readonly archive: ArchiveOptions }
   readonly source: LogSource
+  readonly cuts: Cuts
   readonly hold: LogHold
   readonly backups: BackupRunner
   readonly control: () => AnyGroup | null
@@ -79,6 +81,8 @@ export class Archiver {
   #dueMs = Number.NEGATIVE_INFINITY
   #gap: ArchiveStatus['gap'] = null
   readonly #totals = { gaps: 0, objects: 0, storedBytes: 0 }
+  /** The number of rounds since the last restore point that lacked only a consistent cut. */
+  #cutRetries = 0
   #isStopped = false
 
   constructor(parts: ArchiverParts) {
@@ -201,7 +205,8 @@ export class Archiver {
     const timeMs = clock.wallMs()
     const onPacked = options.archive.onRound?.()
     const { round, chainReason } = await this.#collect(tenure, head, control)
-    const isNewPoint = round.obstacle === null && head.header?.restorePoint !== head.sequence
+    const gainsCut = round.isConsistent && head.header?.isConsistent !== true
+    const isNewPoint = round.obstacle === null && (head.header?.restorePoint !== head.sequence || gainsCut)
     let header = head.header as StoredHeader
     const isUploading = chainReason !== null || round.logs.length > 0 || isNewPoint
     if (!(await this.#confirmHead(tenure, writer, isUploading))) return 'the end of the archive has changed'
@@ -259,9 +264,15 @@ export class Archiver {
     { sequence, header, isTruncated }: Head,
     control: AnyGroup,
   ): Promise<{ readonly round: Collected; readonly chainReason: string | null }> {
-    const { clock, source, options } = this.#parts
+    const { clock, source, cuts, options } = this.#parts
     const collect = (previous: StoredHeader | null): ReturnType<typeof collectRound> =>
-      collectRound(source, control.store, previous?.groups ?? null, options.archive.roundBytes)
+      collectRound(
+        source,
+        (groups) => cuts.pause(groups, this.#cutRetries),
+        control.store,
+        previous?.groups ?? null,
+        options.archive.roundBytes,
+      )
     let chainReason: string | null = null
     if (isTruncated) chainReason = HEAD_LOST
     else if (header === null)
@@ -277,7 +288,18 @@ export class Archiver {
       round = await collect(null)
     }
     if (round.kind !== 'collected') throw storageError('groupUnavailable', { message: round.reason })
-    return { round, chainReason }
+    return { round: { ...round, obstacle: round.obstacle ?? this.#retryForCut(round) }, chainReason }
+  }
+
+  /** Returns an obstacle if the next round should try again. After the last retry, a restore point without a cut is better than none. */
+  #retryForCut({ isConsistent }: Collected): string | null {
+    if (isConsistent || !this.#parts.cuts.mayRetry(this.#cutRetries)) {
+      this.#cutRetries = 0
+      return null
+    }
+    this.#cutRetries += 1
+    this.#dueMs = Number.NEGATIVE_INFINITY
+    return 'the archiver is retrying a consistent cut'
   }
 
   /**

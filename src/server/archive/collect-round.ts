@@ -11,6 +11,7 @@ import type { GroupLog } from '../../storage/archive/archive-body.ts'
 import type { ArchivedRange } from '../../storage/archive/archive-object.ts'
 import { areSlotsSteady } from '../backup/frozen-groups.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
+import type { PausedGroups } from '../cut/cut-coordinator.ts'
 import { areIndependent } from './destructive-commands.ts'
 import type { EntryIdentity, FetchOutcome } from './log-protocol.ts'
 import type { LogSource } from './log-source.ts'
@@ -29,6 +30,9 @@ export type Collected = {
   /** Why this round is not a restore point; null if it is. */
   readonly obstacle: string | null
   readonly isDivisible: boolean
+  readonly isConsistent: boolean
+  readonly skewMs: number
+  readonly nodes: number
   /** Whether more entries remain because the round reached its size limit. */
   readonly hasMore: boolean
 }
@@ -40,6 +44,7 @@ type ControlState = { readonly catalog: Catalog; readonly publishedRestores: num
 /** `previous`: the ranges of the last object. Null begins a chain at the current end of every log. */
 export async function collectRound(
   source: Pick<LogSource, 'fetch'>,
+  pause: (groups: readonly GroupId[]) => Promise<PausedGroups | null>,
   control: StateStore,
   previous: readonly ArchivedRange[] | null,
   roundBytes = ROUND_BYTES_MAX,
@@ -58,9 +63,11 @@ export async function collectRound(
     const range = previous?.find((one) => one.group === group)
     return range === undefined ? ORIGIN : { index: range.last, term: range.term, checksum: range.checksum }
   }
+  const paused = before.catalog.moves.length > 0 ? null : await pause([CONTROL_GROUP, ...dataGroups])
   const fetch = async (group: GroupId): Promise<void> => {
     const after = previous === null ? null : identityOf(group)
     outcomes.set(group, await source.fetch({ kind: 'fetch', group, after, bytesMax }))
+    paused?.resume(group)
   }
   await Promise.all(dataGroups.map(fetch))
   // Read the control group last, so that it knows of every change that the other logs may reflect.
@@ -69,7 +76,11 @@ export async function collectRound(
     ? await readControlState(control)
     : null
   const change = after === null ? CONTROL_UNAVAILABLE.reason : findChange(before, after, outcomes)
-  return assemble(outcomes, previous === null ? null : identityOf, change)
+  const isConsistent = [...outcomes].every(
+    ([group, one]) => one.kind === 'entries' && one.isComplete && paused?.includes(group, one.last),
+  )
+  const cut = { isConsistent, skewMs: paused?.skewMs ?? 0, nodes: before.catalog.nodes.length }
+  return assemble(outcomes, previous === null ? null : identityOf, change, cut)
 }
 
 /** `identityOf`: the last archived entry of a group; null at the start of a chain. */
@@ -77,6 +88,7 @@ function assemble(
   outcomes: ReadonlyMap<GroupId, FetchOutcome>,
   identityOf: ((group: GroupId) => EntryIdentity) | null,
   change: string | null,
+  cut: Pick<Collected, 'isConsistent' | 'skewMs' | 'nodes'>,
 ): Round {
   const ranges: ArchivedRange[] = []
   const logs: GroupLog[] = []
@@ -108,6 +120,7 @@ function assemble(
     kind: 'collected',
     ranges,
     logs,
+    ...cut,
     obstacle: obstacle ?? change,
     isDivisible: own?.kind === 'entries' && own.isComplete && areIndependent(own.log.entries),
     hasMore: [...outcomes.values()].some((one) => one.kind === 'entries' && !one.isComplete),

@@ -1,8 +1,15 @@
 /** Chooses the backup and the archive objects that restore a cluster to a given time (docs/internals/design/log-archive.md). */
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import { entryTimeMs, isCheckPayload } from '../../replica/entry-payload.ts'
+import { TOLERANCE_MS } from '../../replica/transport/cluster-clock.ts'
 import type { Archive, Bounds } from '../../storage/archive/archive.ts'
 import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { appliedOf } from '../backup/saved-state.ts'
+import { latestSafeTimeMs, type StampedEntry } from '../cut/clock-skew.ts'
+
+/** The skew assumed if no cut has measured a leader's clock. Cluster time tolerates this much. */
+const UNMEASURED_SKEW_MS = 2 * TOLERANCE_MS
 
 /**
  * A replay applies the objects `first` to `point` completely. From the later objects up to `last`, it applies only the
@@ -67,10 +74,13 @@ export async function planReplay(
         atMs,
       )
       const groups = point.groups.map(({ group }) => group)
+      const skewMs = end === point.sequence ? 0 : skewBetweenMs(point, await archive.header(end))
+      const untilMs = await safeTimeMs(archive, point, end, atMs, skewMs)
       return {
         manifest,
-        replay: { first, point: point.sequence, last: end, untilMs: atMs, groups },
-        reachedMs,
+        replay: { first, point: point.sequence, last: end, untilMs, groups },
+        reachedMs:
+          untilMs === atMs ? reachedMs : Math.max(point.timeMs, Math.min(reachedMs, untilMs - skewMs)),
       }
     }
     last = header.chain.sequence - 1
@@ -95,6 +105,58 @@ async function extend(
     if (header.restorePoint === sequence) reached = { last: sequence, reachedMs: header.timeMs }
   }
   return { ...reached, reachedMs: Math.min(reached.reachedMs, atMs) }
+}
+
+/** A bound on the skew between the clocks that stamped the entries from one restore point to a later one. */
+function skewBetweenMs(from: ArchiveHeader, to: ArchiveHeader): number {
+  const [fromMs, toMs] = [from.skewMs ?? 0, to.skewMs ?? 0]
+  const [controlElections, ...elections] = to.groups.map(
+    ({ term }, at) => term - (from.groups[at]?.term ?? 0),
+  )
+  const isSoleNode = Math.max(from.nodes ?? 1, to.nodes ?? 1) === 1
+  if (isSoleNode || Math.max(...elections) === 0) return Math.max(fromMs, toMs)
+  // After one election, each leader took part in one of the two cuts, and both compared it with the same control leader.
+  const isMeasured = controlElections === 0 && Math.max(...elections) === 1
+  return Math.max(fromMs + toMs, isMeasured ? 0 : UNMEASURED_SKEW_MS)
+}
+
+/**
+ * The latest time up to `atMs` at which the objects after `point` divide into a consistent cut. Without the encryption key, a
+ * plan can only be described, so it keeps `atMs`.
+ */
+async function safeTimeMs(
+  archive: Archive,
+  point: StoredHeader,
+  last: number,
+  atMs: number,
+  skewMs: number,
+): Promise<number> {
+  if (skewMs === 0 || !hasSeveralDataGroups(point) || !archive.canDecode(point)) return atMs
+  const stamped: StampedEntry[] = []
+  for await (const object of archive.read({ first: point.sequence + 1, last })) {
+    for (const { group, entries } of await archive.decode(object)) {
+      if (group === CONTROL_GROUP) continue
+      const times = entries.flatMap((entry) =>
+        isCheckPayload(entry.payload) ? [] : (entryTimeMs(entry) ?? []),
+      )
+      for (const timeMs of new Set(times)) stamped.push({ group, timeMs })
+    }
+  }
+  return latestSafeTimeMs(stamped, atMs, skewMs)
+}
+
+/** Whether a restore of this backup or restore point must warn. Releases before 0.8 took no cuts, and recorded nothing. */
+export function lacksCut(saved: Manifest | ArchiveHeader): boolean {
+  return saved.isConsistent === undefined ? hasSeveralDataGroups(saved) : !saved.isConsistent
+}
+
+export async function planLacksCut(archive: Archive, { manifest, replay }: RestorePlan): Promise<boolean> {
+  if (replay === null) return lacksCut(manifest)
+  return lacksCut(await archive.header(replay.point)) || lacksCut(await archive.header(replay.last))
+}
+
+function hasSeveralDataGroups({ groups }: Manifest | ArchiveHeader): boolean {
+  return groups.filter(({ group }) => group !== CONTROL_GROUP).length > 1
 }
 
 /**

@@ -16,7 +16,7 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
 import { listPeriods } from './archive-history.ts'
-import { firstNeeded, isBaseOf, planReplay, planRestore } from './replay-plan.ts'
+import { firstNeeded, isBaseOf, lacksCut, planReplay, planRestore } from './replay-plan.ts'
 
 /**
  * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about
@@ -72,6 +72,12 @@ export class Standby {
     const point = this.#point
     const sequence = this.#state.replayed?.sequence ?? point?.sequence
     return point !== null && this.#state.isIntact && sequence === point.sequence ? point.timeMs : null
+  }
+
+  /** Whether a promotion would restore a state that is not a consistent cut. */
+  get lacksCut(): boolean {
+    const saved = this.#backup ?? this.#point
+    return saved !== null && lacksCut(saved)
   }
 
   /**

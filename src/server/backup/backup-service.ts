@@ -22,6 +22,7 @@ import { longestKeepMs, manifestsOf, type StoredBackup } from '../../storage/bac
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 import { expireArchive, expireStagedRestores } from '../archive/expire-archive.ts'
+import { type Cuts, NO_CUT } from '../cut/cut-coordinator.ts'
 import type { Machines } from '../machines.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from './backup-status.ts'
@@ -56,6 +57,7 @@ export type BackupServiceOptions = {
   /** Only the control group's leader runs scheduled backups. */
   readonly isLeader: () => boolean
   readonly freeze: (group: GroupId) => Promise<FrozenState>
+  readonly cuts: Cuts
   readonly catalog: () => Catalog | null
   readonly publishedRestores: () => number
   readonly archiveStatus: () => ArchiveStatus | undefined
@@ -169,6 +171,7 @@ export class BackupService {
       this.#last = describe(outcome, { attempt, location, tookMs: clock.monotonicMs() - beginMs })
       this.#failure = null
       logger.info('backup completed', { ...this.#last })
+      if (this.#last.isConsistent === false) logger.warning(NO_CUT, { backup: this.#last.name })
       if (outcome.problem !== null)
         logger.warning('backup completed with a warning', { error: outcome.problem })
     } catch (thrown) {
@@ -217,7 +220,7 @@ export class BackupService {
           freeze: async () => {
             const isStopped = (): boolean => this.#isStopped
             frozen = await freezeGroups({ ...this.#parts, catalog: () => this.#catalog(), isStopped })
-            return frozen.sources
+            return frozen
           },
           assertSound: async () => frozen?.assertSound(),
           yieldLoop: this.#pacer(),
@@ -376,6 +379,7 @@ function describe(
     name,
     madeMs,
     isFull: fullMs === madeMs,
+    isConsistent: manifest.isConsistent === true,
     records: groups.reduce((sum, group) => sum + group.records, 0),
     storedBytes: writtenBytes,
     removed,

@@ -44,6 +44,8 @@ export type FinishedBackup = {
   readonly madeMs: number
   readonly tookMs: number
   readonly isFull: boolean
+  /** Whether all groups were captured at one consistent cut. Absent before release 0.8. */
+  readonly isConsistent?: boolean
   readonly records: number
   /** The bytes written by this backup alone. */
   readonly storedBytes: number

@@ -13,9 +13,10 @@ import { emptyApplied } from '../../replica/open-group.ts'
 import { encodeApplied } from '../../replica/state/engine-records.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
 import { makeMachines } from '../machines.ts'
-import { freezeGroups } from './frozen-groups.ts'
+import { type FreezeRequest, freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
 
+const NO_CUTS = { pause: async () => null, mayRetry: () => false }
 const GROUPS = [1, 2].map(makeGroupId)
 const INITIAL_SLOTS: Catalog = {
   clusterId: 'c',
@@ -53,6 +54,7 @@ test('a slot move while the groups are being frozen makes the backup freeze all 
   const request = {
     catalog: () => present,
     publishedRestores: () => 0,
+    cuts: NO_CUTS,
     isStopped: () => false,
     clock: createSimClock(scheduler),
     machines: makeMachines(1),
@@ -68,7 +70,7 @@ test('a slot move while the groups are being frozen makes the backup freeze all 
     sources.map(({ group }) => group),
     [0, 1, 2],
   )
-  assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
+  assert.deepEqual(frozen, [1, 2, 0, 1, 2, 0])
 })
 
 test('a restore that completes while the groups are being frozen makes the backup freeze them again', async () => {
@@ -82,6 +84,7 @@ test('a restore that completes while the groups are being frozen makes the backu
   const request = {
     catalog: () => INITIAL_SLOTS,
     publishedRestores: () => (frozen.length === 0 ? 0 : 1),
+    cuts: NO_CUTS,
     isStopped: () => false,
     clock: createSimClock(scheduler),
     machines: makeMachines(1),
@@ -91,7 +94,7 @@ test('a restore that completes while the groups are being frozen makes the backu
     },
   }
   await driveUntilSettled(scheduler, () => freezeGroups(request))
-  assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
+  assert.deepEqual(frozen, [1, 2, 0, 1, 2, 0])
 })
 
 test('a remote state with a newer state machine version fails the backup', async () => {
@@ -102,6 +105,7 @@ test('a remote state with a newer state machine version fails the backup', async
   const request = {
     catalog: () => INITIAL_SLOTS,
     publishedRestores: () => 0,
+    cuts: NO_CUTS,
     isStopped: () => false,
     clock: createSimClock(createScheduler()),
     machines: makeMachines(1),
@@ -109,4 +113,36 @@ test('a remote state with a newer state machine version fails the backup', async
       group === CONTROL_GROUP ? stateWith(INITIAL_SLOTS) : { ...stateWith(null), encoded },
   }
   await assert.rejects(freezeGroups(request), { name: 'newerFormat' })
+})
+
+test('a backup that misses its cut retries, and finally keeps the states without one', async () => {
+  for (const [misses, isConsistent] of [
+    [2, true],
+    [3, false],
+  ] as const) {
+    const scheduler = createScheduler()
+    let open = 0
+    const request: FreezeRequest = {
+      catalog: () => INITIAL_SLOTS,
+      publishedRestores: () => 0,
+      cuts: {
+        pause: async (_, retries) => ({
+          skewMs: 0,
+          includes: (group) => group !== CONTROL_GROUP || retries >= misses,
+          pin: () => assert.fail(),
+          resume: () => {},
+        }),
+        mayRetry: (retries) => retries < 2,
+      },
+      isStopped: () => false,
+      clock: createSimClock(scheduler),
+      machines: makeMachines(1),
+      freeze: async () => {
+        open += 1
+        return { ...stateWith(INITIAL_SLOTS), close: async () => void open-- }
+      },
+    }
+    const frozen = await driveUntilSettled(scheduler, () => freezeGroups(request))
+    assert.deepEqual([frozen.isConsistent, frozen.sources.length, open], [isConsistent, 3, 3])
+  }
 })

@@ -1,4 +1,4 @@
-/** Freezes the states of all groups for a cluster backup, consistently with respect to slot moves. */
+/** Freezes the states of all groups for a cluster backup, at one consistent cut and outside slot moves. */
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
@@ -9,6 +9,7 @@ import { formatSlots, scopeOf, servedSlots, servesBuckets } from '../../kv/slots
 import { decodeApplied } from '../../replica/state/engine-records.ts'
 import type { StateSource } from '../../storage/backup/write-group.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
+import type { Cuts, PausedGroups } from '../cut/cut-coordinator.ts'
 import type { Machines } from '../machines.ts'
 import type { FrozenState } from './frozen-state.ts'
 
@@ -17,6 +18,8 @@ const MOVES_TIMEOUT_MS = 600_000
 
 export type FrozenGroups = {
   readonly sources: readonly StateSource[]
+  /** Whether the states are one consistent cut. */
+  readonly isConsistent: boolean
   /** Throws if a source replica has found corruption since it was frozen. */
   assertSound(): Promise<void>
   close(): Promise<void>
@@ -29,21 +32,26 @@ export type FreezeRequest = {
   readonly publishedRestores: () => number
   readonly isStopped: () => boolean
   readonly freeze: (group: GroupId) => Promise<FrozenState>
+  readonly cuts: Cuts
   readonly machines: Machines
   readonly clock: Clock
 }
 
 /**
  * Freezes all groups. Retries if slots move meanwhile, because a moving slot could appear in two of the frozen states or in
- * none.
+ * none. Also retries a few times for a consistent cut, and then returns the states without one.
  */
 export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups> {
   const endMs = request.clock.monotonicMs() + MOVES_TIMEOUT_MS
-  for (;;) {
-    const frozen = await freezeOnce(request)
-    if (frozen !== null) return frozen
+  for (let retries = 0; ; ) {
+    const frozen = await freezeOnce(request, retries)
+    if (frozen !== null) {
+      if (frozen.isConsistent || !request.cuts.mayRetry(retries)) return frozen
+      retries += 1
+      await frozen.close()
+    }
     if (request.isStopped()) throw storageError('cancelled', { message: 'the node is stopping' })
-    if (request.clock.monotonicMs() >= endMs) {
+    if (frozen === null && request.clock.monotonicMs() >= endMs) {
       throw storageError('groupUnavailable', {
         message: `backup failed: slots have been migrating for ${MOVES_TIMEOUT_MS / 60_000} minutes`,
       })
@@ -53,17 +61,16 @@ export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups
 }
 
 /** Returns null if the frozen states do not match the catalog. */
-async function freezeOnce({
-  catalog,
-  publishedRestores,
-  freeze,
-  machines,
-}: FreezeRequest): Promise<FrozenGroups | null> {
+async function freezeOnce(
+  { catalog, publishedRestores, freeze, cuts, machines }: FreezeRequest,
+  retries: number,
+): Promise<FrozenGroups | null> {
   const before = catalog()
+  if (before.moves.length > 0) return null
   const published = publishedRestores()
   // Skip groups that are still being created, because they have no slots.
   const founded = before.groups.filter(({ founding }) => founding === null)
-  const wanted = [CONTROL_GROUP, ...founded.map(({ group }) => group)]
+  const dataGroups = founded.map(({ group }) => group)
   const states = new Map<GroupId, FrozenState>()
   const close = async (): Promise<void> => {
     for (const state of states.values()) await state.close()
@@ -71,23 +78,39 @@ async function freezeOnce({
   const assertSound = async (): Promise<void> => {
     for (const state of states.values()) await state.assertSound()
   }
+  const paused = await cuts.pause([CONTROL_GROUP, ...dataGroups], retries)
+  const capture = async (group: GroupId): Promise<void> => {
+    states.set(group, await freeze(group).finally(() => paused?.resume(group)))
+  }
   try {
-    // Freeze the control group last, so that it knows of every move that the other states may reflect.
-    for (const id of wanted.toSorted((left, right) => right - left)) states.set(id, await freeze(id))
-    const sources = [...states].map(([group, state]) => sourceOf(group, state, machines)).toReversed()
+    // Wait for all groups, so that `close` finds every state after an error.
+    const outcomes = await Promise.allSettled(dataGroups.map(capture))
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
+    // Freeze the control group last, so that even without a cut it knows of every move that the other states may reflect.
+    await capture(CONTROL_GROUP)
+    const sources = [...states]
+      .sort(([left], [right]) => left - right)
+      .map(([group, state]) => sourceOf(group, state, machines))
     // Retry if a collection restore or rebuild completed meanwhile: the control group's state would include it, but the groups frozen
     // earlier would hold only part of it.
     const snapshots = decodeSnapshotState(
       await readRecord(states.get(CONTROL_GROUP) as FrozenState, SNAPSHOTS_KEY),
     )
     if (snapshots.published === published && (await isSteady(states, before)))
-      return { sources, assertSound, close }
+      return { sources, isConsistent: isCut(states, paused), assertSound, close }
     await close()
     return null
   } catch (error) {
     await close()
     throw error
   }
+}
+
+function isCut(states: ReadonlyMap<GroupId, FrozenState>, paused: PausedGroups | null): boolean {
+  return [...states].every(([group, { encoded }]) => {
+    const { position, commandsAhead } = decodeApplied(encoded)
+    return paused?.includes(group, { ...position, index: position.index + Math.sign(commandsAhead) })
+  })
 }
 
 function sourceOf(group: GroupId, state: FrozenState, machines: Machines): StateSource {

@@ -82,8 +82,8 @@ async function readCurrent(group: AnyGroup, clock: Clock): Promise<void> {
 }
 
 function read(group: AnyGroup): Promise<Failure | null> {
-  const command =
-    group.id === CONTROL_GROUP ? { kind: 'read' } : { kind: 'client', args: ['dbsize'], session: null }
+  // The query must not wait for logical time, which does not advance while the leader is paused.
+  const command = { kind: group.id === CONTROL_GROUP ? 'read' : 'advanceTime' }
   return new Promise((resolve) => {
     group.query(command, { reply: () => resolve(null), fail: resolve })
   })

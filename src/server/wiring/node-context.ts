@@ -26,6 +26,7 @@ import type { CollectionSnapshotService } from '../collections/snapshots/snapsho
 import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
 import type { RecordWatcher } from '../control/record-watcher.ts'
+import { CutCoordinator } from '../cut/cut-coordinator.ts'
 import { type Machines, makeMachines } from '../machines.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import type { MoveService } from '../moves/move-service.ts'
@@ -49,6 +50,7 @@ export class NodeContext {
   readonly measuredMemory: WorkingMemory | null
   readonly transport: Transport
   readonly upgrade: UpgradeService
+  readonly cuts: CutCoordinator
   readonly access: AccessService
   /** Replaced by the Redis configuration, whose password CONFIG SET can change. */
   configuration: { readonly password: ByteString }
@@ -125,6 +127,13 @@ export class NodeContext {
       catalog: () => this.cluster.catalog,
       isCatalogSettled: () => this.control?.isCatalogNewestSeen === true,
       controlGroup: () => this.groupHere(CONTROL_GROUP),
+    })
+    this.cuts = new CutCoordinator({
+      clock,
+      transport: this.transport,
+      groupHere: (group) => this.groupHere(group),
+      replicasOf: (group) => this.cluster.replicasOf(group),
+      isSupported: () => this.upgrade.clusterVersion >= FEATURE_VERSIONS.consistentCuts,
     })
   }
 

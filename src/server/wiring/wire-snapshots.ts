@@ -21,6 +21,7 @@ export function wireCollectionSnapshots(
     world: backups ?? null,
     key: node.options.backup?.key ?? null,
     collections: collections.catalog,
+    cuts: node.cuts,
     router: collections.router,
     cluster: () => node.cluster.catalog,
     storage,

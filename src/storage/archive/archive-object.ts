@@ -72,6 +72,12 @@ export type ArchiveHeader = {
    * entries.
    */
   readonly isDivisible: boolean
+  /** Whether the object ends at a consistent cut. Absent before release 0.8, as are the next two fields. */
+  readonly isConsistent?: boolean
+  /** A bound on the clock skew between the leaders at that cut; 0 if none was detected. */
+  readonly skewMs?: number
+  /** The size of the cluster. On a single node, an election does not change the clock. */
+  readonly nodes?: number
   readonly hasDestructive: boolean
   /** The latest earlier object with a destructive command. 0: none. */
   readonly previousDestructive: number
@@ -190,6 +196,9 @@ function findWrongField(header: ArchiveHeader): string | null {
     idleUntilMs: isCount,
     restorePoint: notLater,
     isDivisible: isBoolean,
+    isConsistent: (flag) => flag === undefined || isBoolean(flag),
+    skewMs: (skewMs) => skewMs === undefined || isCount(skewMs),
+    nodes: (nodes) => nodes === undefined || isCount(nodes),
     hasDestructive: isBoolean,
     previousDestructive: integerBetween(0, header.sequence - 1),
     keyCheck: nullable(isString),

@@ -181,8 +181,9 @@ describe('a backup is rejected', () => {
     const workload = new BackupWorkload('wrong source')
     workload.edit(0, 20)
     const { manifest } = await workload.backup()
-    const freeze = async (): Promise<readonly StateSource[]> =>
-      workload.freeze().map((source) => ({ ...source, digest: '0'.repeat(64) }))
+    const freeze = async (): Promise<{ sources: StateSource[] }> => ({
+      sources: workload.freeze().map((source) => ({ ...source, digest: '0'.repeat(64) })),
+    })
     await assert.rejects(workload.backup({ freeze }), named('backupSourceDamaged'))
     const assertSound = async (): Promise<void> => {
       throw storageError('engineDamaged')

@@ -83,7 +83,10 @@ export type BackupRequest = {
   /**
    * Snapshots every group, in ascending order. The result includes all writes acknowledged before the call.
    */
-  readonly freeze: () => Promise<readonly StateSource[]>
+  readonly freeze: () => Promise<{
+    readonly sources: readonly StateSource[]
+    readonly isConsistent?: boolean
+  }>
   /** Throws if the source has reported corruption, which invalidates the data read from it. */
   readonly assertSound: () => Promise<void>
   /** Called every few milliseconds of work to yield. Throws to cancel the job. */
@@ -143,7 +146,7 @@ class Attempt {
     const { freeze, clusterId, history, nodeId, version, verifies, assertSound } = this.#request
     this.#backups = await listBackups(store)
     await this.#removeOldKeyFiles()
-    const sources = await freeze()
+    const { sources, ...cut } = await freeze()
     await this.#announce(sources)
     const last = await this.#findLast(sources)
     const { written, fullMs } = await this.#writeAll(sources, last)
@@ -160,7 +163,7 @@ class Attempt {
     const made = { name: this.#name, madeMs: this.#madeMs, fullMs, keepMs, clusterId, nodeId, version }
     const [site] = this.#request.sites ?? []
     const origin = { ...(history && { history }), ...(site && { site }) }
-    const manifest: Manifest = { ...made, ...origin, verified: verifies, keyCheck, groups }
+    const manifest: Manifest = { ...made, ...origin, ...cut, verified: verifies, keyCheck, groups }
     // If the lease was lost, the new holder may have removed these runs.
     await this.#lease.renew()
     await this.#publish(manifest)

@@ -11,6 +11,7 @@ import { GROUP_ID_MAX } from '../../base/ids.ts'
 import {
   findInvalidMember,
   integerBetween,
+  isBoolean,
   isCount,
   isString,
   listOf,
@@ -68,6 +69,8 @@ export type Manifest = {
   readonly keepMs?: number
   /** A digest of the host and the path at which the node ran. Absent before release 0.5. */
   readonly site?: string
+  /** Whether the groups are one consistent cut. Absent before release 0.8. */
+  readonly isConsistent?: boolean
   readonly nodeId: string
   readonly version: string
   readonly verified: Verification
@@ -119,6 +122,7 @@ function findWrongField(manifest: Manifest, object: string): string | null {
     history: (history) => history === undefined || isStamp(history),
     keepMs: (keepMs) => keepMs === undefined || isCount(keepMs),
     site: (site) => site === undefined || isString(site),
+    isConsistent: (flag) => flag === undefined || isBoolean(flag),
     nodeId: isString,
     version: isString,
     verified: oneOf(VERIFICATIONS),

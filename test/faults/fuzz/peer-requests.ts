@@ -119,6 +119,7 @@ function requestBodies(
     },
     versions: varints(random.below(3), 3),
     copiedRecords: varints(GROUP, 1, 1, 1, 0, 1, 127),
+    pause: varints(random.below(3), GROUP, 1, 1, 0),
     cancelShardRead: varints(1),
     viewWarmth: varints(GROUP, random.below(2), SHARD_ID_BYTES, ...new Array<number>(SHARD_ID_BYTES).fill(0)),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),

@@ -1,13 +1,33 @@
-/**
- * Releases the shard pins that no pending snapshot needs. A stale copy of the catalog is safe: it lists more snapshots as
- * pending, and snapshots that it lacks have IDs of at least `horizon`, whose pins are kept.
- */
+/** Pins the shards of a new snapshot, and releases the pins that are no longer needed. */
+import type { ByteString } from '../../../base/bytes.ts'
 import { formatUnpin } from '../../../collections/shard/snapshot-steps.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
 /** The number of collections whose pins the sweep releases concurrently, so that the requests share a quorum round. */
 const SWEEP_BATCH = 32
 
+/** Returns whether all shards were pinned at one consistent cut. If not, any of them may be pinned. */
+export async function pinAtCut(
+  { cuts, router }: SnapshotContext,
+  shards: readonly ByteString[],
+  snapshot: number,
+  retries: number,
+): Promise<boolean> {
+  const byGroup = Map.groupBy(shards, (shard) => router.groupOf(shard))
+  const groups = [...byGroup.keys()]
+  if (!groups.every((group) => group !== null)) return false
+  const paused = await cuts.pause(groups, retries)
+  if (paused === null) return false
+  const pinned = await Promise.all(
+    groups.map((group) => paused.pin(group, snapshot, byGroup.get(group) ?? [])),
+  )
+  return pinned.every(Boolean)
+}
+
+/**
+ * Releases the shard pins that no pending snapshot needs. A stale copy of the catalog is safe: it lists more snapshots as
+ * pending, and snapshots that it lacks have IDs of at least `horizon`, whose pins are kept.
+ */
 export async function releaseShardPins(
   { catalog, router }: SnapshotContext,
   owner: { readonly collectionId: number; readonly shardCount: number },
@@ -21,7 +41,7 @@ export async function releaseShardPins(
 }
 
 /**
- * Releases shard pins that the control group has already recorded as released. They arise because a backup, or a recovery
+ * Releases shard pins that the control group has already recorded as released. They arise because a backup without a cut, or a recovery
  * from quorum loss, captures each group at a different moment, and they would block compaction and the collection's removal
  * forever. A restore and a recovery both start a new process, so one pass per process finds every such pin.
  */

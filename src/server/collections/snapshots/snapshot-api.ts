@@ -22,6 +22,7 @@ import {
   type RestoreSource,
   visibleSnapshot,
 } from '../../../collections/snapshot/snapshot-state.ts'
+import { NO_CUT } from '../../cut/cut-coordinator.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import { collectGarbage } from './collect-garbage.ts'
 import {
@@ -42,6 +43,7 @@ import {
 import { MissingSnapshots } from './missing-snapshots.ts'
 import { findInBackup } from './restore-input.ts'
 import { awaitedExport, exportProblem } from './restore-jobs.ts'
+import { pinAtCut } from './shard-pins.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import type { GarbageReport, RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
 import {
@@ -87,23 +89,32 @@ export class SnapshotApi {
     const { id: collectionId, shardCount } = collection
     const id = await catalog.allocate({ kind: 'begin', name: ref.name, description, collectionId })
     try {
+      const shards = shardsOf({ collectionId, shardCount })
+      const isConsistent = shardCount === 1 || (await pinAtCut(this.#context, shards, id, attempt - 1))
+      // A shard keeps its first pin. The router pins the others, and waits for elections and slot moves.
       const pin = [SnapshotStep.pin, String(id)]
-      const cuts = await Promise.all(
-        shardsOf({ collectionId, shardCount }).map((shard) => router.ask(shard, pin, true)),
-      )
+      const cuts = await Promise.all(shards.map((shard) => router.ask(shard, pin, true)))
       if (cuts.map(parsePinnedHead).includes(null))
         throw invalid(
           `snapshot ${ref.name} was not created: the collection was dropped, or the request timed out`,
         )
+      if (!isConsistent && this.#context.cuts.mayRetry(attempt - 1)) throw new Error(NO_CUT)
       const catalogs = { collections, state: await catalog.change({ kind: 'capture', snapshot: id }) }
-      return this.#info(catalogs, requireSnapshot(catalogs, { ...ref, name: String(id) }), ref)
+      const info = this.#info(catalogs, requireSnapshot(catalogs, { ...ref, name: String(id) }), ref)
+      if (isConsistent) return info
+      logger.warning(NO_CUT, { snapshot: id })
+      return { ...info, warning: NO_CUT }
     } catch (error) {
       catalog
         .change({ kind: 'abandon', snapshot: id })
         .catch((cause: unknown) =>
           logger.info('an incomplete snapshot is left to expire', { snapshot: id, error: cause }),
         )
-      if (error instanceof Error && error.message === FIELDS_CHANGED && attempt < CREATE_ATTEMPTS_MAX)
+      if (
+        error instanceof Error &&
+        [FIELDS_CHANGED, NO_CUT].includes(error.message) &&
+        attempt < CREATE_ATTEMPTS_MAX
+      )
         return this.create(ref, description, attempt + 1)
       throw error
     }

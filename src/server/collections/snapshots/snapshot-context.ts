@@ -3,6 +3,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
+import type { Cuts } from '../../cut/cut-coordinator.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { SnapshotCatalog } from './snapshot-catalog.ts'
@@ -15,7 +16,8 @@ export type SnapshotContext = {
   readonly options: SnapshotOptions
   readonly collections: Pick<CollectionCatalog, 'read' | 'known'>
   readonly catalog: SnapshotCatalog
-  readonly router: Pick<ShardRouter, 'ask'>
+  readonly router: Pick<ShardRouter, 'ask' | 'groupOf'>
+  readonly cuts: Cuts
   readonly stores: SnapshotStores
 }
 
