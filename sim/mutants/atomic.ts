@@ -2,7 +2,7 @@
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
 const APPLY = 'src/kv/execute-atomic.ts'
-const GATEWAY = 'src/server/collections/service/commit-plan.ts'
+const GATEWAY = 'src/server/collections/commits/resolve-statements.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `atomic-${name}`, source, edits, extra: 'documents' }
@@ -22,6 +22,6 @@ export const ATOMIC_MUTANTS: readonly Mutant[] = [
   bug(
     'grant-check-skipped',
     'each row change needs its grant on the collection',
-    edit(GATEWAY, 'authorized(method, action)', 'action'),
+    edit(GATEWAY, 'authorized(one.method, ', '(0, '),
   ),
 ]

@@ -57,11 +57,8 @@ const BUGS: readonly Mutant[] = [
     name: 'deletion-overlooks-new-rows',
     source: 'a delete by filter finds its rows with a read that may be stale',
     edits: [
-      edit(
-        'src/server/collections/service/shard-draft.ts',
-        'request, sequence, signal',
-        'request, 1, signal',
-      ),
+      edit('src/server/collections/statements/gateway-store.ts', 'await this.attempt.begin()', '1'),
+      edit('src/server/collections/shard-reader.ts', 'sequence ?? 1', '1'),
     ],
   },
   {
@@ -171,7 +168,7 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a node resolves a name with a stale catalog after another collection has taken it',
     edits: [
       edit(
-        'src/server/collections/service/write-once.ts',
+        'src/server/collections/commits/write-once.ts',
         '= await call.catalog.read()',
         '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
@@ -187,9 +184,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/collections/service/shard-draft.ts',
-        'if (start !== null) guards.unchangedSince',
-        "if (start !== null && this.staged.changes()[0]?.kind !== 'delete') guards.unchangedSince",
+        'src/server/collections/statements/shard-attempt.ts',
+        'if (sequence !== null) guards.unchangedSince',
+        "if (sequence !== null && !(batches.length > 0 && batches.every((one) => one.kind === 'deletion' || one.insertedRows === 0))) guards.unchangedSince",
       ),
     ],
   },
@@ -198,9 +195,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/collections/service/shard-draft.ts',
-        'if (start !== null) guards.unchangedSince',
-        "if (start !== null && this.staged.changes()[0]?.kind !== 'upsert') guards.unchangedSince",
+        'src/server/collections/statements/shard-attempt.ts',
+        'if (sequence !== null) guards.unchangedSince',
+        "if (sequence !== null && !batches.some((one) => one.kind === 'rows' || one.insertedRows > 0)) guards.unchangedSince",
       ),
     ],
   },

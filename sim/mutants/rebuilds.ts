@@ -39,9 +39,9 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
     ".includes('')",
   ]),
   bug('receipts-forgotten', 'a retried write finds its receipt in the replaced collection', [
-    'src/server/collections/service/former-targets.ts',
-    'formers.map(fence)',
-    'formers.filter((one) => !one.temporary).map(fence)',
+    'src/server/collections/commits/former-targets.ts',
+    'collections.map(fence)',
+    'collections.filter((one) => !one.temporary).map(fence)',
   ]),
   bug('backfill-restarts', 'a step that runs again resumes its backfill', [
     'src/library/migrations/backfill.ts',

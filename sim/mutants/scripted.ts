@@ -169,14 +169,14 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   bug(
     'claim-before-upgrade',
     'a claim needs cluster version 7',
-    'src/server/collections/service/atomic-commit.ts',
-    'this.#call.clusterVersion() >= FEATURE_VERSIONS.claims',
+    'src/server/collections/commits/commit-writes.ts',
+    'attempt.call.clusterVersion() >= FEATURE_VERSIONS.claims',
     'true',
   ),
   bug(
     'predicate-before-upgrade',
     'a narrowed guard needs cluster version 7',
-    'src/server/collections/service/shard-draft.ts',
+    'src/server/collections/statements/shard-attempt.ts',
     'FEATURE_VERSIONS.claims',
     '6',
   ),

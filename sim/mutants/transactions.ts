@@ -2,11 +2,11 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const SERVICE = 'src/server/collections/service'
-const DRAFT = `${SERVICE}/shard-draft.ts`
-const READ_SET = `${SERVICE}/read-set.ts`
-const PLAN = `${SERVICE}/commit-plan.ts`
-const COMMIT = `${SERVICE}/atomic-commit.ts`
-const READ_GUARDS = `${SERVICE}/read-guards.ts`
+const DRAFT = 'src/collections/executor/draft.ts'
+const READ_SET = 'src/collections/executor/read-set.ts'
+const EXECUTE = 'src/collections/executor/execute.ts'
+const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
+const READ_GUARDS = 'src/server/collections/commits/read-guards.ts'
 const GROUPS = 'src/library/transactions/transaction-groups.ts'
 const GUARDS = 'src/collections/shard/guarded-write.ts'
 
@@ -24,64 +24,64 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'interference-guard-ignores-catalog',
     'a read is executed again after a change to the catalog',
     READ_GUARDS,
-    'catalogVersion !== draft.call.catalog.known.version',
+    'catalogVersion !== call.catalog.known.version',
     'false',
   ),
   bug(
     'interference-guard-ignores-expiry',
     'a read of rows that can expire is executed again',
     READ_GUARDS,
-    'mayExpire || ',
-    '',
+    'lifeSecondsOf(collection.properties) !== null',
+    'false',
   ),
   bug(
     'interference-guard-ignores-own-rows',
     'a read that has seen the transaction’s own rows is executed again',
-    READ_GUARDS,
-    ' || !draft.staged.isEmpty',
-    '',
+    'src/api/operations/previews.ts',
+    'earlier.length === 0',
+    'true',
   ),
   bug(
     'interference-staged-result-unchecked',
     'a commit compares the result of a staged write with its prediction',
-    'src/api/operations/staged-statements.ts',
-    'count === this.#count',
-    'true',
+    EXECUTE,
+    "if (typeof expected === 'string')",
+    "if (typeof expected === 'number') return true\nelse",
   ),
   bug(
     'interference-group-waits-for-reservation',
     'a group that meets a reservation is declined',
     COMMIT,
-    'this.#isDeclined && plan.open(statements).length > 0',
+    'this.#isDeclined && plan.attempts.length > 0',
     'false',
   ),
   bug(
     'transactions-stale-result-commits',
     'a commit compares the result of each statement with what the callback saw',
-    `${SERVICE}/commit-plan.ts`,
-    'if (isStale) return { isStale }',
-    '',
+    EXECUTE,
+    'isStale = true',
+    "isStale = goal === 'group'",
   ),
   bug(
     'transactions-read-row-unwatched',
     'a transaction conflicts with a change to a row that its filter matched',
     DRAFT,
-    'if (this.#isSerializable && stored !== null) this.watch(stored)',
-    '',
+    'this.#keys.push(valuesIn(rows, key))',
+    'if (query.limit === COUNTED_KEYS_MAX) this.#keys.push(valuesIn(rows, key))',
   ),
   bug(
     'transactions-counted-row-unwatched',
     'a transaction conflicts with a change to a row that it counted',
     DRAFT,
-    'this.watch(listed)',
-    '',
+    'this.#keys.push(valuesIn(rows, key))',
+    'if (query.limit !== COUNTED_KEYS_MAX) this.#keys.push(valuesIn(rows, key))',
   ),
   bug(
     'transactions-equality-unwatched',
     'a filter with an equality conflicts with a new row that has the value',
     READ_SET,
-    'this.add({ fields, hashes: hashesOf(rows, fields) }, target)',
-    '',
+    'this.add(watch, target)',
+    'void watch',
   ),
   bug(
     'transactions-range-unwatched',
@@ -101,43 +101,43 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-guard-ignores-stored-writes',
     'a read is executed again after a stored write that matches its guard',
     READ_GUARDS,
-    "return written !== 'any' && missesAll(watches, written)",
-    'return true',
+    'sequence === next',
+    'true',
   ),
   bug(
     'transactions-guard-ignores-earlier-members',
     'a read is executed again after a matching write of its group',
-    PLAN,
-    'if (!holdsInDraft(guard, draft)) return false',
-    '',
+    EXECUTE,
+    'length === 0',
+    'true',
   ),
   bug(
     'transactions-guard-not-inherited',
     'the shard checks the watches of a skipped read',
-    PLAN,
-    'draft.inherit(watches)',
+    EXECUTE,
+    'draft.reads.inherit(unchanged, first, draft.table.schema)',
     '',
   ),
   bug(
     'transactions-stale-member-writes-rows',
     'a group discards the rows of a stale member',
-    PLAN,
-    'staged.truncate(length)',
-    'void [staged, length]',
+    EXECUTE,
+    'isStale || isAborted',
+    "(isStale && goal !== 'group') || isAborted",
   ),
   bug(
     'transactions-stale-member-runs-commands',
     'a group omits the commands of a stale member',
     COMMIT,
-    '!staleMembers?.includes(at)',
-    'true',
+    'staleMembers?.includes(at)',
+    'false',
   ),
   bug(
     'transactions-group-checks-unique-at-end',
     'a unique constraint holds after each member of a group',
-    COMMIT,
-    'plan.runAll(statements, true)',
-    'plan.runAll(statements)',
+    EXECUTE,
+    "goal === 'group' ? requireUniqueThroughout : ",
+    '',
   ),
   bug(
     'transactions-group-drops-key-checks',
@@ -149,9 +149,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-group-commits-rollback',
     'a transaction whose callback has thrown writes no row in a group',
-    PLAN,
-    ' || member.isAborted',
-    '',
+    EXECUTE,
+    'isStale || isAborted',
+    "isStale || (isAborted && goal !== 'group')",
   ),
   bug(
     'transactions-key-unchecked',
@@ -160,17 +160,23 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'this.#commit.check(key, revision)',
     '',
   ),
-  bug(
-    'transactions-rollback-writes-rows',
-    'a callback that throws writes no row',
-    `${SERVICE}/atomic-commit.ts`,
-    'batches: omits ? [] : batches',
-    'batches',
-  ),
+  {
+    name: 'transactions-rollback-writes-rows',
+    source: 'a callback that throws writes no row',
+    extra: 'library',
+    edits: [
+      edit(EXECUTE, 'isStale || isAborted', "isStale || (isAborted && goal === 'group')"),
+      edit(
+        'src/server/collections/commits/commit-writes.ts',
+        'omits === undefined || batches.length === 0',
+        'true',
+      ),
+    ],
+  },
   bug(
     'transactions-retry-ignores-verdict',
     'a retried commit reports the verdict that the group recorded',
-    `${SERVICE}/atomic-commit.ts`,
+    'src/server/collections/commits/atomic-commit.ts',
     "first === undefined ? note : 'note' in first ? first.note : undefined",
     'note',
   ),
@@ -184,15 +190,15 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-unique-unprobed',
     'a write looks its unique values up in the stored rows',
-    `${SERVICE}/unique-rows.ts`,
-    'fields, await storedTuples(draft, rows, fields))',
-    'fields, (await storedTuples(draft, rows, fields), new Set()))',
+    'src/collections/executor/unique-rows.ts',
+    '(yield* storedRivals(draft, rows, fields)).concat(rows)',
+    '(yield* storedRivals(draft, rows, fields), rows)',
   ),
   bug(
     'transactions-unique-unwatched',
     'a write conflicts with a concurrent row that has one of its unique values',
-    `${SERVICE}/unique-rows.ts`,
-    'draft.watch(rows, fields)',
+    'src/collections/executor/unique-rows.ts',
+    'watch(draft, rows, fields)',
     '',
   ),
   bug(
@@ -263,15 +269,23 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     source: 'an update keeps a field that was added after it began',
     extra: 'library',
     edits: [
-      edit(DRAFT, 'this.collection = newestVersion(call, collection)', 'this.collection = collection'),
-      edit(DRAFT, 'if (start !== null && (await start.isOutdated)) return null', ''),
+      edit(
+        'src/server/collections/statements/shard-attempt.ts',
+        'newestVersion(call, collection), number',
+        'collection, number',
+      ),
+      edit(
+        'src/server/collections/statements/shard-attempt.ts',
+        'sequence !== null && !this.isConfirmed',
+        'false',
+      ),
     ],
   },
   bug(
     'rows-generated-id-overwrites',
     'a generated ID never names an existing row',
-    `${SERVICE}/auto-ids.ts`,
-    'draft.givenKeys.push(...rangesOf(keys))',
+    'src/server/collections/statements/auto-ids.ts',
+    'attempt.givenKeys.push(...rangesOf(keys))',
     'return',
   ),
   bug(

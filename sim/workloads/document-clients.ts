@@ -11,7 +11,8 @@ import { randomHex } from '../../src/env/random.ts'
 import { ABSENT_REVISION } from '../../src/kv/atomic-outcome.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest, CommitResult } from '../../src/server/collections/service/atomic-commit.ts'
+import type { CommitResult } from '../../src/server/collections/commits/atomic-commit.ts'
+import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
 import {
   DOCUMENTS,
   DocumentOracle,

@@ -3,10 +3,10 @@
 import type { Reply } from '../../src/kv/reply.ts'
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest } from '../../src/server/collections/service/atomic-commit.ts'
-import type { RowRequest } from '../../src/server/collections/service/commit-plan.ts'
-import { deleteRows } from '../../src/server/collections/service/delete-rows.ts'
-import { upsertRows } from '../../src/server/collections/service/write-rows.ts'
+import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
+import type { RowRequest } from '../../src/server/collections/commits/resolve-statements.ts'
+import { deleteRows } from '../../src/server/collections/statements/delete-rows.ts'
+import { upsertRows } from '../../src/server/collections/statements/write-rows.ts'
 import {
   DOCUMENTS,
   IDS_PER_DOCUMENT,
@@ -37,7 +37,13 @@ export function createTaggedRequest(
 }
 
 export function commandsOnly(...commands: readonly (readonly string[])[]): CommitRequest {
-  return { checks: [], rows: [], commands: commands.map((args) => internalCommand(args)), tag: null }
+  return {
+    mode: { kind: 'commit' },
+    checks: [],
+    rows: [],
+    commands: commands.map((args) => internalCommand(args)),
+    tag: null,
+  }
 }
 
 export function deleteChange(name: string, expression: string): RowRequest {

@@ -53,3 +53,7 @@ export const CREATE_OPTIONS: Readonly<Record<keyof TypedOptions, true>> = {
 
 /** The calls on collections in one transaction. */
 export const STATEMENTS_MAX = 16_384
+
+/** The operations that a batch of reads can have, and their number. */
+export const BATCHED_OPERATIONS: readonly string[] = ['get', 'query', 'count', 'search', 'preview']
+export const BATCHED_READS_MAX = 32

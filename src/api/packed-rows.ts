@@ -2,11 +2,13 @@
  * The rows of a read in the columnar encoding of the view (docs/internals/formats/library-calls.md). The node forwards the bytes,
  * and only the caller builds objects.
  */
+
 import assert from 'node:assert/strict'
 import type { Rows } from '../collections/column.ts'
 import type { OutputFields } from '../collections/request/output-fields.ts'
 import { decodeRows, EncodedRows, encodeRows, rowsBytes } from '../collections/rows-codec.ts'
-import type { DataType } from '../collections/schema.ts'
+import type { DataType, Schema } from '../collections/schema.ts'
+import { blockBytes, type RowBlock, toRows } from '../collections/values/row-block.ts'
 import { objectsFromRows } from '../collections/values/stored-values.ts'
 import type { Row } from './api.ts'
 
@@ -29,7 +31,21 @@ export type PackedRows = {
 }
 export type ResultRows = Row[] | PackedRows
 
-/** Clients before release 0.6 do not set `mayPack`. An export passes `'always'`, because objects lose the text of JSON values. */
+/**
+ * Clients before release 0.6 do not set it. An export passes `'always'`, because objects lose the text of JSON values. Only packed
+ * rows can carry former names, so `'formerNames'` packs just the rows that have any.
+ */
+export type MayPack = boolean | 'always' | 'formerNames' | undefined
+
+/** As `packRows`. Cells become objects without passing through columns. */
+export function packBlock(schema: Schema, block: RowBlock, output: OutputFields, given: MayPack): ResultRows {
+  const hasFormerNames = schema.fields.some(({ formerNames }) => formerNames)
+  const mayPack = given === 'formerNames' ? hasFormerNames : given
+  const isPlain =
+    !mayPack || (mayPack === true && !hasFormerNames && blockBytes(block) < PACKED_BYTES_MIN / 2)
+  return isPlain ? objectsFromRows(block, output) : packRows(toRows(schema, block), output, mayPack)
+}
+
 export function packRows(
   rows: Rows,
   output: OutputFields,

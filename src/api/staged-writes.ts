@@ -2,8 +2,9 @@
  * Decides whether a client can answer a transaction's write without the node. An invalid write is previewed, so the node reports
  * every error. A wrong decision costs another attempt, because the commit validates and executes the write.
  */
+
 import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
-import { isKeyField, shardKeyOf } from '../collections/sharding.ts'
+import { shardKeyOf, withoutKeyFields } from '../collections/sharding.ts'
 import type { Id, Row } from './api.ts'
 import { isPlainObject } from './arguments.ts'
 import { isInt64, rowSource } from './operations/row-encoding.ts'
@@ -34,20 +35,26 @@ export function stagedIds(change: RowChange, schema: Schema, present?: ReadonlyS
   if (!Array.isArray(rows) || rows.length === 0 || rows.length > STAGED_ROWS_MAX) return null
   if (!Object.keys(options).every((name) => STAGED_OPTIONS.includes(name))) return null
   if ('onConflict' in options && (method !== 'Insert' || options.onConflict !== 'replace')) return null
-  const [key, isPartial] = [primaryKeyOf(schema), method === 'Update' || method === 'Delete']
+  const key = primaryKeyOf(schema)
+  const isPartial = method === 'Update' || method === 'Delete'
   const { changes = {}, increments = [] } = options
   const ids: unknown[] = isPartial
-    ? Array.from(rows, (row: unknown) => (shardKeyOf(schema)?.isPrimaryKey === false ? idInKey(row) : row))
+    ? shardKeyOf(schema)?.isPrimaryKey === false
+      ? Array.from(rows, idInKey)
+      : [...rows]
     : rows.map((row: Row) => row[key.name])
   const values: Row[] = isPartial ? [changes] : rows
-  if (!areKeys(schema, ids) || new Set(ids).size < ids.length || sizeOf(values) > STAGED_BYTES_MAX)
+  if (
+    !areKeys(schema, ids) ||
+    (ids.length > 1 && new Set(ids).size < ids.length) ||
+    sizeOf(values) > STAGED_BYTES_MAX
+  )
     return null
   if (isPartial && (key.name in changes || !ids.every((id) => present?.has(id)))) return null
   if (!increments.every(([name, by]) => name !== key.name && isPlainAmount(schema, name, by))) return null
   try {
-    const fields = isPartial ? schema.fields.filter((field) => !isKeyField(field)) : schema.fields
     const autoId = method === 'Upsert' ? 'required' : 'refused'
-    rowSource(values, required)({ ...schema, fields }, { autoId, isPartial })
+    rowSource(values, required)(isPartial ? withoutKeyFields(schema) : schema, { autoId, isPartial })
     return ids
   } catch {
     // The preview reports the error, unless the schema has changed.
@@ -70,4 +77,9 @@ function isPlainAmount(schema: Schema, name: string, by: unknown): boolean {
   const type = field?.isShardKey ? null : field?.type
   const fits = type === DataType.double || (type === DataType.int64 && Number.isInteger(by))
   return fits && typeof by === 'number' && Math.abs(by) <= AMOUNT_MAX
+}
+
+/** Whether a preview ran at cluster version 7 or below. */
+export function isVersion7Digest(digest: string): boolean {
+  return digest.length === 64
 }

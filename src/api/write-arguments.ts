@@ -15,7 +15,8 @@ type PartsOf<Change> = Change extends Positions
   : never
 
 export function partsOf<Change extends Positions>(change: Change): PartsOf<Change> {
-  const [method, collection, rows, required, options = {}] = change
+  // Destructuring an array allocates an iterator, and each statement passes here several times.
+  const { 0: method, 1: collection, 2: rows, 3: required, 4: options = {} } = change
   return { method, collection, rows, required, options } as PartsOf<Change>
 }
 

@@ -5,7 +5,7 @@
  * An unknown algorithm is an error.
  */
 import assert from 'node:assert/strict'
-import { createHash } from 'node:crypto'
+import { createHash, hash } from 'node:crypto'
 import { crc32 as zlibCrc32 } from 'node:zlib'
 import { storageError } from './errors/errors.ts'
 
@@ -63,8 +63,8 @@ function afterWord(mixed: number): number {
   )
 }
 
-export function sha256Hex(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('hex')
+export function sha256Hex(data: Uint8Array | string): string {
+  return hash('sha256', data)
 }
 
 /** Returns lower-case hexadecimal. `name` is untrusted input from a file or a request. */

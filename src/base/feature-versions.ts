@@ -122,4 +122,6 @@ export const FEATURE_VERSIONS = {
 
   /** Peer requests that pause a leader's proposals for a consistent cut. */
   consistentCuts: 8,
+  /** The digests of the statement executor, read guards without their predicates, and batches of reads. */
+  executor: 8,
 } as const

@@ -44,7 +44,8 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
     }
     case 'longs': {
       // In a loop of their own, V8 copies the values without allocating bigints.
-      const [source, values] = [column.values, pooledArray(BigInt64Array, length)]
+      const source = column.values
+      const values = pooledArray(BigInt64Array, length)
       for (let at = 0; at < length; at++) values[at] = source[rows[at] as number] as bigint
       return { kind: 'longs', length, validity, values }
     }

@@ -24,6 +24,13 @@ export type RecordBatch =
   /** The result of compacting several records. Applied in order. */
   | { readonly kind: 'several'; readonly batches: readonly PlainBatch[] }
 
+/** A batch that the views' thread has encoded. The gateway proposes it without decoding it. */
+export type EncodedBatch = {
+  readonly kind: 'encoded'
+  readonly insertedRows: number
+  readonly bytes: ByteString
+}
+
 export type StoredBatch = {
   readonly sequence: number
   readonly time: HybridTime
@@ -50,7 +57,12 @@ const EMPTY_ROWS: Rows = { count: 0, columns: new Map() }
 /** Reused for encoding, because allocating a buffer per batch costs ten times as much as filling it. */
 const scratch = Buffer.allocUnsafeSlow(BATCH_BYTES * 2)
 
-export function encodeRecordBatch(batch: RecordBatch): ByteString {
+export function insertedRowsOf(batch: RecordBatch | EncodedBatch): number {
+  return batch.kind === 'encoded' ? batch.insertedRows : batch.kind === 'rows' ? batch.rows.count : 0
+}
+
+export function encodeRecordBatch(batch: RecordBatch | EncodedBatch): ByteString {
+  if (batch.kind === 'encoded') return batch.bytes
   if (batch.kind === 'several') return encodeSeveral(batch.batches)
   const rows = batch.kind === 'rows' || batch.kind === 'deletion' ? batch.rows : EMPTY_ROWS
   const length = HEADER_BYTES + rowsBytes(rows)
@@ -111,12 +123,16 @@ function split(rows: Rows): readonly Rows[] {
   return splits.flatMap((part) => (part.count > 1 && rowsBytes(part) > 4 * BATCH_BYTES ? split(part) : part))
 }
 
-/** Copies the sequence number and the record into a new buffer that can be transferred to another thread. */
-export function extractBatch(sequence: number, record: ByteString): Uint8Array<ArrayBuffer> {
-  const bytes = Buffer.from(new ArrayBuffer(8 + record.length))
+/** Copies the sequence number and the record into a buffer. By default it is a new one, which can be transferred to another thread. */
+export function extractBatch(
+  sequence: number,
+  record: ByteString,
+  allocate = (length: number): Buffer<ArrayBuffer> => Buffer.from(new ArrayBuffer(length)),
+): Uint8Array<ArrayBuffer> {
+  const bytes = allocate(8 + record.length)
   bytes.writeBigUInt64BE(BigInt(sequence))
   bytes.latin1Write(record, 8, record.length)
-  return new Uint8Array(bytes.buffer)
+  return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 /** Decodes a stored record. A small one is copied into the buffer pool, because a new buffer would cost more than the decoding. */
@@ -133,7 +149,7 @@ export function decodeStoredBatch(taken: Uint8Array): StoredBatch {
   return { sequence, time, batch: decodeRecordBatch(bytes.subarray(PREFIX_BYTES)) }
 }
 
-function decodeRecordBatch(bytes: Buffer): RecordBatch {
+export function decodeRecordBatch(bytes: Buffer): RecordBatch {
   if (bytes[0] !== Kind.several) return decodePlain(bytes)
   const batches: PlainBatch[] = []
   let at = HEADER_BYTES

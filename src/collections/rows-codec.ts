@@ -35,8 +35,7 @@ export function rowsBytes({ columns }: Rows): number {
   return bytes
 }
 
-export function encodeRows(rows: Rows): Uint8Array {
-  const target = new Uint8Array(rowsBytes(rows))
+export function encodeRows(rows: Rows, target: Uint8Array = new Uint8Array(rowsBytes(rows))): Uint8Array {
   writeRows(rows, target, 0)
   return target
 }
@@ -89,7 +88,7 @@ export class EncodedRows implements Rows {
   }
 }
 
-function columnBytes(column: Column): number {
+export function columnBytes(column: Column): number {
   const validity = column.validity === null ? 0 : alignedTo8(Math.ceil(column.length / 8))
   const header = COLUMN_HEADER_BYTES + validity
   if (column.kind === 'texts') {

@@ -2,7 +2,7 @@
  * The keys and buckets of sharded tables (docs/internals/design/sharded-tables.md). Unless a table is sharded by its ID, its stored
  * primary key is a hidden string that combines the ID and the shard key. Neither that encoding nor the hash may ever change.
  */
-import { Buffer } from 'node:buffer'
+
 import { BUCKET_COUNT } from '../base/buckets.ts'
 import {
   DataType,
@@ -12,7 +12,7 @@ import {
   type Schema,
   SHORT_STRING_BYTES_MAX,
 } from './schema.ts'
-import { hashOfBytes } from './spread.ts'
+import { hashOfText } from './spread.ts'
 
 export const COMPOSITE_KEY_NAME = 'holdfast_key'
 /** The positions of backfills. A transaction that includes this table may cover a whole bucket. */
@@ -24,17 +24,32 @@ export type ShardValues = readonly string[] | null
 const SEPARATOR = '\x00'
 const ESCAPE = '\x01'
 
+type KeyFields = { readonly shardKey: Field | null; readonly rowId: Field | null }
+/** Each statement asks for them several times, and most tables have neither. */
+const keyFields = new WeakMap<readonly Field[], KeyFields>()
+
+function keyFieldsOf(fields: readonly Field[]): KeyFields {
+  const known = keyFields.get(fields)
+  if (known !== undefined) return known
+  const found = {
+    shardKey: fields.find(({ isShardKey }) => isShardKey) ?? null,
+    rowId: fields.find(({ isRowId }) => isRowId) ?? null,
+  }
+  keyFields.set(fields, found)
+  return found
+}
+
 export function shardKeyOf({ fields }: Schema): Field | null {
-  return fields.find(({ isShardKey }) => isShardKey) ?? null
+  return keyFieldsOf(fields).shardKey
 }
 
 export function hasCompositeKey({ fields }: Schema): boolean {
-  return fields.some(({ isRowId }) => isRowId)
+  return keyFieldsOf(fields).rowId !== null
 }
 
 /** The field that the application knows as the ID. */
 export function idFieldOf(schema: Schema): Field {
-  return schema.fields.find(({ isRowId }) => isRowId) ?? primaryKeyOf(schema)
+  return keyFieldsOf(schema.fields).rowId ?? primaryKeyOf(schema)
 }
 
 /** Whether the field is part of a row's identity, and therefore immutable. */
@@ -108,6 +123,14 @@ export function valuesOfKeys(schema: Schema, keys: readonly unknown[]): string[]
 
 /** Also the number of the shard. */
 export function bucketOf(value: string): number {
-  const bytes = Buffer.from(value)
-  return hashOfBytes(bytes, 0, bytes.length) % BUCKET_COUNT
+  return hashOfText(value) % BUCKET_COUNT
+}
+
+const mutableSchemas = new WeakMap<Schema, Schema>()
+
+/** The fields that an update can change. */
+export function withoutKeyFields(schema: Schema): Schema {
+  if (!mutableSchemas.has(schema))
+    mutableSchemas.set(schema, { ...schema, fields: schema.fields.filter((field) => !isKeyField(field)) })
+  return mutableSchemas.get(schema) as Schema
 }

@@ -23,18 +23,22 @@ export function finishWithin<Result>(task: Task<Result | null>, stepsMax: number
 
 /** Calls `checkCancelled` before each further step. If it throws, so does the task. */
 export function* cancellable<Result>(task: Task<Result>, checkCancelled: () => void): Task<Result> {
-  let step = task.next()
-  while (step.done !== true) {
-    try {
-      yield
-      checkCancelled()
-    } catch (error) {
-      step = task.throw(error)
-      continue
+  try {
+    let step = task.next()
+    while (step.done !== true) {
+      try {
+        yield
+        checkCancelled()
+      } catch (error) {
+        step = task.throw(error)
+        continue
+      }
+      step = task.next()
     }
-    step = task.next()
+    return step.value
+  } finally {
+    task.return(undefined as Result)
   }
-  return step.value
 }
 
 /** Ends the task and returns null as soon as `isWanted` is false before a step. */
@@ -49,4 +53,10 @@ export function* runWhile<Result>(task: Task<Result | null>, isWanted: () => boo
   } finally {
     task.return(null)
   }
+}
+
+/** As `finishWithin`, but yields between the steps, and returns `otherwise` if the task needs more. */
+export function* withinSteps<Result>(task: Task<Result>, stepsMax: number, otherwise: Result): Task<Result> {
+  let steps = 0
+  return (yield* runWhile(task, () => steps++ < stepsMax)) ?? otherwise
 }

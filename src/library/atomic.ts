@@ -3,7 +3,6 @@
  * The node validates the rows and plans the commit.
  */
 
-import { isTypedArray } from 'node:util/types'
 import type { Argument, Id } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-types.ts'
@@ -13,11 +12,10 @@ import type { Check } from '../api/operations/atomic-operations.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
-import { needsCodec } from '../api/wire/clone-limits.ts'
-import { decodeValue, encodeValue } from '../api/wire/value-codec.ts'
 import type { InsertOptions, LimitOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { declaredFields } from './collections.ts'
+import { copyOf } from './copy-values.ts'
 import type { HandleTransport } from './handle-policy.ts'
 import { checkWrittenKey, decodeReply, encodeArgument, encodeCommand, refuseTtl } from './keys.ts'
 import { type Lease, leaseOf } from './queues/lease.ts'
@@ -193,17 +191,4 @@ export function nameOf(handle: Named, kind: string = 'collection'): string {
   const name: unknown = typeof handle === 'string' ? handle : (handle as { name: unknown } | null)?.name
   if (typeof name !== 'string') throw invalidArgument(`a ${kind} is given as its name or its handle`)
   return name
-}
-
-export function copyOf(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value
-  // Buffer overrides slice() with a version that does not copy.
-  if (isTypedArray(value)) return Uint8Array.prototype.slice.call(value)
-  // Much faster than a structured clone of a vector.
-  if (Array.isArray(value) && value.every((item) => typeof item === 'number')) return value.slice()
-  try {
-    return needsCodec(value) ? decodeValue(encodeValue(value)) : structuredClone(value)
-  } catch (error) {
-    throw invalidArgument(`a commit can contain only plain data: ${(error as Error).message}`)
-  }
 }

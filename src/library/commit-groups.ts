@@ -37,11 +37,15 @@ export class GroupBackoff {
       return null
     })
     const isCommitted = result?.kind === 'committed' && !result.isStale
-    if (!isCommitted) this.#left = this.#commits
-    this.#commits = isCommitted
+    this.record(isCommitted)
+    return isCommitted ? result : null
+  }
+
+  record(isSuccess: boolean): void {
+    if (!isSuccess) this.#left = this.#commits
+    this.#commits = isSuccess
       ? Math.max(BACKOFF_COMMITS_MIN, this.#commits / 2)
       : Math.min(BACKOFF_COMMITS_MAX, 2 * this.#commits)
-    return isCommitted ? result : null
   }
 }
 

@@ -11,6 +11,7 @@ import { createKeys } from './keys.ts'
 import { createMigrate } from './migrations/migrate.ts'
 import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
+import { ReadBatches } from './read-batches.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import { trace, traced } from './tracing.ts'
@@ -19,7 +20,12 @@ import type { Transport } from './transport.ts'
 import { guardOptions } from './unknown-options.ts'
 
 export function createDatabase(node: Transport, endpoints: Endpoints, policy: HandlePolicy): Database {
-  const transport = Object.assign(batchAdds(orderCommits(node)), { policy })
+  const ordered = orderCommits(node)
+  const reads = new ReadBatches(ordered, node)
+  const transport = Object.assign(
+    batchAdds({ ...ordered, call: reads.call as Transport['call'], close: reads.close }),
+    { policy },
+  )
   const closing = new AbortController()
   // Disable the listener limit, because each subscription adds a listener.
   setMaxListeners(0, closing.signal)
@@ -45,7 +51,7 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
     collections: createCollections(transport),
     snapshots: traced('snapshots', guardOptions(policy, 'snapshots', createSnapshots(transport))),
     ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe' | 'transaction'>>('db', {
-      transaction: createTransactions(transport, keys),
+      transaction: createTransactions(transport, keys, reads),
       health: (options = {}) => readHealth(transport, options),
       backup: (options = {}) => transport.call('backup', options),
       publish: (channel, message) => keys.command('publish', channel, message) as Promise<number>,

@@ -1,8 +1,11 @@
 /** Builds the `RowChange` of each kind of write, for collection handles, commits and transactions. */
+
 import type { Filter, Row, RowKey } from '../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { isIncrement } from '../api/increment.ts'
 import type { ChangeOptions, ChangeResult, RowChange } from '../api/operations/write-operations.ts'
+import type { Amount } from '../collections/executor/increments.ts'
+import { setMember } from '../collections/values/stored-values.ts'
 import type { Declaration } from './declaration.ts'
 import type { HandlePolicy } from './handle-policy.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
@@ -36,31 +39,42 @@ export function rowChanges(
     return plain
   }
   return {
-    put: (method, rows, options) => [
-      method,
-      name,
-      converted(rows),
-      required,
-      method === 'Upsert' && strictFields !== null
-        ? { strictFields, ...optionsOf(options) }
-        : optionsOf(options),
-    ],
+    put(method, given, options) {
+      const rows = converted(given)
+      const own =
+        method === 'Upsert' && strictFields !== null
+          ? { strictFields, ...optionsOf(options) }
+          : optionsOf(options)
+      // The node needs the required names only to judge a missing value.
+      return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
+    },
     update(rows, given, options) {
       if (!isPlainObject(given)) throw invalidArgument('update() takes an object with the new values')
-      const entries = Object.entries(given)
-      const increments = entries.flatMap(([field, value]) =>
-        isIncrement(value) ? [[field, value.by] as const] : [],
-      )
-      const values =
-        increments.length === 0
-          ? given
-          : Object.fromEntries(entries.filter(([, value]) => !isIncrement(value)))
-      if (strictFields !== null) refuseUndeclared(Object.fromEntries(increments), strictFields)
-      const changes = converted([values])[0] as Row
-      return ['Update', name, selected(rows), required, { changes, increments, ...withLimit(options) }]
+      const increments: [string, Amount][] = []
+      const values: Row = {}
+      for (const field of Object.keys(given)) {
+        const value = given[field]
+        if (isIncrement(value)) increments.push([field, value.by])
+        else setMember(values, field, value)
+      }
+      if (strictFields !== null && increments.length > 0)
+        refuseUndeclared(Object.fromEntries(increments), strictFields)
+      const changes = converted([increments.length === 0 ? given : values])[0] as Row
+      return [
+        'Update',
+        name,
+        selected(rows),
+        Object.values(changes).includes(null) ? required : [],
+        { changes, increments, ...withLimit(options) },
+      ]
     },
     delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
   }
+}
+
+function hasValues(row: Row, names: readonly string[]): boolean {
+  for (const name of names) if ((row[name] ?? null) === null || !Object.hasOwn(row, name)) return false
+  return true
 }
 
 function refuseUndeclared(row: Row, declared: readonly string[]): void {

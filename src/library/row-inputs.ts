@@ -17,7 +17,8 @@ import { admitCopy } from './copy-admission.ts'
 /** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field, and may copy it. */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {
   if (!Array.isArray(rows)) throw invalidArgument('rows must be an array of objects')
-  let [bytes, admittedBytes] = [0, 0]
+  let bytes = 0
+  let admittedBytes = 0
   return Array.from(rows, (given: unknown, at) => {
     const row = toPlainData(given, `row ${at}`)
     if (!isPlainObject(row)) throw invalidArgument(`row ${at} is not an object`)
@@ -29,7 +30,7 @@ export function plainRows(rows: readonly object[], fields: readonly SchemaField[
       admitCopy(bytes)
       admittedBytes = bytes
     }
-    for (const name of Object.keys(row)) row[name] = convert(row[name])
+    for (const name of Object.keys(row)) if (typeof row[name] === 'object') row[name] = convert(row[name])
     return row
   })
 }
@@ -74,15 +75,17 @@ export function toPlainData<Value>(value: Value, what: string): Value {
 function plainValue(given: unknown, key: string, ancestors: unknown[]): unknown {
   if (typeof given !== 'object' || given === null || isTypedArray(given)) return given
   const { toJSON } = given as { readonly toJSON?: unknown }
+  if (toJSON === Date.prototype.toJSON && isDate(given)) return given
   const value: unknown = typeof toJSON === 'function' ? toJSON.call(given, key) : given
-  if (isDate(given) && value === Date.prototype.toJSON.call(given)) return given
+  if (value !== given && isDate(given) && value === Date.prototype.toJSON.call(given)) return given
   const isList = Array.isArray(value)
   if (isList ? value === given && value.every((item) => typeof item !== 'object') : !isPlainObject(value))
     return value
   if (ancestors.includes(value)) throw new TypeError('it is circular')
   ancestors.push(value)
   const copy = (isList ? Array.from(value) : { ...(value as Row) }) as Row
-  for (const name of Object.keys(copy)) copy[name] = plainValue(copy[name], name, ancestors)
+  for (const name of Object.keys(copy))
+    if (typeof copy[name] === 'object') copy[name] = plainValue(copy[name], name, ancestors)
   ancestors.pop()
   return copy
 }

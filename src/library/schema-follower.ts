@@ -52,11 +52,17 @@ export class SchemaFollower {
       selected?.includes('*') === false ? [] : this.#names.filter((name) => !Object.hasOwn(first, name))
     const mayCheck = missing.length > 0 && this.#checked.size < CHECKED_NAMES_MAX
     const unchecked = mayCheck ? Object.keys(first).filter((name) => !this.#checked.has(name)) : []
-    const hasNull = (name: string): boolean =>
-      rows.some((row) => row[name] === null) && !this.#history.relaxed.includes(name)
     this.#rename(rows, missing)
-    if (unchecked.length === 0 && !this.#required.some(hasNull)) return null
+    if (unchecked.length === 0 && !this.#hasUnexplainedNull(rows)) return null
     return this.#refresh(unchecked).then(() => this.#rename(rows, missing))
+  }
+
+  #hasUnexplainedNull(rows: readonly Row[]): boolean {
+    for (const row of rows)
+      for (const name in row)
+        if (row[name] === null && this.#required.includes(name) && !this.#history.relaxed.includes(name))
+          return true
+    return false
   }
 
   async #refresh(keys: readonly string[]): Promise<void> {

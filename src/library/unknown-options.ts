@@ -158,3 +158,14 @@ export function reportUnknown(
   const problem = isPlainObject(options) ? unknownOptionIn(what, options, known) : null
   if (problem !== null) policy.refuseOrWarn(problem)
 }
+
+/** The check that `guardOptions` adds to one method. */
+export function checkUnknownOptions(
+  policy: HandlePolicy,
+  kind: keyof Handles,
+  method: string,
+  args: readonly unknown[],
+): void {
+  for (const { name, position, known } of GUARDS.get(kind) ?? [])
+    if (name === method && args.length > position) reportUnknown(policy, `${name}()`, args[position], known)
+}

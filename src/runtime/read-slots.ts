@@ -8,6 +8,7 @@
  *
  *   request   a value (api/wire/value-codec.ts) of the type `Encoded`
  *   reply     f64 × 2: length of the rows, 1 for hits or 0 for rows; rows (collections/rows-codec.ts); f32 scores
+ *             or, for a program: f64 × 2: -1, unused; a value
  */
 import { Buffer } from 'node:buffer'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
@@ -46,6 +47,7 @@ export class ReadSlots {
     this.#bytes = Buffer.from(buffer)
     this.#numbers = new Float64Array(buffer)
     this.#encoder = new Encoder(this.#bytes)
+    this.#encoder.omitsUndefined = true
     this.#decoder = new Decoder(this.#bytes, { isPooled: true })
   }
 
@@ -74,6 +76,10 @@ export class ReadSlots {
 
   /** Returns false if the reply must travel as a message. */
   writeReply(slot: number, reply: ViewReply): boolean {
+    if (reply.kind === 'executed') {
+      this.#numbers[slot * SLOT_NUMBERS] = -1
+      return this.#encoder.encodeAt(reply, slot * SLOT_BYTES + HEADER_BYTES, (slot + 1) * SLOT_BYTES) !== null
+    }
     if (
       reply.plan !== undefined ||
       !(reply.kind === 'rows' || (reply.kind === 'hits' && reply.counts.length === 1))
@@ -95,6 +101,7 @@ export class ReadSlots {
   readReply(slot: number): ViewReply {
     const length = this.#numbers[slot * SLOT_NUMBERS] as number
     const start = slot * SLOT_BYTES + HEADER_BYTES
+    if (length < 0) return this.#decoder.decodeAt(start) as ViewReply
     const copy = pooledArray(Uint8Array, length)
     this.#bytes.copy(copy, 0, start, start + length)
     const rows = new EncodedRows(copy)

@@ -1,6 +1,7 @@
 /** Valid arguments for every operation of the library. The type checker requires an entry for a new operation. */
 
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
+import type { BatchedRead } from '../../src/api/operations/read-batches.ts'
 import type { RebuildOperations } from '../../src/api/operations/rebuild-operations.ts'
 import type { Operations } from '../../src/api/operations/table.ts'
 import type { Statements } from '../../src/api/operations/transaction-operations.ts'
@@ -39,6 +40,7 @@ export function sampleCalls(
     update: [collection, [1], { note: 'n' }],
     change: [['Update', collection, [1], [], { changes: {}, increments: [['views', 1]], returning: true }]],
     preview: [['Query', collection, 'get', [[1]]], [row], [2]],
+    readBatch: [batchedSamples(collection)],
     transact: [[], [['rpush', key, 'v']], [[['Upsert', collection, [row]], { digest: '' }]], {}],
     ...readSamples(key, collection),
     transactGroup: [[[[['rpush', key, 'v']], stagedSamples(collection)]]],
@@ -149,4 +151,12 @@ function alterSamples(collection: string) {
     setExpiry: [collection, null],
     fieldHistory: [collection],
   } satisfies { readonly [Name in keyof Operations]?: Parameters<Operations[Name]> }
+}
+
+function batchedSamples(collection: string): BatchedRead[] {
+  return [
+    ['get', collection, [1]],
+    ['count', collection, {}],
+    ['preview', ['Delete', collection, [1]], [], []],
+  ]
 }

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import type { AtomicOperation } from '../../../src/api/atomic-types.ts'
 import { increment } from '../../../src/api/increment.ts'
-import type { CommitRequest } from '../../../src/server/collections/service/atomic-commit.ts'
+import type { CommitRequest } from '../../../src/server/collections/commits/commit-request.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -102,7 +102,7 @@ test('a group of commits has the results of its members in call order, also afte
         name,
       )
       assert.deepEqual(
-        requests.map(({ isGroup }) => isGroup),
+        requests.map(({ mode }) => mode.kind === 'commitGroup'),
         [true, ...(name in ACCEPTED ? [] : builds.map(() => false))],
         name,
       )
@@ -176,7 +176,7 @@ test('a group completes its jobs together, and a lost lease fails only its own c
     loseNextReply()
     assert.deepEqual(await Promise.all([0, 1, 2].map(complete)), ['1,1', '1,2', '1,3'])
     assert.deepEqual(
-      requests.map(({ isGroup }) => isGroup),
+      requests.map(({ mode }) => mode.kind === 'commitGroup'),
       [true, true],
     )
     assert.deepEqual(await Promise.all([3, 3, 4, 5].map(complete)), ['1,4', 'leaseLost', '1,5', '1,6'])
@@ -209,7 +209,7 @@ test('with several data groups, only commits in one slot form a group', () =>
         loseNextReply()
         const results = await Promise.all(keys.map((key) => append('x')(db.atomic(), key).commit()))
         for (const result of results) assert.deepEqual(result, { ok: true, replies: [1] })
-        assert.equal(requests.filter(({ isGroup }) => !isGroup).length, singles)
+        assert.equal(requests.filter(({ mode }) => mode.kind === 'commit').length, singles)
       }
     },
   ))

@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
+import { Draft } from '../../../src/collections/executor/draft.ts'
+import type { ShardOutput } from '../../../src/collections/executor/program.ts'
 import { internalCommand } from '../../../src/redis/data-request.ts'
-import { RESERVED_KEYS_HEADER } from '../../../src/server/collections/service/auto-ids.ts'
-import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
-import { StagedRows } from '../../../src/server/collections/service/staged-rows.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { RESERVED_KEYS_HEADER } from '../../../src/server/collections/statements/auto-ids.ts'
+import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { StoredCounts } from '../../../src/server/collections/stored-counts.ts'
 import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
@@ -18,11 +19,15 @@ const VIOLATION = { code: 'uniqueViolation' }
 
 /** Runs `interfere` after the next write has been planned, and before it is proposed. */
 function beforeNextWrite({ mock }: TestContext, interfere: () => Promise<unknown>): void {
-  const spy = mock.method(ShardDraft.prototype, 'toWrite', async function (this: ShardDraft) {
-    spy.mock.restore()
-    await interfere()
-    return this.toWrite()
-  })
+  const spy = mock.method(
+    ShardAttempt.prototype,
+    'toWrite',
+    async function (this: ShardAttempt, output: ShardOutput) {
+      spy.mock.restore()
+      await interfere()
+      return this.toWrite(output)
+    },
+  )
 }
 
 test('a retry after a lost reply gets the original result, and does not collide with itself', () =>
@@ -88,7 +93,7 @@ test('queued updates of one row share a write, and each applies once with its ow
     const burst = async () => new Set(await Promise.all(Array.from({ length: 20 }, add)))
     const after = (last: number, length = 20) =>
       new Set<unknown>(Array.from({ length }, (_, at) => last + 1 + at))
-    const writes = mock.method(ShardDraft.prototype, 'toWrite')
+    const writes = mock.method(ShardAttempt.prototype, 'toWrite')
     assert.deepEqual(await burst(), after(0))
     assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
     loseNextReply()
@@ -144,16 +149,12 @@ test('an update keeps a field that is added and set just before it reads the row
   runConnected({ seed: 'before the read', nodes: 1, node }, async ({ connect }) => {
     const [db, other] = [await connect(), await connect()]
     const rows = await db.collections.create('rows', COUNTERS)
-    const spy = mock.method(
-      ShardDraft.prototype,
-      'read',
-      async function (this: ShardDraft, ...args: Parameters<ShardDraft['read']>) {
-        spy.mock.restore()
-        const wider = await other.collections.create('rows', { schema: { n: 'integer', note: 'string?' } })
-        await wider.upsert([{ id: 1, n: 1, note: 'set' }])
-        return this.read(...args)
-      },
-    )
+    const spy = mock.method(ShardAttempt.prototype, 'begin', async function (this: ShardAttempt) {
+      spy.mock.restore()
+      const wider = await other.collections.create('rows', { schema: { n: 'integer', note: 'string?' } })
+      await wider.upsert([{ id: 1, n: 1, note: 'set' }])
+      return this.begin()
+    })
     await rows.update([1], { n: 2 })
     assert.deepEqual(await db.collections.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
   }))
@@ -235,7 +236,7 @@ test('a pipelined commit that races a new constraint succeeds or violates it', (
     await assert.rejects(race(2), VIOLATION)
     await same.dropIndex('n')
     // As a gateway that has not learnt of the constraint when it sends the commit.
-    t.mock.getter(ShardDraft.prototype, 'lacksConstraint', () => false)
+    t.mock.getter(ShardAttempt.prototype, 'lacksConstraint', () => false)
     beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
     await db
       .atomic()
@@ -277,7 +278,7 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
     const schema = { n: 'integer', name: 'string', size: 'number?' } as const
     const rows = await db.collections.create('rows', { schema, unique: [['name', 'size']] })
     await rows.insert([-1, -2, -3, -4].map((id) => ({ id, n: 0, name: 'old' })))
-    const reads = mock.method(StagedRows.prototype, 'rows')
+    const reads = mock.method(Draft.prototype, 'isVisible')
     const ignore = { onConflict: 'ignore' } as const
     await db.transaction(async (tx) => {
       assert.equal(tx.attempt, 1)
@@ -303,7 +304,7 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
       assert.deepEqual(await own.query({ where, limit: 1, fields: ['n'] }), [{ id: -1, n: 0 }])
       assert.deepEqual([await own.count({ where }), await own.count({ where: { n: { gt: 0 } } })], [1, 40])
     })
-    const count = reads.mock.calls.reduce((sum, call) => sum + call.arguments[0].length, 0)
+    const count = reads.mock.callCount()
     assert(count < 15 * 40, `${count} staged rows were read`)
   }))
 

@@ -240,7 +240,7 @@ test('a delete that precedes the snapshot of a short load is counted', ({ mock }
     assert.equal(await rows.delete([1, 2]), 1)
   }))
 
-test('a commit is not split if its alias switches between the lookups of two changes', ({ mock }) =>
+test('a commit is not split if its alias switches while it reads the catalog', ({ mock }) =>
   runConnected({ seed: 'split', nodes: 1, node }, async ({ connect }) => {
     const [db, { collections }] = [await connect(), await connect()]
     const [old, next] = [await collections.create('old', {}), await collections.create('next', {})]
@@ -249,7 +249,7 @@ test('a commit is not split if its alias switches between the lookups of two cha
     read.mock.mockImplementationOnce(async function (this: CollectionCatalog) {
       await collections.setAlias('live', 'next')
       return this.read()
-    }, 1)
+    })
     await db
       .atomic()
       .upsertRows('live', [{ id: 1 }])

@@ -4,10 +4,10 @@ import { test } from 'node:test'
 import type { Migration } from '../../../src/api/migration-types.ts'
 import { rowSource } from '../../../src/api/operations/row-encoding.ts'
 import { ShardView } from '../../../src/collections/view/shard-view.ts'
-import { writeOnce } from '../../../src/server/collections/service/write-once.ts'
-import { insertRows } from '../../../src/server/collections/service/write-rows.ts'
+import { writeOnce } from '../../../src/server/collections/commits/write-once.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { insertRows } from '../../../src/server/collections/statements/write-rows.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
 import { createRequest } from '../../workloads/row-messages.ts'
@@ -37,11 +37,11 @@ test('a read that overlaps a first default returns no newer row by the older sch
     await rows.insert([{ id: 1, b: 1 }])
     await rows.count()
     const resumed = Promise.withResolvers<void>()
-    mock.method(ShardReader.prototype, 'ask').mock.mockImplementationOnce(function (
+    mock.method(ShardReader.prototype, 'run').mock.mockImplementationOnce(function (
       this: ShardReader,
       ...args
     ) {
-      return resumed.promise.then(() => this.ask(...args))
+      return resumed.promise.then(() => this.run(...args))
     })
     const read = db.collections.get('rows').get([1, 2])
     await wait(200)

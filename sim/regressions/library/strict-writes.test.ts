@@ -1,7 +1,9 @@
 /** Strict upserts and writes with a limit, when a request stalls or its reply is lost. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
+import type { ShardOutput } from '../../../src/collections/executor/program.ts'
+import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
@@ -14,10 +16,14 @@ test('a stalled strict upsert keeps a field that is added and set meanwhile', ({
     const older = await strict.collections.create('users', OLDER)
     await older.insert([{ id: 1, email: 'a' }])
     const resumed = Promise.withResolvers<void>()
-    const stalled = mock.method(ShardDraft.prototype, 'toWrite', async function (this: ShardDraft) {
-      stalled.mock.restore()
-      return (await Promise.all([this.toWrite(), resumed.promise]))[0]
-    })
+    const stalled = mock.method(
+      ShardAttempt.prototype,
+      'toWrite',
+      async function (this: ShardAttempt, output: ShardOutput) {
+        stalled.mock.restore()
+        return (await Promise.all([this.toWrite(output), resumed.promise]))[0]
+      },
+    )
     const written = older.upsert([{ id: 1, email: 'b' }])
     await wait(100)
     const newer = await collections.create('users', NEWER)

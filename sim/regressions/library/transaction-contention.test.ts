@@ -1,10 +1,12 @@
 /** Transactions delay only the writes that can affect them, and none starves (docs/guide/transactions.md). */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
+import type { ShardOutput } from '../../../src/collections/executor/program.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
-import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
+import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
@@ -105,10 +107,10 @@ test('a filter conflicts with a concurrent row only if the row can match it', ({
     const race = async (where: object, row: object): Promise<{ count: number; plans: number }> => {
       const rows = other.collections.get('extra' in row ? 'loose' : 'rows')
       await rows.delete([1, 2])
-      const writes = mock.method(ShardDraft.prototype, 'toWrite')
-      writes.mock.mockImplementationOnce(async function (this: ShardDraft) {
+      const writes = mock.method(ShardAttempt.prototype, 'toWrite')
+      writes.mock.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
         await rows.upsert([{ id: 1, ...row }])
-        const write = await this.toWrite()
+        const write = await this.toWrite(output)
         writes.mock.resetCalls()
         return write
       })

@@ -1,15 +1,17 @@
 /** Staged writes, read guards and groups of transactions (docs/internals/design/transactions.md). */
+
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database, Transaction } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { TransactionCollection } from '../../../src/api/transaction-types.ts'
 import type { Hello } from '../../../src/api/wire/protocol.ts'
+import type { ShardOutput } from '../../../src/collections/executor/program.ts'
 import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
-import { CommitPlan } from '../../../src/server/collections/service/commit-plan.ts'
-import { ShardDraft } from '../../../src/server/collections/service/shard-draft.ts'
+import { LeasedReader } from '../../../src/server/collections/service/leased-reader.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
 import { createSimClock } from '../../world/clock.ts'
@@ -18,10 +20,11 @@ import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 type Body = (rows: TransactionCollection<Collection>, tx: Transaction) => Promise<unknown>
 type Scenario = ConnectScenario & {
   readonly db: Database
+  readonly hasViews: boolean
   /** The table through another handle. */
   readonly outside: Collection
   readonly run: (body: Body) => Promise<unknown>
-  /** Ends the first attempts at once, behind a commit in flight, so that they form one group. Yields results and error codes. */
+  /** Ends the first attempts at once, so that they form one group. Yields results and error codes. */
   readonly group: (bodies: readonly Body[], beforeCommit?: () => unknown) => Promise<unknown[]>
   /** The operations that were sent since the last call. */
   readonly sent: () => string[]
@@ -40,48 +43,50 @@ function scenario(
   script: (scenario: Scenario, t: TestContext) => Promise<void>,
   connectHandle = ({ connect }: ConnectScenario, _t: TestContext): Promise<Database> => connect(),
 ): void {
-  test(title, (t) =>
-    runConnected(
-      { seed: title, nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } },
-      async (connected) => {
-        const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
-        const db = await connectHandle(connected, t)
-        const outside = (await connected.connect()).collections.get('rows')
-        await db.collections.create('rows', TABLE)
-        const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.collection('rows'), tx))
-        await run(async (rows) => {
-          await rows.insert([0, 1, 2, 3, 4].map((id) => ({ id, n: 0 })))
-          await rows.update([0], { n: 1 })
-          await rows.delete([0])
-        })
-        const sent = (): string[] => {
-          const names = calls.calls.map(({ arguments: [name] }) => name as string)
-          calls.resetCalls()
-          return names
-        }
-        const group: Scenario['group'] = async (bodies, beforeCommit) => {
-          const gate = Promise.withResolvers<void>()
-          const results: Promise<unknown>[] = []
-          for (const body of [(rows) => rows.get([0]), ...bodies] satisfies Body[]) {
-            results.push(
-              run((rows, tx) => body(rows, tx).then((result) => gate.promise.then(() => result))).catch(
-                codeOf,
-              ),
-            )
-            await connected.wait(50)
+  // A gateway without views executes the statements itself, and guards every read.
+  for (const hasViews of [true, false])
+    test(`${title} (${hasViews ? 'beside the views' : 'on the gateway'})`, (t) =>
+      runConnected(
+        { seed: title, nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } },
+        async (connected) => {
+          if (!hasViews) t.mock.method(ShardReader.prototype, 'run', async () => null)
+          const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
+          const db = await connectHandle(connected, t)
+          const outside = (await connected.connect()).collections.get('rows')
+          await db.collections.create('rows', TABLE)
+          const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.collection('rows'), tx))
+          await run(async (rows) => {
+            await rows.insert([0, 1, 2, 3, 4].map((id) => ({ id, n: 0 })))
+            await rows.update([0], { n: 1 })
+            await rows.delete([0])
+          })
+          const sent = (): string[] => {
+            const names = calls.calls.map(({ arguments: [name] }) => name as string)
+            calls.resetCalls()
+            return names
           }
-          await beforeCommit?.()
+          const group: Scenario['group'] = async (bodies, beforeCommit) => {
+            const gate = Promise.withResolvers<void>()
+            const results: Promise<unknown>[] = []
+            for (const body of bodies) {
+              results.push(
+                run((rows, tx) => body(rows, tx).then((result) => gate.promise.then(() => result))).catch(
+                  codeOf,
+                ),
+              )
+              await connected.wait(50)
+            }
+            await beforeCommit?.()
+            sent()
+            gate.resolve()
+            return Promise.all(results)
+          }
+          const values = async (): Promise<unknown[]> =>
+            (await outside.query({ limit: 100 })).map((row) => row['n'])
           sent()
-          gate.resolve()
-          return (await Promise.all(results)).slice(1)
-        }
-        const values = async (): Promise<unknown[]> =>
-          (await outside.query({ limit: 100 })).map((row) => row['n'])
-        sent()
-        await script({ ...connected, db, outside, run, group, sent, values }, t)
-      },
-    ),
-  )
+          await script({ ...connected, db, outside, run, group, sent, values, hasViews }, t)
+        },
+      ))
 }
 
 /** Reads a row and writes it back. Resolves with the number of the attempt. */
@@ -94,22 +99,20 @@ function addTo(id: number): Body {
 }
 
 /** Runs `interfere` after a commit has been planned, and before it is proposed. */
-function beforeWrite({ mock }: TestContext, interfere: () => unknown, skipped = 0): void {
-  const spy = mock.method(ShardDraft.prototype, 'toWrite').mock
-  spy.mockImplementationOnce(async function (this: ShardDraft) {
+function beforeWrite({ mock }: TestContext, interfere: () => unknown): void {
+  const spy = mock.method(ShardAttempt.prototype, 'toWrite').mock
+  spy.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
     spy.restore()
     await interfere()
-    return this.toWrite()
-  }, skipped)
+    return this.toWrite(output)
+  })
 }
 
 scenario(
-  'writes with a known result need no round trip, and no statement executes twice',
-  async ({ run, sent, values }, t) => {
-    const [executions, reads] = [
-      t.mock.method(CommitPlan.prototype, 'prepare'),
-      t.mock.method(ShardReader.prototype, 'askAt'),
-    ]
+  'writes with a known result need no round trip, and the commit is one program',
+  async ({ run, sent, values, hasViews }, t) => {
+    const executions = t.mock.method(LeasedReader.prototype, 'run')
+    const reads = t.mock.method(ShardReader.prototype, 'askAt')
     const results = await run(async (rows) => {
       await rows.query({ where: { n: 0 } })
       const updates = [3, 1, 2].map((id) => rows.update([id], { n: increment(10 * id), ratio: id }))
@@ -122,8 +125,8 @@ scenario(
         ['preview', 'transact'],
       ],
     )
-    // The three updates execute as one statement, and share one read with the delete.
-    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], [3, 2])
+    // On the gateway, the commit skips the query, and the four writes share one read.
+    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], [2, hasViews ? 0 : 2])
     assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['transact']])
     assert.deepEqual(await values(), [10, 20, 30, 5])
   },
@@ -179,7 +182,7 @@ scenario('reads that start together are sent together', async ({ run, sent }) =>
   await run(async (rows) => {
     const reads = [rows.get([1]), rows.get([2]), rows.count()]
     await reads[0]
-    assert.equal(sent().length, 3)
+    assert.equal(sent()[0], 'readBatch')
     await Promise.all(reads)
   })
 })
@@ -339,7 +342,7 @@ scenario(
     assert.deepEqual(await group([1, 1, 2].map(member)), [1, 2, 1])
     assert.deepEqual(
       sent().filter((name) => name !== 'preview'),
-      ['transact', 'transactGroup', 'transact'],
+      ['transactGroup', 'transact'],
     )
     assert.deepEqual([await values(), await db.keys.get('commits')], [[2, 1, 0, 3], '3'])
   },
@@ -348,7 +351,7 @@ scenario(
 scenario(
   'a group whose reply is lost applies once, and reports the same stale members',
   async ({ group, values, loseNextReply }, t) => {
-    assert.deepEqual(await group([1, 1, 2].map(addTo), () => beforeWrite(t, loseNextReply, 1)), [1, 2, 1])
+    assert.deepEqual(await group([1, 1, 2].map(addTo), () => beforeWrite(t, loseNextReply)), [1, 2, 1])
     assert.deepEqual(await values(), [2, 1, 0, 0])
   },
 )
@@ -423,7 +426,7 @@ function connectBeforeUpgrade({ connect }: ConnectScenario, { mock }: TestContex
 scenario(
   'a handle that connected before a rolling upgrade retries a group whose reply is lost',
   async ({ group, values, loseNextReply }, t) => {
-    assert.deepEqual(await group([1, 2].map(addTo), () => beforeWrite(t, loseNextReply, 1)), [1, 1])
+    assert.deepEqual(await group([1, 2].map(addTo), () => beforeWrite(t, loseNextReply)), [1, 1])
     assert.deepEqual(await values(), [1, 1, 0, 0])
   },
   connectBeforeUpgrade,
@@ -460,7 +463,7 @@ scenario(
   async ({ cluster, group, values, loseNextReply }, t) => {
     const counting: Body = (rows, tx) => addTo(1)(rows, tx).then(() => tx.command('incr', 'count'))
     const revoke = (): Promise<void> => setUser(cluster, 'revoking', '-incr').then(loseNextReply)
-    const results = await group([counting, addTo(2)], () => beforeWrite(t, revoke, 1))
+    const results = await group([counting, addTo(2)], () => beforeWrite(t, revoke))
     assert.deepEqual(await values(), [1, 1, 0, 0])
     assert.deepEqual(results, ['outcomeUnknown', 'outcomeUnknown'])
   },

@@ -5,22 +5,20 @@ import { ABSENT_REVISION } from '../../kv/atomic-outcome.ts'
 import type { WatchedKey } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
-import {
-  type ParsedCommand,
-  type ParsedTransaction,
-  type ReservedPosition,
-} from '../../redis/data-request.ts'
-import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
-import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
-import type { MemberTargets } from '../../server/collections/service/observe-commit.ts'
+import type { ParsedCommand, ParsedTransaction, ReservedPosition } from '../../redis/data-request.ts'
+import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
+import type {
+  CommitMode,
+  CommitRequest,
+  MemberTargets,
+} from '../../server/collections/commits/commit-request.ts'
 import { invalidArgument } from '../arguments.ts'
-import { hasCommitResult } from '../write-arguments.ts'
 import type { OperationContext } from './context.ts'
 import { joinChanges } from './join-changes.ts'
 import { parseCommand, resolveCommand } from './key-operations.ts'
 import { readRevision } from './read-revision.ts'
 import { sizeOf } from './value-size.ts'
-import { type RowChange, requestOf, resultOf } from './write-operations.ts'
+import { type RowChange, requestOf } from './write-operations.ts'
 
 export type Check = readonly [key: ByteString, revision: number | null]
 
@@ -65,22 +63,22 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if ('kind' in parsed) return parsed
       const { collections } = context
       const joined = isGroup === true ? joinChanges(changes) : null
-      const rows = (joined?.changes ?? changes).map((change): RowRequest => {
-        const request = requestOf(collections, change, { kind: 'commit' })
-        if (!hasCommitResult(change)) return request
-        return { output: (collection, changed) => resultOf(change, collection, changed), ...request }
-      })
+      const rows = (joined?.changes ?? changes).map((change) =>
+        requestOf(collections, change, { kind: 'commit' }),
+      )
       const hasFilter = changes.some(
         ([method, , selection]) => method === 'Insert' || !Array.isArray(selection),
       )
       const bytes = sizeOf([given, changes])
-      const listMembers = joined === null ? undefined : () => membersOf(parsed.commands, changes, sizes)
+      const mode: CommitMode =
+        joined === null
+          ? { kind: 'commit' }
+          : { kind: 'commitGroup', listMembers: () => membersOf(parsed.commands, changes, sizes) }
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
         const commit = {
           rows,
           hasFilter,
-          isGroup: joined !== null,
-          listMembers,
+          mode,
           tag: requestId,
           position,
           ...parsed,

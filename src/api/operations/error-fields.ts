@@ -1,9 +1,9 @@
 /** Converts what an operation throws to the fields of a `HoldfastError`. */
 
 import { toStorageError } from '../../base/errors/errors.ts'
+import { Rejection } from '../../collections/executor/rejection.ts'
 import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
-import { Rejection } from '../../server/collections/service/mutation.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {

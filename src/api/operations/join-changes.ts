@@ -3,7 +3,7 @@
  * This reorders changes to different names, so the planner refuses a group in which two names have one target.
  */
 
-import type { CommitResult } from '../../server/collections/service/atomic-commit.ts'
+import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
 import type { Id, Row } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
 import { hasCommitResult, partsOf } from '../write-arguments.ts'

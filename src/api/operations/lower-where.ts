@@ -52,7 +52,8 @@ export function lowerWhere(schema: Schema, where: unknown): Filter {
 
 /** Resolves a field, a key of the dynamic field or a JSON path. `what` names the option in errors. */
 export function resolveName(schema: Schema, name: string, what: string): ReturnType<typeof resolveFieldPath> {
-  const [field, dynamic] = [fieldNamed(schema, name), dynamicFieldOf(schema)]
+  const field = fieldNamed(schema, name)
+  const dynamic = dynamicFieldOf(schema)
   if (field !== null) return { field, path: [] }
   if (name.includes('['))
     return resolveFieldPath(schema, name, (reason) => invalidArgument(`${what} ${reason}`))
@@ -199,7 +200,8 @@ class Lowering {
     requireString(target, what)
     const wanted = scalar('string', value, what) as string
     if (target.ignoresCase) return this.#call('$caseless', target.text, this.#bind([wanted]), `"${mode}"`)
-    const [before, after] = [mode === 'startsWith' ? '' : '%', mode === 'endsWith' ? '' : '%']
+    const before = mode === 'startsWith' ? '' : '%'
+    const after = mode === 'endsWith' ? '' : '%'
     return `${target.text} like ${this.#bind(before + wanted.replace(/[%_\\]/g, '\\$&') + after)}`
   }
 

@@ -2,6 +2,7 @@
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
 import { checkName } from '../../collections/request/schema-rules.ts'
+import { changeReceipt } from '../../server/collections/commits/request-tags.ts'
 import {
   type Call,
   callerRights,
@@ -9,7 +10,6 @@ import {
   nameOf,
   requireVersion,
 } from '../../server/collections/service/call.ts'
-import { changeReceipt } from '../../server/collections/service/request-tags.ts'
 import type { Collections } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import type { ServiceClient } from './service-client.ts'

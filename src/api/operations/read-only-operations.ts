@@ -1,4 +1,6 @@
 /** The gateway's side of a read-only transaction. One replica holds its snapshot (read-snapshots.ts), and any node serves its calls. */
+
+import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type Collection, collectionWithId } from '../../collections/catalog/collections.ts'
@@ -6,6 +8,7 @@ import { primaryKeyOf, type ScalarValue } from '../../collections/schema.ts'
 import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
 import { crossShardError } from '../../collections/shard-rule.ts'
 import { bucketOf, type ShardValues } from '../../collections/sharding.ts'
+import { cellsIn } from '../../collections/values/cells.ts'
 import { randomHex } from '../../env/random.ts'
 import { fingerprintOf } from '../../server/collections/read-snapshots.ts'
 import {
@@ -15,8 +18,12 @@ import {
   requireVersion,
 } from '../../server/collections/service/call.ts'
 import { requireLoaded } from '../../server/collections/service/read-rows.ts'
-import { scalarsOf } from '../../server/collections/service/staged-rows.ts'
-import { SNAPSHOT_LOST, type SnapshotUse, type ViewRequest } from '../../server/collections/view-messages.ts'
+import {
+  SNAPSHOT_LOST,
+  type SnapshotUse,
+  type ViewReply,
+  type ViewRequest,
+} from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
 import { valuesOfRead } from './read-options.ts'
@@ -147,7 +154,7 @@ function snapshotReader(
 ): Call['reader'] {
   const { reader, router, signal } = call
   const first = firstShard(call, token)
-  const ask: Call['reader']['ask'] = async (shard, request) => {
+  const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
     if (token.expectsGroups !== true)
       call.crossSlotCalls.observe([
         { collection: token.name, shard: first },
@@ -167,15 +174,21 @@ function snapshotReader(
       throw storageError('transactionExpired', { message: reply.message })
     return reply
   }
-  // Row operations use no other method.
-  return { ask } as Call['reader']
+  // The snapshot fixes the sequence, and only its holder can read it.
+  return {
+    ask,
+    askAt: ask,
+    nextSequence: async () => 1,
+    run: async () => null,
+    countDeleted: async () => null,
+  }
 }
 
 /** A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index. */
 function withoutKeyLookup({ schema }: Collection, request: ViewRequest): ViewRequest {
   if (request.kind !== 'keys') return request
   const { keys, ...rest } = request
-  const values = new Map([['ids', scalarsOf(keys) as ScalarValue[]]])
+  const values = new Map([['ids', cellsIn(primaryKeyOf(schema), keys) as ScalarValue[]]])
   const choice = { expression: `${primaryKeyOf(schema).name} in {ids}`, values, partitions: null }
   return { ...rest, kind: 'query', choice, limit: Math.max(1, keys.length) }
 }

@@ -1,10 +1,6 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
 
-import { Buffer } from 'node:buffer'
 import { isDate } from 'node:util/types'
-import type { Column } from '../../collections/column.ts'
-import { gatherColumn } from '../../collections/gather-rows.ts'
-import { pooledArray } from '../../collections/pooled-array.ts'
 import {
   type Filter as BoundFilter,
   checkValueName,
@@ -14,10 +10,10 @@ import {
 import { DataType, primaryKeyOf, type Schema } from '../../collections/schema.ts'
 import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
+import type { Key } from '../../collections/values/cells.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
-import { compareKeys, lowestKeys } from '../../collections/view/key-order.ts'
-import { valuesOfFilter } from '../../server/collections/service/shard-routing.ts'
-import { scalarsOf } from '../../server/collections/service/staged-rows.ts'
+import type { RowsNamed } from '../../server/collections/statements/select-rows.ts'
+import { valuesOfFilter } from '../../server/collections/statements/shard-routing.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { toJsonText } from '../json-text.ts'
@@ -83,36 +79,20 @@ export function byIds(schema: Schema, ids: readonly Id[]): Filter {
   return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids: ids.filter(isEncodable) } }
 }
 
-/** The distinct keys in ascending order, without those that no row can have. */
-export function sortedKeys(schema: Schema, ids: readonly Id[]): Column {
+/** Selects rows by their stored primary keys. `keys` omits those that no row can have. */
+export function namedRows(schema: Schema, ids: readonly Id[]): Required<RowsNamed> {
   checkIds(schema, ids)
-  const keys =
-    primaryKeyOf(schema).type === DataType.int64 ? integerKeys(ids) : textKeys(ids.filter(isEncodable))
-  if (keys.length < 2) return keys
-  const order = lowestKeys(keys, keys.length)
-  return gatherColumn(
-    keys,
-    order.filter((row, at) => at === 0 || compareKeys(keys, row, order[at - 1] as number) !== 0),
-  )
-}
-
-function integerKeys(ids: readonly Id[]): Column {
-  const valid = ids.filter((id) => isInt64(id) || (Number.isInteger(id) && isInt64(BigInt(id))))
-  const values = pooledArray(BigInt64Array, valid.length)
-  for (const [at, id] of valid.entries()) values[at] = BigInt(id)
-  return { kind: 'longs', length: valid.length, validity: null, values }
-}
-
-function textKeys(ids: readonly Id[]): Column {
-  const texts = ids.map((id) => withoutDate(id, 'an ID') as string)
-  const offsets = pooledArray(Int32Array, texts.length + 1)
-  const values = Buffer.allocUnsafe(texts.reduce((sum, text) => sum + Buffer.byteLength(text), 0))
-  let end = 0
-  for (const [at, text] of texts.entries()) {
-    end += values.write(text, end)
-    offsets[at + 1] = end
+  const keys: Key[] = []
+  for (const given of ids) {
+    const id = withoutDate(given, 'an ID') as Id
+    // Adding 0 normalises -0.
+    if (Number.isSafeInteger(id)) keys.push((id as number) + 0)
+    else if (typeof id === 'string') {
+      if (id.isWellFormed()) keys.push(id)
+    } else if ((typeof id === 'bigint' || Number.isInteger(id)) && isInt64(BigInt(id)))
+      keys.push(narrow(BigInt(id)))
   }
-  return { kind: 'texts', length: texts.length, validity: null, offsets, values }
+  return { expression: `${primaryKeyOf(schema).name} in {ids}`, values: new Map().set('ids', keys), keys }
 }
 
 function checkIds(schema: Schema, ids: readonly Id[]): void {
@@ -129,11 +109,14 @@ function checkIds(schema: Schema, ids: readonly Id[]): void {
 }
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */
-export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[] | Matching): BoundFilter {
+export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[] | Matching): RowsNamed {
   if (Array.isArray(rows)) {
     const ids = storedIds(schema, rows)
     refuseIllFormedIds(ids)
-    return bindValues(byIds(schema, ids))
+    // The request tag covers any other ID as it was given.
+    return ids.every((id) => typeof id === 'string' || isInt64(id))
+      ? namedRows(schema, ids)
+      : bindValues(byIds(schema, ids))
   }
   checkOptions(what, rows, FILTER_OPTIONS)
   const filter = filterOf(schema, rows as Matching)
@@ -152,7 +135,7 @@ export function valuesOfRead(schema: Schema, operation: string, args: readonly u
   if (operation !== 'get')
     return isPlainObject(selection) ? valuesOfFilter(schema, filterOf(schema, selection)) : []
   const ids = storedIds(schema, selection as RowKey[])
-  return [...new Set(valuesOfKeys(schema, scalarsOf(sortedKeys(schema, ids))))]
+  return [...new Set(valuesOfKeys(schema, namedRows(schema, ids).keys))]
 }
 
 /** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */

@@ -22,7 +22,6 @@ import { shardId } from '../../collections/shard/shard-records.ts'
 import { FenceLevel } from '../../collections/shard/write-fence.ts'
 import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
-import { AUTO_ID_MIN_LIMIT, floorOf } from '../../server/collections/service/auto-ids.ts'
 import {
   type Action,
   type Call,
@@ -31,8 +30,9 @@ import {
   requireVersion,
 } from '../../server/collections/service/call.ts'
 import { creationOf } from '../../server/collections/service/define-collections.ts'
-import { shardNumbers } from '../../server/collections/service/mutation.ts'
 import { requireLoaded } from '../../server/collections/service/read-rows.ts'
+import { AUTO_ID_MIN_LIMIT, floorOf } from '../../server/collections/statements/auto-ids.ts'
+import { shardNumbers } from '../../server/collections/statements/shard-routing.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import {

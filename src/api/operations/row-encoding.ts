@@ -1,5 +1,5 @@
 /**
- * Converts JavaScript rows to columns. The conversion code is shared with the REST API and `holdfast
+ * Converts JavaScript rows to cells, or many rows to columns. The conversion code is shared with the REST API and `holdfast
  * import`, which also accept lossless coercions, such as "7" for an integer. In application code those indicate bugs, so
  * this module rejects them.
  */
@@ -7,13 +7,12 @@
 import { Buffer } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { isDate, isTypedArray, isUint8Array } from 'node:util/types'
-import type { Column, Rows } from '../../collections/column.ts'
-import { DEFAULT_BYTES_MAX, fillNulls } from '../../collections/missing-values.ts'
+import { DEFAULT_BYTES_MAX } from '../../collections/missing-values.ts'
 import {
+  acceptsNull,
   DataType,
   dynamicFieldOf,
   type Field,
-  fieldNamed,
   isDropped,
   isVector,
   namesOf,
@@ -24,15 +23,51 @@ import {
 } from '../../collections/schema.ts'
 import { isKeyField } from '../../collections/sharding.ts'
 import { typeName } from '../../collections/type-names.ts'
+import {
+  checkRowCount,
+  requireNullable,
+  requireWritable,
+  takesDefault,
+  type WriteRules,
+  withinSizeLimit,
+} from '../../collections/values/assemble-rows.ts'
 import { BadValue, showValue } from '../../collections/values/bad-value.ts'
+import { type Cell, defaultCell } from '../../collections/values/cells.ts'
+import { narrow } from '../../collections/values/exact-json.ts'
+import { checkJson } from '../../collections/values/json-values.ts'
+import {
+  blockBytes,
+  CELL_ROWS_MAX,
+  hasField,
+  slotOfField,
+  toRows,
+} from '../../collections/values/row-block.ts'
 import { type Scalar, toScalar } from '../../collections/values/scalar-values.ts'
 import { parseTimestamp } from '../../collections/values/timestamps.ts'
-import { rowsFromValues } from '../../collections/values/value-columns.ts'
 import { vectorToBytes } from '../../collections/values/vector-values.ts'
-import type { RowSource } from '../../server/collections/service/write-rows.ts'
+import type { RowSource } from '../../server/collections/statements/write-rows.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { toJsonText } from '../json-text.ts'
+
+/** Larger rows become columns at once, which their request tag and their record batches share. */
+const CELL_BYTES_MAX = 64 * 1024
+const UTF8_BYTES_PER_CHAR_MAX = 3
+
+/** The names and former names of a schema's fields. The collection itself stores no row without a value in the `nonEmpty` ones. */
+type Names = {
+  readonly names: ReadonlySet<string>
+  readonly nonEmpty: ReadonlySet<string>
+  readonly hasDynamic: boolean
+}
+type Target = {
+  readonly schema: Schema
+  readonly field: Field
+  readonly rules: WriteRules
+  readonly required: readonly string[]
+}
+
+const knownNames = new WeakMap<Schema, Names>()
 
 /**
  * Omits the columns that have no value, unless a partial write sets them to null. `required` names the fields that the caller's
@@ -42,41 +77,110 @@ export function rowSource(rows: readonly Row[], required: readonly string[] = []
   if (!Array.isArray(required) || !required.every((name) => typeof name === 'string'))
     throw invalidArgument('the required fields must be an array of names')
   return (schema, rules) => {
-    for (const name of new Set(required))
-      if (mayBeEmpty(schema, name)) requireValues(rows, name, rules.isPartial === true)
-    const extras = extraFields(schema, rows)
-    const omissions = new Map<Field, (row: number) => boolean>()
-    const given = new Map<number, (Scalar | null)[]>()
+    const { isPartial } = rules
+    const { length: count } = rows
+    const { names, nonEmpty, hasDynamic } = namesIn(schema)
+    for (const name of required)
+      if (!nonEmpty.has(name) && !isDropped(schema, name)) requireValues(rows, name, isPartial)
+    const extras = rows.map((row) => extraValues(schema, row, names, hasDynamic))
+    const values: Cell[][] = []
     for (const field of schema.fields) {
-      const values: unknown[] = field.isDynamic ? extras : rows.map((row) => valueIn(row, field))
-      const keepsNulls = field.backfill !== undefined
-      const isAbsent = (value: unknown): boolean =>
-        value === undefined || (value === null && !rules.isPartial && !keepsNulls)
-      if (values.every(isAbsent)) {
-        if (!rules.isPartial && !isListed(field, required)) refuseUndeclared(field)
-        continue
+      const given = givenValues(field, field.isDynamic ? extras : rows, isPartial)
+      if (given !== null)
+        values[slotOfField(field.id)] = encodeCells({ schema, field, rules, required }, given)
+      else if (!isPartial) {
+        if (!isListed(field, required)) refuseUndeclared(field)
+        if (takesDefault(field, rules))
+          values[slotOfField(field.id)] = new Array<Cell>(count).fill(defaultCell(field))
       }
-      if (isKeyField(field)) refuseIllFormedIds(values)
-      const what = field.isDynamic ? 'every extra field' : `field '${field.name}'`
-      const encode = isVector(field.type) ? encodeVector : encodeScalar
-      const encoded = values.map((value, row) =>
-        value === undefined || value === null ? null : encode(field, value, `${what} of row ${row}`),
-      )
-      given.set(field.id, encoded)
-      // A handle that declares the field as required could not read a null.
-      if (keepsNulls)
-        omissions.set(field, isListed(field, required) ? () => true : (row) => values[row] === undefined)
     }
-    return withDefaults(rowsFromValues(schema, given, rows.length, rules), omissions)
+    const block = { count, values }
+    if (count <= CELL_ROWS_MAX && blockBytes(block) <= CELL_BYTES_MAX) return block
+    checkRowCount(schema, (field) => hasField(block, field), count)
+    return withinSizeLimit(toRows(schema, block))
   }
 }
 
-function withDefaults(rows: Rows, omissions: ReadonlyMap<Field, (row: number) => boolean>): Rows {
-  if (omissions.size === 0) return rows
-  const columns = new Map(rows.columns)
-  for (const [field, isOmitted] of omissions)
-    columns.set(field.id, fillNulls(field, columns.get(field.id) as Column, field.defaultValue, isOmitted))
-  return { count: rows.count, columns }
+/** Null if no row has a value. */
+function givenValues(field: Field, rows: readonly (Row | null)[], isPartial: boolean): unknown[] | null {
+  if (field.isDynamic) return [...rows]
+  const keepsNulls = isPartial || field.backfill !== undefined
+  const values: unknown[] = []
+  let isGiven = false
+  for (const row of rows) {
+    const value = valueIn(row as Row, field)
+    isGiven ||= value !== undefined && (value !== null || keepsNulls)
+    values.push(value)
+  }
+  return isGiven ? values : null
+}
+
+function encodeCells(target: Target, given: readonly unknown[]): Cell[] {
+  const { field, rules, required } = target
+  requireWritable(field, rules)
+  if (isKeyField(field)) refuseIllFormedIds(given)
+  const cells: Cell[] = []
+  for (let row = 0; row < given.length; row++) {
+    const value = given[row]
+    if (value !== undefined && value !== null)
+      cells.push(commonCell(field, value) ?? checkedCell(target, value, row))
+    else {
+      if (!field.isDynamic) requireNullable(field, row)
+      // A handle that declares the field as required could not read a null.
+      const keepsNull =
+        value === null && field.backfill !== undefined && acceptsNull(field) && !isListed(field, required)
+      cells.push(keepsNull ? null : defaultCell(field))
+    }
+  }
+  return cells
+}
+
+/** Null unless the value is plainly valid. */
+function commonCell({ type, maxLength }: Field, value: unknown): Cell {
+  // Adding 0 normalises -0.
+  if (type === DataType.int64) return Number.isSafeInteger(value) ? (value as number) + 0 : null
+  if (type === DataType.double) return Number.isFinite(value) ? (value as number) : null
+  if (type === DataType.bool) return typeof value === 'boolean' ? Number(value) : null
+  if (type === DataType.timestamptz && isDate(value)) {
+    const microseconds = 1_000 * value.getTime()
+    return Number.isSafeInteger(microseconds) ? microseconds : null
+  }
+  if (type !== DataType.varChar || typeof value !== 'string') return null
+  return value.length * UTF8_BYTES_PER_CHAR_MAX <= maxLength || Buffer.byteLength(value) <= maxLength
+    ? value.toWellFormed()
+    : null
+}
+
+function checkedCell({ schema, field, rules }: Target, value: unknown, row: number): Cell {
+  const { type, name } = field
+  const what = `${field.isDynamic ? 'every extra field' : `field '${name}'`} of row ${row}`
+  const fail = (problem: string): never => {
+    throw invalidArgument(`field '${name}', row ${row}: ${problem}`)
+  }
+  if (isVector(type)) return encodeVector(field, value, what)
+  if (type === DataType.bytes) return encodeBytes(field, value, what)
+  if (type === DataType.json) {
+    const text = toJsonText(value, what)
+    // Any other text is valid, and parsing it would be slow.
+    if (field.isDynamic || text.length * UTF8_BYTES_PER_CHAR_MAX > VALUE_BYTES_MAX)
+      checkJson(field, Buffer.from(text), fail, schema.fields)
+    return text
+  }
+  const scalar = encodeScalar(field, value, what)
+  if (type !== DataType.timestamptz) return cellOfScalar(field.elementType ?? type, scalar)
+  const text = withoutDate(value, what) as string
+  return narrow(
+    parseTimestamp(text, rules.timeZone) ??
+      fail(`'${text}' is not a valid timestamp; use the form 2026-01-31T12:00:00Z`),
+  )
+}
+
+function cellOfScalar(type: DataType, scalar: Scalar): Cell {
+  if (typeof scalar === 'number') return type === DataType.float ? Math.fround(scalar) : scalar
+  if (typeof scalar === 'bigint') return narrow(scalar)
+  return scalar instanceof Uint8Array
+    ? (scalar as Buffer).toString()
+    : scalar.map((item) => cellOfScalar(type, item))
 }
 
 function isListed(field: Field, names: readonly string[]): boolean {
@@ -113,16 +217,19 @@ function refuseUndeclared({
   )
 }
 
-/** Whether the collection itself would store a row without a value in this field. */
-function mayBeEmpty(schema: Schema, name: string): boolean {
-  const field = fieldNamed(schema, name)
-  if (field === null) return !isDropped(schema, name)
+function namesIn(schema: Schema): Names {
+  const known = knownNames.get(schema)
+  if (known !== undefined) return known
   // A schema without a revision and with `original` serves only for request tags, and has its defaults removed.
-  return (
-    field.isNullable &&
-    field.defaultValue === null &&
-    (schema.revision !== undefined || field.original === undefined)
-  )
+  const mayBeEmpty = ({ isNullable, defaultValue, original }: Field): boolean =>
+    isNullable && defaultValue === null && (schema.revision !== undefined || original === undefined)
+  const names = {
+    names: new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).flatMap(namesOf)),
+    nonEmpty: new Set(schema.fields.filter((field) => !mayBeEmpty(field)).flatMap(namesOf)),
+    hasDynamic: dynamicFieldOf(schema) !== null,
+  }
+  knownNames.set(schema, names)
+  return names
 }
 
 function requireValues(rows: readonly Row[], name: string, isPartial: boolean): void {
@@ -145,21 +252,23 @@ export function withoutDropped(schema: Schema, rows: readonly Row[]): readonly R
   )
 }
 
-/** The values of each row that belong in the dynamic field. */
-function extraFields(schema: Schema, rows: readonly Row[]): Row[] {
-  const declared = new Set(schema.fields.filter(({ isDynamic }) => !isDynamic).flatMap(namesOf))
-  const isStrict = dynamicFieldOf(schema) === null
-  return rows.map((row) => {
-    const names = Object.keys(row).filter((name) => !declared.has(name) && row[name] !== undefined)
-    if (names.length === 0) return {}
-    if (!isStrict) return Object.fromEntries(names.map((name) => [name, row[name]]))
-    // A handle that still declares a dropped field reads it as null, and may write that back.
-    const unknown = names.find((name) => row[name] !== null || !isDropped(schema, name))
-    if (unknown === undefined) return {}
-    throw invalidArgument(
-      `the collection has no field '${unknown}'${isDropped(schema, unknown) ? ': it was dropped' : ''}`,
-    )
-  })
+/** The values of a row that belong in the dynamic field. Null if there are none. */
+function extraValues(
+  schema: Schema,
+  row: Row,
+  declared: ReadonlySet<string>,
+  hasDynamic: boolean,
+): Row | null {
+  const names: string[] = []
+  for (const name of Object.keys(row)) if (!declared.has(name) && row[name] !== undefined) names.push(name)
+  if (names.length === 0) return null
+  if (hasDynamic) return Object.fromEntries(names.map((name) => [name, row[name]]))
+  // A handle that still declares a dropped field reads it as null, and may write that back.
+  const unknown = names.find((name) => row[name] !== null || !isDropped(schema, name))
+  if (unknown === undefined) return null
+  throw invalidArgument(
+    `the collection has no field '${unknown}'${isDropped(schema, unknown) ? ': it was dropped' : ''}`,
+  )
 }
 
 export function encodeVector(field: Field, value: unknown, what: string): Uint8Array {

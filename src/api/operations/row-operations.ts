@@ -8,13 +8,15 @@ import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
+import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
 import type { Action, Call } from '../../server/collections/service/call.ts'
-import { PlanCache } from '../../server/collections/service/plan-cache.ts'
-import { queryRows, requireCursors } from '../../server/collections/service/query-rows.ts'
-import { askForRows, partitionIdsOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
+import { queryRows, requireCursors, withSeed } from '../../server/collections/service/query-rows.ts'
+import { PlanCache } from '../../server/collections/statements/plan-cache.ts'
+import { planLookup, planRowQuery, runRead } from '../../server/collections/statements/read-statements.ts'
+import type { RowPlan } from '../../server/collections/statements/row-plan.ts'
 import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
-import { packRows, type ResultRows, unpackRows } from '../packed-rows.ts'
+import { type MayPack, packBlock, packRows, type ResultRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
 import { AGGREGATE_FUNCTIONS, type AggregateQuery, type AggregateResult, aggregate } from './aggregate.ts'
@@ -25,15 +27,16 @@ import {
   countOption,
   FILTER_OPTIONS,
   filterOf,
+  namedRows,
   numberOption,
   offsetOf,
   outputOf,
   QUERY_OPTIONS,
-  sortedKeys,
 } from './read-options.ts'
 import { storedIds, visibleOutput } from './row-keys.ts'
 import { type Cursor, type Page, readBucketPage, readPage } from './row-pages.ts'
 import type { ServiceClient } from './service-client.ts'
+import { comparedOf } from './write-operations.ts'
 
 type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
 
@@ -73,22 +76,18 @@ type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
 const projections = new PlanCache<Projection>()
 
 export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperations {
-  const query: RowOperations['query'] = (name, options, mayPack) =>
-    caller.read('Query', name, (call, collection) => runQuery(call, collection, options, mayPack), options)
+  const run = <Result>(name: string, read: RowRead, input: unknown): Promise<Result> =>
+    caller.read(
+      'Query',
+      name,
+      async (call, collection) =>
+        read.output(collection, await runRead(call, collection, read.planner(call, collection))) as Result,
+      input,
+    )
   return {
-    query(name, options, mayPack) {
-      checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
-      return query(name, options, mayPack)
-    },
-    get(name, ids, options = {}, mayPack = false) {
-      checkOptions('get()', options, ['fields'])
-      return caller.read(
-        'Query',
-        name,
-        (call, collection) => runGet(call, collection, storedIds(collection.schema, ids), options, mayPack),
-        ids,
-      )
-    },
+    get: (name, ids, options, mayPack) => run(name, lookupRead(ids, options, mayPack), ids),
+    query: (name, options, mayPack) => run(name, queryRead(options, mayPack), options),
+    count: async (name, options) => run(name, countRead(options), options),
     page(name, options) {
       checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
       return caller.read('Query', name, (call, collection) => runPage(call, collection, options), options)
@@ -111,11 +110,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
             )
       return caller.read('Query', name, read, options)
     },
-    async count(name, options) {
-      checkOptions('count()', options, FILTER_OPTIONS)
-      const [row] = unpackRows(await query(name, { fields: ['count(*)'], ...options }))
-      return row?.['count(*)'] as number
-    },
+
     aggregate(name, options) {
       checkOptions('aggregate()', options, [...FILTER_OPTIONS, ...AGGREGATE_FUNCTIONS, 'groupBy'])
       return caller.read('Query', name, (call, collection) => aggregate(call, collection, options), options)
@@ -132,24 +127,68 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
   }
 }
 
-async function runGet(
-  call: Call,
-  collection: Collection,
-  ids: readonly Id[],
-  options: QueryOptions,
-  mayPack: boolean,
-): Promise<ResultRows> {
-  const { output } = projectionOf(collection, options)
-  // A key lookup can neither count nor omit the rows of released and dropped partitions.
-  if (output === null || partitionIdsOf(collection, []) !== null)
-    return runQuery(call, collection, { ...byIds(collection.schema, ids), ...options }, mayPack)
-  const request = {
-    kind: 'keys',
-    keys: sortedKeys(collection.schema, ids),
-    fields: output.fields.map(({ id }) => id),
-  } as const
-  requireLoaded(collection)
-  return packRows(await askForRows(call, collection, request, true), output, mayPack)
+/** A `get`, `query` or `count` with checked options. Single calls and transactions plan it alike. */
+export type RowRead = { readonly [Name in 'planner' | 'output' | 'compared']: NonNullable<RowRequest[Name]> }
+/** Returns the seed of a random sample. */
+type DrawSeed = (call: Call) => number
+
+export function lookupRead(
+  ids: readonly RowKey[],
+  options: Pick<QueryOptions, 'fields'> = {},
+  mayPack?: MayPack,
+): RowRead {
+  checkOptions('get()', options, ['fields'])
+  return readOf(options, mayPack, (_call, collection, { output }) => {
+    const { schema } = collection
+    return planLookup(collection, namedRows(schema, storedIds(schema, ids)), output)
+  })
+}
+
+export function queryRead(
+  options: Omit<OrderedQuery, 'after'>,
+  mayPack?: MayPack,
+  drawSeed?: DrawSeed,
+): RowRead {
+  checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
+  return readOf(options, mayPack, (call, collection, projection) => {
+    const request = planQuery(collection, options, projection)
+    const filter = withSeed(drawSeed ? { u32: () => drawSeed(call) } : call.random, request.filter)
+    return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter })
+  })
+}
+
+export function countRead(options: Filter, drawSeed?: DrawSeed): RowRead {
+  checkOptions('count()', options, FILTER_OPTIONS)
+  return {
+    ...queryRead({ fields: ['count(*)'], ...options }, false, drawSeed),
+    output: (_, { count }) => count,
+  }
+}
+
+function readOf(
+  options: OrderedQuery,
+  mayPack: MayPack,
+  plan: (call: Call, collection: Collection, projection: Projection) => RowPlan,
+): RowRead {
+  let planned: Collection | undefined
+  let projection: Projection
+  const projectionIn = (collection: Collection): Projection => {
+    if (collection !== planned) projection = projectionOf(collection, options)
+    planned = collection
+    return projection
+  }
+  return {
+    planner: (call, collection) => plan(call, collection, projectionIn(collection)),
+    output(collection, { count, rows }) {
+      const { output } = projectionIn(collection)
+      if (output === null) return [{ 'count(*)': count }]
+      return rows === null ? [] : packBlock(collection.schema, rows, output, mayPack)
+    },
+    compared(collection) {
+      const { output } = projectionIn(collection)
+      return output === null ? undefined : comparedOf(output, offsetOf(options, null))
+    },
+  }
 }
 
 async function runQuery(
@@ -207,8 +246,11 @@ function projectionOf(collection: Collection, options: OrderedQuery): Projection
   return projections.set(collection, key, { output: output && visibleOutput(schema, output), orderBy })
 }
 
-export function planQuery(collection: Collection, options: OrderedQuery): QueryRequest {
-  const { output, orderBy } = projectionOf(collection, options)
+export function planQuery(
+  collection: Collection,
+  options: OrderedQuery,
+  { output, orderBy }: Projection = projectionOf(collection, options),
+): QueryRequest {
   const filter = withTimeZone(filterOf(collection.schema, options), timeZoneOf(collection.properties))
   // As in Milvus, -1 means no limit.
   const limit = numberOption('limit', options.limit) === -1 ? null : countOption('limit', options.limit, 1)

@@ -36,7 +36,7 @@ import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS 
 import { encodeVector } from './row-encoding.ts'
 import { visibleOutput, visiblePlan } from './row-keys.ts'
 import { ORDERED_QUERY_OPTIONS, planQuery } from './row-operations.ts'
-import type { ServiceClient } from './service-client.ts'
+import type { ReadClient } from './service-client.ts'
 
 const SEARCH_LIMIT = 10
 const ALL_FIELDS = ['*']
@@ -49,7 +49,7 @@ export type SearchOperations = {
   explain(name: string, options: ExplainOptions): Promise<Explanation>
 }
 
-export function searchOperations(caller: ServiceClient): SearchOperations {
+export function searchOperations(caller: ReadClient): SearchOperations {
   return {
     search(name, query, options, mayPack) {
       checkOptions('search()', options, SEARCH_OPTIONS)

@@ -4,19 +4,23 @@ import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Field } from '../../collections/schema.ts'
-import type { CommitRequest, CommitResult } from '../../server/collections/service/atomic-commit.ts'
+import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
+import type { CommitRequest } from '../../server/collections/commits/commit-request.ts'
+import { authorized } from '../../server/collections/service/authorize.ts'
+import type { BriefRead } from '../../server/collections/service/brief-reads.ts'
 import {
   type Action,
   type Call,
   describedCollection,
+  newestVersion,
   type OfCollection,
 } from '../../server/collections/service/call.ts'
 import type {
   AuthenticatedContext,
+  BriefResult,
   CallDispatcher,
 } from '../../server/collections/service/call-dispatcher.ts'
 import { collectionToRead, isSchemaChange } from '../../server/collections/service/read-rows.ts'
-import { newestVersion } from '../../server/collections/service/shard-draft.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
@@ -31,6 +35,8 @@ const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearc
  * retry.
  */
 const LOAD_ATTEMPTS_MAX = 30
+
+export type ReadClient = Pick<ServiceClient, 'read' | 'targetOf'>
 
 export class ServiceClient {
   readonly #service: CallDispatcher
@@ -70,22 +76,26 @@ export class ServiceClient {
     return this.#admit(sizeOf(input), () => retryWhileLoading(execute, READS_ROWS.has(method)))
   }
 
-  /** As `run`, for a strong read of a collection's rows. `selection` is its keys or options. */
+  /** As `run`, for a strong read of a collection's rows. `selection` is its keys or options. A write that `revealsRows` also needs `Query`. */
   read<Result>(
     method: string,
     name: string,
     action: Action<Collection, Result>,
     input?: unknown,
     selection: unknown = input,
+    revealsRows = false,
   ): Promise<Result> {
     const expected = (shardKey: Field): string[] => expectedValues(shardKey, selection)
-    return this.run(
-      method,
-      name,
-      async (call, target) =>
-        await readWithNewFields(call, await collectionToRead(call, target, undefined, expected), action),
-      input,
-    )
+    const read: Action<OfCollection, Result> = async (call, target) =>
+      await readWithNewFields(call, await collectionToRead(call, target, undefined, expected), action)
+    return this.run(method, name, revealsRows ? authorized('Query', read) : read, input)
+  }
+
+  readBriefly(
+    work: (read: BriefRead) => Promise<BriefResult[]>,
+    input: unknown,
+  ): Promise<BriefResult[] | null> {
+    return this.#admit(sizeOf(input), () => this.#service.readBriefly(work, this.#context))
   }
 
   /** As `run`, for a method whose privilege check reads further `names` from its request. */

@@ -18,8 +18,9 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return VALUE_BYTES
   let bytes = VALUE_BYTES
   ancestors.push(value)
-  for (const item of Array.isArray(value) ? value : Object.values(value))
-    bytes += typeof item === 'number' ? VALUE_BYTES : sizeOf(item, ancestors)
+  if (Array.isArray(value))
+    for (const item of value) bytes += typeof item === 'number' ? VALUE_BYTES : sizeOf(item, ancestors)
+  else for (const name in value) bytes += sizeOf(value[name as keyof object], ancestors)
   ancestors.pop()
   return bytes
 }
@@ -28,13 +29,21 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
 export function countValues(value: unknown, ancestors: object[] = []): number {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return 1
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return 1
-  const items: unknown[] = Array.isArray(value) ? value : Object.values(value)
-  if (Array.isArray(value) && typeof items[0] === 'number' && items.length <= VECTOR_LENGTH_MAX) return 1
-  let count =
-    (Array.isArray(value) ? ARRAY_WEIGHT : 1) +
-    countFilterValues((value as { readonly filter?: unknown }).filter)
+  if (Array.isArray(value) && typeof value[0] === 'number' && value.length <= VECTOR_LENGTH_MAX) return 1
+  let count = Array.isArray(value) ? ARRAY_WEIGHT : 1
   ancestors.push(value)
-  for (const item of items) count += countValues(item, ancestors)
+  if (Array.isArray(value))
+    for (const item of value) count += typeof item === 'object' ? countValues(item, ancestors) : 1
+  else
+    for (const name in value) {
+      const item: unknown = value[name as keyof object]
+      count +=
+        typeof item === 'object'
+          ? countValues(item, ancestors)
+          : name === 'filter'
+            ? 1 + countFilterValues(item)
+            : 1
+    }
   ancestors.pop()
   return count
 }

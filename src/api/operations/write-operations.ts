@@ -2,36 +2,38 @@
 
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Rows } from '../../collections/column.ts'
+import type { Compared } from '../../collections/executor/program.ts'
+import { idsOfFields, tableOf, withKeyField } from '../../collections/executor/table.ts'
 import {
   type OutputFields,
   resolveOutputFields,
   withPrimaryKey,
 } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
-import { dynamicFieldOf, fieldNamed, primaryKeyOf } from '../../collections/schema.ts'
-import { declaredSchema, isKeyField } from '../../collections/sharding.ts'
+import { dynamicFieldOf, fieldNamed } from '../../collections/schema.ts'
+import { idFieldOf, isKeyField } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
-import { objectsFromRows, storedValues } from '../../collections/values/stored-values.ts'
+import { keysInBlock, type RowBlock, withFields } from '../../collections/values/row-block.ts'
+import { objectsFromRows } from '../../collections/values/stored-values.ts'
+import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
+import { writeOnce } from '../../server/collections/commits/write-once.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import type { Action, OfCollection } from '../../server/collections/service/call.ts'
-import type { RowRequest } from '../../server/collections/service/commit-plan.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
-import { deleteRows } from '../../server/collections/service/delete-rows.ts'
-import type { Changed, Planner } from '../../server/collections/service/mutation.ts'
-import { keyColumnOf, withFields } from '../../server/collections/service/staged-rows.ts'
-import { type UpdateOptions, updateRows } from '../../server/collections/service/update-rows.ts'
-import { upsertDeclared } from '../../server/collections/service/upsert-declared.ts'
-import { writeOnce } from '../../server/collections/service/write-once.ts'
-import { insertRows, type RowSource, upsertRows } from '../../server/collections/service/write-rows.ts'
+import { deleteRows } from '../../server/collections/statements/delete-rows.ts'
+import { PlanCache } from '../../server/collections/statements/plan-cache.ts'
+import type { Planner, StatementResult } from '../../server/collections/statements/row-plan.ts'
+import { type UpdateOptions, updateRows } from '../../server/collections/statements/update-rows.ts'
+import { upsertDeclared } from '../../server/collections/statements/upsert-declared.ts'
+import { insertRows, type RowSource, upsertRows } from '../../server/collections/statements/write-rows.ts'
 import type { Filter, Id, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
-import { partsOf } from '../write-arguments.ts'
+import { hasCommitResult, partsOf } from '../write-arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
 import { selectionOf } from './read-options.ts'
 import { rowSource } from './row-encoding.ts'
 import { visibleOutput } from './row-keys.ts'
-import type { ServiceClient } from './service-client.ts'
+import type { ReadClient, ServiceClient } from './service-client.ts'
 
 type Selection = readonly RowKey[] | Filter
 type Required = readonly string[] | undefined
@@ -72,9 +74,9 @@ export type WriteOperations = {
   change(change: RowChange): Promise<ChangeResult>
 }
 
-/** How the caller uses a change. In a transaction, updates and deletes also yield the rows that its later reads must see. */
-export type Use = {
-  readonly kind: 'single' | 'commit' | 'transaction'
+/** How the caller uses a change. A preview also yields the rows that the later reads of its transaction must see. */
+export type Use = Pick<RowRequest, 'expectation' | 'member'> & {
+  readonly kind: 'single' | 'commit' | 'preview' | 'transaction'
   readonly firstKey?: number | undefined
 }
 
@@ -84,6 +86,14 @@ const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Update', ['returning', 'changes', 'increments', 'limit']],
   ['Delete', ['returning', 'limit']],
 ])
+
+const METHODS = { Insert: 'insert()', Upsert: 'upsert()', Update: 'update()', Delete: 'delete()' }
+const COMMIT_METHODS = {
+  Insert: 'insertRows()',
+  Upsert: 'upsertRows()',
+  Update: 'updateRows()',
+  Delete: 'deleteRows()',
+}
 
 export function writeOperations(caller: ServiceClient): WriteOperations {
   const run = async <Result extends ChangeResult>(change: RowChange, hasOptions = false): Promise<Result> => {
@@ -114,11 +124,11 @@ export function writeOperations(caller: ServiceClient): WriteOperations {
   }
 }
 
-export function requestOf(caller: ServiceClient, change: RowChange, use: Use): RowRequest {
+export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowRequest {
   const allowed = Array.isArray(change) ? OPTIONS.get(partsOf(change).method) : undefined
   if (allowed === undefined) throw invalidArgument('a row change is an Insert, Upsert, Update or Delete')
   const { method: kind, collection: name, options } = partsOf(change)
-  const what = `${kind.toLowerCase()}${use.kind === 'commit' ? 'Rows' : ''}()`
+  const what = (use.kind === 'commit' ? COMMIT_METHODS : METHODS)[kind]
   checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
   const { returning = true, onConflict = 'replace', limit = 1, strictFields = [] } = options
   if (returning !== true && !isNameList(returning))
@@ -129,14 +139,24 @@ export function requestOf(caller: ServiceClient, change: RowChange, use: Use): R
     throw invalidArgument(`limit must be a positive integer, not ${showValue(limit)}`)
   if (!isNameList(strictFields)) throw invalidArgument('strictFields must be an array of field names')
   const method = kind === 'Update' ? 'UpdateRows' : kind
+  const isInTransaction = use.kind === 'preview' || use.kind === 'transaction'
+  const { db_name, collection_name } = caller.targetOf(method, name)
   return {
+    db_name,
+    collection_name,
     method,
     revealsRows:
       kind === 'Delete'
-        ? options.returning !== undefined || use.kind === 'transaction'
-        : options.strictFields !== undefined && use.kind === 'transaction',
+        ? options.returning !== undefined || isInTransaction
+        : options.strictFields !== undefined && isInTransaction,
     planner: plannerOf(what, change, use),
-    ...caller.targetOf(method, name),
+    output:
+      use.kind === 'commit' && !hasCommitResult(change)
+        ? undefined
+        : (collection, result) => resultOf(change, collection, result),
+    compared: options.returning && ((collection) => comparedOf(outputOf(collection, returning), 0)),
+    expectation: use.expectation,
+    member: use.member,
   }
 }
 
@@ -147,24 +167,25 @@ function plannerOf(
   use: Use,
 ): Planner | undefined {
   const { returning, onConflict, changes, increments = [], limit, strictFields } = options
+  const wanted = wantedFields(kind, options, use)
   if (kind === 'Insert' || kind === 'Upsert') {
     if (!Array.isArray(rows) || !rows.every(isPlainObject))
       throw invalidArgument('rows must be an array of objects')
     if (rows.length === 0) return undefined
-    const planner =
-      kind === 'Upsert'
-        ? upsertOf(rows, required, strictFields, use)
-        : insertRows(rowSource(rows, required), { onConflict, firstKey: use.firstKey })
     return (call, collection) => {
       // A misspelt field must fail before the write.
       if (returning !== undefined) outputOf(collection, returning)
+      const returned = returnedFields(collection, wanted)
+      const planner =
+        kind === 'Upsert'
+          ? upsertOf(rows, required, strictFields, returned)
+          : insertRows(rowSource(rows, required), { onConflict, firstKey: use.firstKey, returned })
       return planner(call, collection)
     }
   }
-  const wanted = use.kind === 'transaction' ? kind === 'Update' || (returning ?? []) : returning
   return (call, collection) => {
     const filter = selectionOf(what, collection.schema, rows as Selection)
-    const returned = wanted && withPrimaryKey(collection.schema, outputOf(collection, wanted)).fields
+    const returned = returnedFields(collection, wanted)
     if (kind === 'Delete')
       return deleteRows(filter, { returned, limit, countsRows: use.kind === 'single' })(call, collection)
     if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
@@ -187,8 +208,34 @@ function plannerOf(
   }
 }
 
-function upsertOf(rows: readonly Row[], required: Required, strictFields: Required, use: Use): Planner {
-  if (strictFields === undefined) return upsertRows(rowSource(rows, required))
+/** The fields that the executor must return. The gateway has the rows of an insert, but a transaction compares them. */
+function wantedFields(
+  method: RowChange[0],
+  { returning, strictFields }: ChangeOptions,
+  { kind }: Use,
+): Returned | undefined {
+  if (kind === 'single' || kind === 'commit')
+    return method === 'Update' || method === 'Delete' ? returning : undefined
+  if (kind === 'preview' && (method === 'Update' || strictFields !== undefined)) return true
+  // Only a delete that returns rows counts them.
+  return method === 'Delete' ? (returning ?? []) : returning
+}
+
+function returnedFields(collection: Collection, wanted: Returned | undefined): readonly number[] | undefined {
+  return wanted && withKeyField(tableOf(collection), outputOf(collection, wanted).fields)
+}
+
+export function comparedOf({ fields, dynamicKeys }: OutputFields, offset: number): Compared {
+  return { fields: idsOfFields(fields), dynamicKeys, offset }
+}
+
+function upsertOf(
+  rows: readonly Row[],
+  required: Required,
+  strictFields: Required,
+  returned: readonly number[] | undefined,
+): Planner {
+  if (strictFields === undefined) return upsertRows(rowSource(rows, required), { returned })
   const source: RowSource = (schema, rules) => {
     // The dynamic field is merged key by key, so only an explicit null clears a declared key.
     const keys =
@@ -199,14 +246,18 @@ function upsertOf(rows: readonly Row[], required: Required, strictFields: Requir
     })
     return rowSource(keys.length === 0 ? rows : rows.map(withNulls), required)(schema, rules)
   }
-  return upsertDeclared(source, strictFields, use.kind === 'transaction')
+  return upsertDeclared(source, strictFields, returned)
 }
 
 function isNameList(value: unknown): boolean {
   return Array.isArray(value) && value.every((name) => typeof name === 'string')
 }
 
-export function resultOf(change: RowChange, collection: Collection, { count, rows }: Changed): ChangeResult {
+export function resultOf(
+  change: RowChange,
+  collection: Collection,
+  { count, rows }: StatementResult,
+): ChangeResult {
   const { method: kind, options } = partsOf(change)
   if (options.returning === undefined)
     return kind === 'Update' || kind === 'Delete' ? count : idsOf(collection, rows)
@@ -218,17 +269,23 @@ export function resultOf(change: RowChange, collection: Collection, { count, row
   })
 }
 
-export function idsOf(collection: Collection, rows: Rows | null): Id[] {
-  const schema = declaredSchema(collection.schema)
-  return rows === null ? [] : (storedValues(primaryKeyOf(schema), keyColumnOf(schema, rows)) as Id[])
+export function idsOf(collection: Collection, rows: RowBlock | null): Id[] {
+  return rows === null ? [] : [...keysInBlock(rows, idFieldOf(collection.schema))]
 }
 
-export function objectsOf(collection: Collection, rows: Rows, returning: Returned): Row[] {
+export function objectsOf(collection: Collection, rows: RowBlock, returning: Returned): Row[] {
   const output = outputOf(collection, returning)
   return objectsFromRows(withFields(rows, output.fields), output)
 }
 
-function outputOf({ schema, properties }: Collection, returning: Returned): OutputFields {
+const outputs = new PlanCache<OutputFields>()
+
+function outputOf(collection: Collection, returning: Returned): OutputFields {
+  const key = returning === true ? '' : JSON.stringify(returning)
+  return outputs.get(collection, key) ?? outputs.set(collection, key, resolveOutput(collection, returning))
+}
+
+function resolveOutput({ schema, properties }: Collection, returning: Returned): OutputFields {
   const output = withPrimaryKey(schema, resolveOutputFields(schema, returning === true ? ['*'] : returning))
   return { ...visibleOutput(schema, output), time: { zone: timeZoneOf(properties), parts: [] } }
 }

@@ -102,6 +102,8 @@ export class Encoder {
   at = 0
   /** A value has exceeded the limits of releases before 0.7. */
   isExtended = false
+  /** For a receiver to which an undefined property and an absent one are the same. */
+  omitsUndefined = false
   #view: DataView
   #end: number
   #mayGrow = true
@@ -224,7 +226,9 @@ export class Encoder {
       return
     }
     this.#header(width === 4 ? Tag.float32List : Tag.float64List, length, length * width)
-    const [view, { at }, numbers] = [this.#view, this, items as readonly number[]]
+    const view = this.#view
+    const { at } = this
+    const numbers = items as readonly number[]
     for (let index = 0; index < length; index++)
       if (width === 4) view.setFloat32(at + 4 * index, numbers[index] as number, true)
       else view.setFloat64(at + 8 * index, numbers[index] as number, true)
@@ -232,12 +236,18 @@ export class Encoder {
   }
 
   #object(object: Record<string, unknown>, depth: number): void {
-    const names = Object.keys(object)
-    this.#header(Tag.object, names.length, 0)
-    for (const name of names) {
+    this.#header(Tag.object, 0, 0)
+    const start = this.at
+    let count = 0
+    for (const name in object) {
+      if (!Object.prototype.hasOwnProperty.call(object, name)) continue
+      const member = object[name]
+      if (member === undefined && this.omitsUndefined) continue
       this.#string(name)
-      this.value(object[name], depth)
+      this.value(member, depth)
+      count += 1
     }
+    this.#view.setUint32(start - 4, count, true)
   }
 
   #typedArray(array: NodeJS.TypedArray): void {
@@ -419,7 +429,8 @@ export class Decoder {
 
   #list(width: 4 | 8): number[] {
     const length = this.#count()
-    const [view, at] = [this.#view, this.#take(length * width)]
+    const view = this.#view
+    const at = this.#take(length * width)
     this.#spend(CONTAINER_COST - 1 + length / LIST_LENGTH_MIN)
     // oxlint-disable-next-line unicorn/no-new-array -- allocates once
     const numbers = new Array<number>(length)

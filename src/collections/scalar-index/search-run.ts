@@ -36,7 +36,8 @@ export function* searchRun(
 /** The entries from `start` to `end` are equal in the columns before `column`. */
 function* narrow(search: Search, box: Box, column: number, start: number, end: number): Task<void> {
   const { columns, run, found } = search
-  const [keys, ranges] = [columns[column] as IndexKeys, box[column] as readonly KeyRange[]]
+  const keys = columns[column] as IndexKeys
+  const ranges = box[column] as readonly KeyRange[]
   const hasNext = (box[column + 1] ?? null) !== null
   for (let at = start, next = 0; at < end; next++) {
     // Skip ranges as well as entries, so that two lists of values do not cost their product.

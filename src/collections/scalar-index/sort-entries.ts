@@ -181,7 +181,8 @@ export function bisect<Entry>(
   to: number,
   isBefore: (entry: Entry) => boolean,
 ): number {
-  let [low, high] = [from, to]
+  let low = from
+  let high = to
   while (low < high) {
     const middle = (low + high) >>> 1
     if (isBefore(run[middle] as Entry)) low = middle + 1
@@ -199,7 +200,8 @@ export function gallop(
 ): number {
   // Open ranges and ascending inserts reach the end of the run.
   if (from === to || isBefore(run[to - 1] as number)) return to
-  let [low, high] = [from, from]
+  let low = from
+  let high = from
   for (let stride = 1; high < to && isBefore(run[high] as number); stride *= 4) {
     low = high + 1
     high += stride

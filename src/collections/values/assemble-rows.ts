@@ -38,30 +38,37 @@ export function assembleRows<Input>(
   rules: WriteRules,
   toColumn: (field: Field, input: Input) => Column | null,
 ): Rows {
-  checkSize(schema, given, count)
+  checkRowCount(schema, (field) => given.has(field.id), count)
   const columns = new Map<number, Column>()
   for (const field of schema.fields) {
     const input = given.get(field.id)
     const column = input === undefined ? null : toColumn(field, input)
-    if (field.isAutoId && column !== null && rules.autoId === 'refused')
-      throw invalidField(field, 'is generated (autoID); omit it')
-    if (field.bm25 !== undefined && column !== null)
-      throw invalidField(field, `is the output of the function '${field.bm25.name}'; omit it`)
-    const complete = column ?? missingColumn(field, count, rules)
-    if (complete !== null) columns.set(field.id, complete)
+    if (column !== null) requireWritable(field, rules)
+    if (column !== null || takesDefault(field, rules))
+      columns.set(field.id, column ?? makeFiller(field, count))
   }
-  // Check the size again: defaults and arrays of small numbers are larger after decoding than on the wire.
-  const bytes = rowsBytes({ count, columns })
+  return withinSizeLimit({ count, columns })
+}
+
+export function requireWritable(field: Field, { autoId }: WriteRules): void {
+  if (field.isAutoId && autoId === 'refused') throw invalidField(field, 'is generated (autoID); omit it')
+  if (field.bm25 !== undefined)
+    throw invalidField(field, `is the output of the function '${field.bm25.name}'; omit it`)
+}
+
+/** Defaults and arrays of small numbers are larger after decoding than on the wire. */
+export function withinSizeLimit(rows: Rows): Rows {
+  const bytes = rowsBytes(rows)
   if (bytes > DECODED_BYTES_MAX)
     throw new RequestError(
       'parameterTooLarge',
       `the rows of the request take ${bytes} bytes; send fewer at a time`,
     )
-  return { count, columns }
+  return rows
 }
 
-function checkSize({ fields }: Schema, given: ReadonlyMap<number, unknown>, count: number): void {
-  const isGiven = (field: Field): boolean => isDenseVector(field.type) && given.has(field.id)
+export function checkRowCount({ fields }: Schema, hasValues: (field: Field) => boolean, count: number): void {
+  const isGiven = (field: Field): boolean => isDenseVector(field.type) && hasValues(field)
   const bytes = fields.reduce((sum, field) => sum + (isGiven(field) ? vectorBytes(field) : SCALAR_BYTES), 0)
   const most = Math.floor(ROWS_BYTES_MAX / bytes)
   if (count > most)
@@ -70,17 +77,22 @@ function checkSize({ fields }: Schema, given: ReadonlyMap<number, unknown>, coun
 
 /** Expands `values` to one for each byte of `valid`, if the field accepts nulls. */
 export function withNullRows(field: Field, values: Column, valid: Uint8Array): Column {
-  if (!acceptsNull(field) && field.defaultValue === null)
-    throw invalidField(field, `cannot be null, as in row ${valid.indexOf(0)}; give it a value`)
+  requireNullable(field, valid.indexOf(0))
   return spreadColumn(field, values, valid)
 }
 
-function missingColumn(field: Field, count: number, { autoId, isPartial }: WriteRules): Column | null {
-  if (field.bm25 !== undefined || (field.isAutoId && autoId !== 'required')) return null
-  if (isPartial && !field.isPrimaryKey) return null
+export function requireNullable(field: Field, row: number): void {
+  if (!acceptsNull(field) && field.defaultValue === null)
+    throw invalidField(field, `cannot be null, as in row ${row}; give it a value`)
+}
+
+/** Whether rows that omit the field get its default, or null. Throws if they must have it. */
+export function takesDefault(field: Field, { autoId, isPartial }: WriteRules): boolean {
+  if (field.bm25 !== undefined || (field.isAutoId && autoId !== 'required')) return false
+  if (isPartial && !field.isPrimaryKey) return false
   if (!isOptional(field))
     throw invalidField(field, `(${typeName(field.type)}) has no values; give it one in every row`)
-  return isDenseVector(field.type) ? null : makeFiller(field, count)
+  return !isDenseVector(field.type)
 }
 
 export function invalidField({ name }: Field, what: string): RequestError {

@@ -1,11 +1,14 @@
 /** Converts stored columns to JavaScript values. Integers stay exact: those beyond 2^53 become bigints. */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { pickMembers } from '../json-object.ts'
 import { DataType, type Field } from '../schema.ts'
+import { toColumn, type Values } from './cells.ts'
 import { parseWithIntegers } from './deep-json.ts'
 import { narrow } from './exact-json.ts'
+import { type RowBlock, slotOfField, toBlock } from './row-block.ts'
 import { formatTimestamp } from './timestamps.ts'
 
 type Row = Record<string, unknown>
@@ -17,21 +20,23 @@ type Output = {
   readonly time?: { readonly zone: string | undefined }
 }
 
-export function objectsFromRows({ count, columns }: Rows, { fields, dynamicKeys, time }: Output): Row[] {
-  const columnOf = ({ id }: NamedField): Column =>
-    columns.get(id) ?? assert.fail(`rows have no column of field ${id}`)
+/** The types whose cells are their JavaScript values. */
+const PLAIN_TYPES: ReadonlySet<DataType> = new Set([DataType.int64, DataType.double, DataType.varChar])
+
+export function objectsFromRows(given: Rows | RowBlock, { fields, dynamicKeys, time }: Output): Row[] {
+  const { count, values } = toBlock(given)
+  const valuesOf = ({ id }: NamedField): Values =>
+    values[slotOfField(id)] ?? assert.fail(`rows have no column of field ${id}`)
   const rows: Row[] = []
   for (let row = 0; row < count; row++) rows.push({})
   for (const field of fields) {
     if (field.isDynamic) continue
-    const column = columnOf(field)
-    const read = readerOf(field, column, time?.zone)
-    for (let row = 0; row < count; row++)
-      setMember(rows[row] as Row, field.name, hasValue(column.validity, row) ? read(row) : null)
+    const own = storedValues(field, valuesOf(field), time?.zone)
+    for (let row = 0; row < count; row++) setMember(rows[row] as Row, field.name, own[row])
   }
   const dynamic = fields.find(({ isDynamic }) => isDynamic)
   if (dynamic === undefined) return rows
-  const column = columnOf(dynamic)
+  const column = toColumn(dynamic as Field, valuesOf(dynamic))
   assert(column.kind === 'texts', 'the dynamic field is JSON')
   const extras = storedValues(dynamic, dynamicKeys === null ? column : pickMembers(column, dynamicKeys))
   for (const [at, row] of rows.entries()) {
@@ -51,9 +56,14 @@ export function setMember(row: Row, name: string, value: unknown): void {
 /** Timestamps become ISO 8601 strings in `zone`. */
 export function storedValues(
   field: Pick<Field, 'type' | 'elementType'>,
-  column: Column,
+  given: Values,
   zone?: string,
 ): unknown[] {
+  if (Array.isArray(given)) {
+    if (PLAIN_TYPES.has(field.type)) return given
+    if (field.type === DataType.json) return given.map((cell) => parseStoredJson((cell ?? '') as string))
+  }
+  const column = toColumn(field as Field, given)
   const read = readerOf(field, column, zone)
   const values: unknown[] = []
   for (let row = 0; row < column.length; row++) values.push(hasValue(column.validity, row) ? read(row) : null)

@@ -48,6 +48,9 @@ export function isTimestamp(microseconds: bigint): boolean {
 
 /** RFC 3339 with the zone's offset, and as many digits of the second as needed. */
 export function formatTimestamp(microseconds: bigint, zone: string = UTC): string {
+  if (zone === UTC && microseconds % MICROSECONDS_PER_MS === 0n && isTimestamp(microseconds))
+    // oxlint-disable-next-line no-restricted-globals -- only as a calendar
+    return new Date(Number(microseconds / MICROSECONDS_PER_MS)).toISOString().replace(/\.?0*Z$/, 'Z')
   const { wallClock, rest, offsetMinutes } = inZone(microseconds, zone)
   const fraction = String(rest).padStart(6, '0').replace(/0+$/, '')
   const ahead = Math.abs(offsetMinutes)

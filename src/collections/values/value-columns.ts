@@ -1,38 +1,9 @@
-/**
- * Builds columns directly from the results of `toScalar` and `vectorToBytes`. They are byte for byte the columns that
- * `decodeRows` yields for the same rows, because request tags hash them.
- */
+/** Builds columns directly from the results of `toScalar` and `vectorToBytes`. */
 import { Buffer } from 'node:buffer'
-import { type Column, kindOf, makeNumbers, type Rows } from '../column.ts'
-import { DataType, type Field, type Schema, vectorBytes } from '../schema.ts'
-import { assembleRows, type WriteRules, withNullRows } from './assemble-rows.ts'
+import { type Column, kindOf, makeNumbers } from '../column.ts'
+import { type DataType, type Field, vectorBytes } from '../schema.ts'
 import { joinBytes } from './joined-bytes.ts'
 import type { Scalar } from './scalar-values.ts'
-import { decodeTexts, decodeTimestamps } from './text-columns.ts'
-import { makeSource, type ValueSource } from './value-source.ts'
-
-/** `given` has the `count` values of each field that the rows set, by field ID. */
-export function rowsFromValues(
-  schema: Schema,
-  given: ReadonlyMap<number, readonly (Scalar | null)[]>,
-  count: number,
-  rules: WriteRules,
-): Rows {
-  return assembleRows(schema, given, count, rules, (field, all) => {
-    const values = all.filter((value) => value !== null)
-    const valid = new Uint8Array(values.length === count ? [] : all.map((value) => Number(value !== null)))
-    const column = checkedColumn({ timeZone: rules.timeZone, ...makeSource(schema, field, valid) }, values)
-    return values.length === count ? column : withNullRows(field, column, valid)
-  })
-}
-
-/** Timestamps depend on the collection's time zone, and dynamic values on its field names. */
-function checkedColumn(source: ValueSource, given: readonly Scalar[]): Column {
-  const { field } = source
-  if (field.type === DataType.timestamptz) return decodeTimestamps(source, given as readonly Uint8Array[])
-  if (field.type === DataType.json) return decodeTexts(source, given as readonly Uint8Array[])
-  return columnOf(field, given)
-}
 
 /** A column without nulls. The values must be valid for the field. */
 export function columnOf(field: Field, given: readonly Scalar[], type: DataType = field.type): Column {

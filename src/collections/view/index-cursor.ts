@@ -49,7 +49,8 @@ export class IndexCursor {
     for (let missing = count, work = 0; missing > 0 && work < SPLIT_SPANS_MAX; ) {
       const group = this.#groups.pop()
       if (group === undefined) break
-      const [size, level] = [entryCountOf(group.spans), this.#levels[group.depth]]
+      const size = entryCountOf(group.spans)
+      const level = this.#levels[group.depth]
       work += group.spans.length
       if (size <= missing) {
         for (const span of group.spans) spans.push(span)

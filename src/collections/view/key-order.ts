@@ -15,7 +15,8 @@ export function compareKeys(keys: Column, left: number, right: number): number {
 export function compareKeysOf(left: Column, leftRow: number, right: Column, rightRow: number): number {
   if (left.kind === 'longs') {
     assert(right.kind === 'longs')
-    const [one, other] = [left.values[leftRow] as bigint, right.values[rightRow] as bigint]
+    const one = left.values[leftRow] as bigint
+    const other = right.values[rightRow] as bigint
     return one < other ? -1 : one > other ? 1 : 0
   }
   assert(left.kind === 'texts' && right.kind === 'texts', 'a primary key is an Int64 or a VarChar')

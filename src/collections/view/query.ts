@@ -42,7 +42,7 @@ export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
   const after = request.after?.map(decodeOrderValue) ?? null
   if (after !== null) read.restrict(rowsAfter(order, after))
   if (order.length > 1) read.wantIndex((order[0] as OrderColumn).column, 'order')
-  for (const { column } of order.slice(0, -1)) read.trace.columns.order.add(column.name)
+  for (const { column } of order.slice(0, -1)) read.trace.columns.order.push(column.name)
   const wanted = { order, limit, after, prefix: [] }
   const lookup = yield* read.selectiveLookup()
   const limits = walkLimits(read, lookup, limit)

@@ -43,11 +43,7 @@ export class ReadTrace {
   /** The rows that were listed or scanned without a cached result, and those of them that passed the filter. */
   rowsTested = 0
   rowsMatched = 0
-  readonly columns: Readonly<Record<ColumnUse, Set<string>>> = {
-    equality: new Set(),
-    order: new Set(),
-    range: new Set(),
-  }
+  readonly columns: Readonly<Record<ColumnUse, string[]>> = { equality: [], order: [], range: [] }
   readonly indexes: string[] = []
   readonly unindexed: string[] = []
 

@@ -86,10 +86,12 @@ export function orderValuesOf(column: Column, path: OrderKey['path']): (row: num
   const { validity } = column
   if (column.kind !== 'texts') return (row) => (hasValue(validity, row) ? (column.values[row] ?? null) : null)
   const { offsets, values } = column
-  const [bytes, steps] = [Buffer.from(values.buffer, values.byteOffset, values.length), compilePath(path)]
+  const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
+  const steps = compilePath(path)
   return (row) => {
     if (!hasValue(validity, row)) return null
-    const [start, end] = [offsets[row] as number, offsets[row + 1] as number]
+    const start = offsets[row] as number
+    const end = offsets[row + 1] as number
     if (steps.length === 0) return bytes.latin1Slice(start, end)
     const at = findJson(values, start, end, steps)
     return at < 0 ? null : readJsonValue(values, at, skipJson(values, at, end))

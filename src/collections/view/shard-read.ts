@@ -111,7 +111,7 @@ export class ShardRead {
   /** Records the column for the trace, and returns whether any index has it. */
   wantIndex(column: KeyColumn, use: ColumnUse): boolean {
     this.#wanted.set(column.id, column)
-    this.trace.columns[use].add(column.name)
+    this.trace.columns[use].push(column.name)
     return this.indexes.some(({ columns }) => columns.some(({ id }) => id === column.id))
   }
 

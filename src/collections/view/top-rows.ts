@@ -88,7 +88,8 @@ export class TopRows {
   #rank(number: number, rows: Uint32Array): void {
     const { order, limit, after, prefix } = this.#wanted
     const readers = orderReaders(this.#read.segments[number] as Segment, order, rows)
-    const [firstKey, firstAt] = [order[0] as OrderColumn, readers[0] as (at: number) => OrderValue]
+    const firstKey = order[0] as OrderColumn
+    const firstAt = readers[0] as (at: number) => OrderValue
     // Values tend to grow with the row number, so this direction finds the best rows first.
     const isBackwards = firstKey.isDescending
     for (let step = 0; step < rows.length; step++) {

@@ -5,6 +5,7 @@ import { invalidArgument } from '../../api/arguments.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import type { BatchingTransport } from '../queues/add-batches.ts'
+import type { Attempt } from './attempt.ts'
 import { CallbackRun } from './callback-run.ts'
 
 const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change', 'commit'])
@@ -64,13 +65,13 @@ export class Callbacks {
 
   async run<Result>(
     callback: (tx: Transaction) => Result | Promise<Result>,
-    tx: Transaction,
+    attempt: Attempt,
     onOutsideWrites: () => void,
   ): Promise<Result> {
     const run = new CallbackRun(this.#transport, this.#context)
     this.#count += 1
     try {
-      return await run.run(callback, tx)
+      return await run.run(callback, attempt.transactionFor(run))
     } finally {
       if (run.hasOutsideWrites) onOutsideWrites()
       // On Node.js 22, an enabled AsyncLocalStorage slows down every promise of the process.

@@ -6,8 +6,9 @@ import type { ReadToken } from '../../api/operations/read-only-operations.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import type { TransactionOptions } from '../../api/transaction-types.ts'
 import { abortable, takeSignal, unlessAborted } from '../abortable.ts'
-import { copyOf, nameOf } from '../atomic.ts'
+import { nameOf } from '../atomic.ts'
 import { createCollection, declaredFields } from '../collections.ts'
+import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 
 const READS: readonly string[] = ['get', 'query', 'page', 'scan', 'count', 'countBy', 'aggregate']

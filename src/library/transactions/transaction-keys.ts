@@ -6,10 +6,11 @@ import { toJsonText } from '../../api/json-text.ts'
 import type { TransactionKeys } from '../../api/transaction-types.ts'
 import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
-import { type AtomicBuilder, copyOf } from '../atomic.ts'
+import type { AtomicBuilder } from '../atomic.ts'
+import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
-import type { Touched } from './transaction-rows.ts'
+import type { Touched } from './touched-rows.ts'
 
 /** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. */
 type OwnKey = {

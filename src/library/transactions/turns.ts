@@ -19,6 +19,10 @@ type Lock = { readonly holders: Set<Request>; readonly waiting: Set<Request> }
 export class Turns {
   readonly #locks = new Map<string, Lock>()
 
+  get isEmpty(): boolean {
+    return this.#locks.size === 0
+  }
+
   isHeld(name: string): boolean {
     return this.#locks.has(name)
   }

@@ -1,6 +1,7 @@
 /** The node's interface to the in-memory views that hold and search loaded shards. Calls take effect in order. */
 
 import type { ByteString } from '../../base/bytes.ts'
+import { extractBatch } from '../../collections/record-batch.ts'
 import type { SegmentIndexes } from './view/segment-indexes.ts'
 import type { ShardSelection, ShardStatus } from './view/shard-status.ts'
 import { ViewHost } from './view/view-host.ts'
@@ -12,6 +13,8 @@ export interface CollectionViews {
   change(shard: ByteString, definition: ShardDefinition): void
   /** Applies record batches in order, in the form that `extractBatch` returns. Takes ownership of the buffers. */
   apply(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): void
+  /** As `apply`, for the stored record of a new write. The view need not apply it before the next call. */
+  append(shard: ByteString, sequence: number, record: ByteString): void
   /**
    * Passes the batches of a load to an empty view in advance, so that `apply` omits the rows that later ones delete or replace.
    * Returns the number of live rows so far.
@@ -52,6 +55,7 @@ export function createLocalViews(
     open: (shard, definition) => host.open(shard, definition),
     change: (shard, definition) => host.change(shard, definition),
     apply: (shard, batches) => host.apply(shard, batches),
+    append: (shard, sequence, record) => host.apply(shard, [extractBatch(sequence, record)]),
     survey: async (shard, batches) => host.survey(shard, batches),
     measureMemory: async ({ shouldCompact }) => {
       if (shouldCompact) host.reclaimMemory(Number.POSITIVE_INFINITY)

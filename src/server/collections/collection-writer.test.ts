@@ -19,20 +19,25 @@ import { makeGroupId } from '../../base/ids.ts'
 import { type Collection, NO_COLLECTIONS } from '../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import { gatherRows } from '../../collections/gather-rows.ts'
-import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../collections/record-batch.ts'
+import {
+  batchesOf,
+  decodeStoredBatch,
+  extractBatch,
+  type StoredBatch,
+} from '../../collections/record-batch.ts'
 import { RequestError } from '../../collections/request/request-error.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
 import { spreadRows } from '../../collections/spread.ts'
-import { batchesOfChange, CollectionWriter, type KeyedInsert } from './collection-writer.ts'
+import { CollectionWriter, type KeyedInsert } from './collection-writer.ts'
+import { writeOnce } from './commits/write-once.ts'
 import type { Call } from './service/call.ts'
-import { deleteRows } from './service/delete-rows.ts'
-import type { Planner } from './service/mutation.ts'
-import { rowsOfKeys } from './service/staged-rows.ts'
-import { writeOnce } from './service/write-once.ts'
-import { insertRows } from './service/write-rows.ts'
+import { EarlySequences } from './service/early-sequences.ts'
 import type { ShardRouter } from './shard-router.ts'
+import { deleteRows } from './statements/delete-rows.ts'
+import type { Planner } from './statements/row-plan.ts'
+import { insertRows } from './statements/write-rows.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
 const TENANT = makeField(101, 'tenant', DataType.int32, { isPartitionKey: true })
@@ -203,12 +208,14 @@ function write(writer: CollectionWriter, target: Collection, planner: Planner, s
   const known = { ...NO_COLLECTIONS, collections: [target] }
   const askAt = async (shard: ByteString) => ({
     kind: 'rows',
-    rows: parseShardId(shard).number === 0 ? stored : rowsOfKeys(target.schema, []),
+    rows: parseShardId(shard).number === 0 ? stored : gatherRows(stored as Rows, new Uint32Array()),
   })
-  const reader = { nextSequence: async () => 1, askAt }
+  const reader = { nextSequence: async () => 1, askAt, run: async () => null }
   const call = {
     writer,
     reader,
+    clock: createSimClock(createScheduler()),
+    earlySequences: new EarlySequences(),
     catalog: { known, read: async () => known },
     metadata: () => undefined,
     clusterVersion: () => 1,
@@ -307,7 +314,7 @@ function keyed(firstKey: number, withKeys: (first: number) => Rows): KeyedInsert
   const planFrom: KeyedInsert['planFrom'] = (first) => async (number) => {
     const all = withKeys(first)
     const rows = gatherRows(all, spreadRows(columnOf(all, KEY), SHARDS)[number] as Uint32Array)
-    const batches = batchesOfChange(target, { kind: 'upsert', rows, partition: 11 })
+    const batches = batchesOf(rows, 11)
     return { shard: shardId({ collection: target.id, number }), batches, guards: { keyField: KEY.id } }
   }
   return { firstKey, planFrom }

@@ -1,5 +1,5 @@
 /**
- * Splits a row write into the record batches (`RecordBatch`) of each shard. Inserts and deletes by key reach the shards of one group in
+ * Proposes the parts of a row write to its shards. Inserts and deletes by key reach the shards of one group in
  * one log entry; otherwise each shard gets a command of its own.
  *
  * Failure model: rejects with a `StorageError` or a `RequestError`. No row was written unless it is
@@ -10,33 +10,16 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Column, Rows } from '../../collections/column.ts'
-import { gatherRows } from '../../collections/gather-rows.ts'
 import type { HybridTime } from '../../collections/hybrid-time.ts'
-import { storedRows } from '../../collections/missing-values.ts'
-import {
-  batchesOf,
-  deletionsOf,
-  encodeRecordBatch,
-  type RecordBatch,
-} from '../../collections/record-batch.ts'
+import { encodeRecordBatch } from '../../collections/record-batch.ts'
 import { RequestError } from '../../collections/request/request-error.ts'
-import type { Field } from '../../collections/schema.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import type { RequestTag } from '../../collections/shard/request-receipts.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
-import { spreadRows } from '../../collections/spread.ts'
 import { Latches } from '../../env/latches.ts'
 import type { ConflictLoop } from './conflict-loop.ts'
-import { checkRowSizes } from './row-size.ts'
 import { type ShardResult, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
 import type { ShardWrite } from './write-batcher.ts'
-
-/** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
-export type ShardChange =
-  | { readonly kind: 'upsert'; readonly rows: Rows; readonly partition: number | readonly number[] }
-  /** `rows` holds only primary keys. */
-  | { readonly kind: 'delete'; readonly rows: Rows }
 
 /** An insert into several shards. `planFrom` returns the planner of each shard's write, for keys that start at `firstKey`. */
 export type KeyedInsert = {
@@ -166,12 +149,6 @@ function hasBatches({ batches }: ShardWrite): boolean {
   return batches.length > 0
 }
 
-export function batchesOfChange(collection: Collection, change: ShardChange): readonly RecordBatch[] {
-  return change.kind === 'delete'
-    ? deletionsOf(change.rows)
-    : batchesOfPartitions(collection, change.rows, change.partition)
-}
-
 function latestTime(results: readonly ShardResult[]): HybridTime | null {
   let latest = 0n
   for (const result of results) {
@@ -213,29 +190,4 @@ function rejectWithoutRetry(error: unknown): never {
 /** Whether the error guarantees that its shard wrote nothing. */
 function isRefusal(error: unknown): boolean {
   return error instanceof RequestError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
-}
-
-function batchesOfPartitions(
-  collection: Collection,
-  all: Rows,
-  partition: number | readonly number[],
-): readonly RecordBatch[] {
-  checkRowSizes(collection.schema, all)
-  const rows = storedRows(collection.schema, all)
-  const key = collection.schema.fields.find(({ isPartitionKey }) => isPartitionKey)
-  if (key === undefined) {
-    if (typeof partition === 'number') return batchesOf(rows, partition)
-    return [...Map.groupBy(partition.keys(), (row) => partition[row] as number)].flatMap(([id, own]) =>
-      batchesOf(own.length === rows.count ? rows : gatherRows(rows, Uint32Array.from(own)), id),
-    )
-  }
-  const { partitions } = collection
-  return spreadRows(columnOf(all, key), partitions.length).flatMap((own, at) => {
-    const { id } = partitions[at] ?? assert.fail('no partition at this position')
-    return own.length === 0 ? [] : batchesOf(gatherRows(rows, own), id)
-  })
-}
-
-function columnOf(rows: Rows, field: Field): Column {
-  return rows.columns.get(field.id) ?? assert.fail(`rows without ${field.name}`)
 }

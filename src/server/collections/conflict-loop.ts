@@ -72,7 +72,8 @@ export class ConflictLoop {
   admit<Result>(footprints: readonly Footprint[], write: () => Promise<Result>): Promise<Result> {
     const [first] = footprints
     if (first === undefined) return write()
-    const names = footprints.flatMap(({ collection, rows }) => rows.map((row) => `${collection} ${row}`))
+    const names: string[] = []
+    for (const { collection, rows } of footprints) for (const row of rows) names.push(`${collection} ${row}`)
     const bytes = footprints.reduce((sum, one) => sum + one.bytes, WINDOW_BYTES / WINDOW_WRITES)
     return this.#rows.run(names, () => this.#inWindow(first.collection, bytes, write))
   }

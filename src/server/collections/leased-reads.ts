@@ -6,14 +6,23 @@
 import { storageError } from '../../base/errors/errors.ts'
 import { type MemoryLease, TOO_LARGE } from '../../base/memory-lease.ts'
 import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
-import { decodedBytes } from '../../collections/view/result-size.ts'
+import type { Rows } from '../../collections/column.ts'
+import { decodeRows } from '../../collections/rows-codec.ts'
+import { decodedBytes, VALUE_BYTES } from '../../collections/view/result-size.ts'
 import { aggregateBytes } from './view/aggregate-rows.ts'
 import { GROUP_BYTES } from './view/count-groups.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */
 const GROWTH = 1.0625
-const SIZED: ReadonlySet<ViewRequest['kind']> = new Set(['query', 'keys', 'search', 'groups', 'aggregate'])
+const SIZED: ReadonlySet<ViewRequest['kind']> = new Set([
+  'query',
+  'keys',
+  'search',
+  'groups',
+  'aggregate',
+  'program',
+])
 
 /** Afterwards `part` of the lease holds the memory of the reply. An allowance in `request` is a gateway's, and stays in effect. */
 export async function readLeased(
@@ -33,11 +42,12 @@ export async function readLeased(
       const reply = await ask(Object.assign({}, request, { resultBytesMax }))
       if (reply?.kind === 'refused' && reply.message.includes(TOO_LARGE))
         throw storageError('memoryExhausted', { message: reply.message })
-      if (reply?.kind === 'rows' || reply?.kind === 'hits') {
-        usedBytes = decodedBytes(reply.rows)
-        for (const column of reply.rows.columns.values())
+      for (const rows of reply === null ? [] : rowsIn(reply)) {
+        usedBytes += decodedBytes(rows)
+        for (const column of rows.columns.values())
           if (column.kind === 'vectors') vectorBytes += column.values.length
       }
+      if (reply?.kind === 'executed') usedBytes = Math.max(usedBytes, reply.bytes)
       if (reply?.kind === 'aggregates') usedBytes = aggregateBytes(reply.groups)
       if (reply?.kind === 'groups')
         for (const [value] of reply.groups)
@@ -46,10 +56,23 @@ export async function readLeased(
       allowedBytes = Math.max(allowedBytes, reply.bytes) * GROWTH
       await lease.hold(part, 0)
       // The lower cost covers gathering any rows. Unless they are mostly vectors, they may then be refused before they are decoded.
-      await lease.hold(part, allowedBytes * cost, allowedBytes * ('fields' in request ? vectorCost : cost))
+      await lease.hold(
+        part,
+        allowedBytes * cost,
+        allowedBytes * ('fields' in request || 'program' in request ? vectorCost : cost),
+      )
     }
   } finally {
     const bytes = (usedBytes - vectorBytes) * cost + vectorBytes * vectorCost
-    await lease.hold(part, usedBytes > UNLEASED_BYTES_MAX ? bytes : 0)
+    const granted = lease.hold(part, usedBytes > UNLEASED_BYTES_MAX ? bytes : 0)
+    if (granted !== null) await granted
   }
+}
+
+function rowsIn(reply: ViewReply): readonly Rows[] {
+  if (reply.kind !== 'executed') return 'rows' in reply ? [reply.rows] : []
+  // Smaller rows stay below `UNLEASED_BYTES_MAX` once they are decoded.
+  return reply.encoded
+    .filter((bytes) => (bytes?.length ?? 0) > UNLEASED_BYTES_MAX / VALUE_BYTES)
+    .map((bytes) => decodeRows(bytes as Uint8Array))
 }

@@ -18,6 +18,7 @@ import { graphParameter } from '../../collections/catalog/graph-parameters.ts'
 import { isOnDisk, metricOf, searchKindOf } from '../../collections/catalog/index-types.ts'
 import { expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
 import { scalarIndexesOf } from '../../collections/catalog/scalar-indexes.ts'
+import { tableOf } from '../../collections/executor/table.ts'
 import { MERGES_KEY, parseMerges, parseShardId, shardId } from '../../collections/shard/shard-records.ts'
 import type { Timer } from '../../env/clock.ts'
 import { INDEX_METRICS } from '../../env/nearest-index.ts'
@@ -309,6 +310,7 @@ export class ShardFeeds {
     const diskFields = schema.fields.filter((field) => isOnDisk(collection, field)).map(({ id }) => id)
     const source = indexSourceOf(collection)
     const definition = {
+      table: tableOf(collection),
       schema,
       graphs,
       scalarIndexes: scalarIndexesOf(collection),

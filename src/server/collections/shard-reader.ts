@@ -9,6 +9,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { expiredBefore } from '../../collections/catalog/row-life.ts'
+import type { Table } from '../../collections/executor/table.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { TEXT_INDEX_SHORTAGE } from '../../collections/view/text-indexer.ts'
 import { sleep } from '../../env/clock.ts'
@@ -20,7 +21,7 @@ import type { ShardFeeds } from './shard-feeds.ts'
 import type { ShardRouter } from './shard-router.ts'
 import { SlowScanLog } from './slow-scan-log.ts'
 import type { StoredCounts, StoredQuestion } from './stored-counts.ts'
-import type { ViewReply, ViewRequest } from './view-messages.ts'
+import { DECLINED, type ProgramRequest, type ViewReply, type ViewRequest } from './view-messages.ts'
 
 /** How long a read waits for a shard to load. Clients have their own deadlines. */
 const LOAD_TIMEOUT_MS = 10_000
@@ -45,6 +46,13 @@ export type ShardReaderSources = RemoteReadSources & {
   readonly collectionNameOf: (shard: ByteString) => string
   /** The reachable nodes that have a replica of the shard's group. */
   readonly holdersOf: (shard: ByteString) => readonly ReplicaId[]
+}
+
+/** A shard of a program, the version of its table that was planned for, and the sequence that its view must have reached. */
+export type ProgramTarget = {
+  readonly shard: ByteString
+  readonly table: Table
+  readonly sequence: number | null
 }
 
 export class ShardReader {
@@ -97,6 +105,24 @@ export class ShardReader {
     return this.#askUntilServed(shard, request, next, signal)
   }
 
+  /** Runs a program beside this node's views. Null unless all of them are ready, and have the planned tables throughout. */
+  async run(
+    request: ProgramRequest,
+    targets: readonly ProgramTarget[],
+    signal?: AbortSignal,
+  ): Promise<ViewReply | null> {
+    const { feeds, views, collectionNameOf } = this.#sources
+    const isReady = ({ shard, table, sequence }: ProgramTarget): boolean => {
+      const feed = feeds.feedOf(shard)
+      return feed?.definition.table === table && feed.hasReached(sequence ?? 1) && !feed.isIndexing
+    }
+    if (this.#isStopped || !targets.every(isReady)) return null
+    const reply = await views.ask('', request, 0, signal)
+    if (reply.kind === 'executed')
+      for (const { shard, plan } of reply.slowScans) this.#slowScans.record(collectionNameOf(shard), plan)
+    return targets.every(isReady) ? reply : null
+  }
+
   /**
    * Counts the rows that the deletion batches in [first, next) removed. Null if no replica had the shard in memory. Never rejects,
    * because the delete has been applied.
@@ -133,6 +159,7 @@ export class ShardReader {
     next: number,
     signal?: AbortSignal,
   ): Promise<ViewReply> {
+    if (request.isBrief) return DECLINED
     const { clock, feeds } = this.#sources
     const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
     while (clock.monotonicMs() < untilMs && !this.#isStopped) {

@@ -4,8 +4,9 @@
  *
  * Failure model: rejects with a `StorageError`, or with what a plan throws. All but `outcomeUnknown` mean that nothing was written.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
-import { encodeRecordBatch, type RecordBatch } from '../../collections/record-batch.ts'
+import { encodeRecordBatch, insertedRowsOf } from '../../collections/record-batch.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
 import { parseWritten, ShardStep } from '../../collections/shard/execute-shard.ts'
 import {
@@ -122,8 +123,8 @@ export function guardedStep(
   return { shard, args: [...head, ...batches.map(encodeRecordBatch)] }
 }
 
-function insertedRows(batches: readonly RecordBatch[]): string {
-  return String(batches.reduce((sum, batch) => sum + (batch.kind === 'rows' ? batch.rows.count : 0), 0))
+function insertedRows(batches: ShardWrite['batches']): string {
+  return String(batches.reduce((sum, batch) => sum + insertedRowsOf(batch), 0))
 }
 
 function encodedBytes(writes: readonly ShardWrite[]): number {

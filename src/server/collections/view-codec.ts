@@ -3,6 +3,7 @@
  * small values, binary for vectors and rows.
  */
 
+import assert from 'node:assert/strict'
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
@@ -21,7 +22,7 @@ const DEFAULT_EXPANSION = { expansion: 64, isDefaultExpansion: true }
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
 /** Validates only the properties that decoding relies on. The view reports any other invalid property as a failed read. */
 const isRequest = objectWith({
-  kind: isString,
+  kind: (kind) => isString(kind) && kind !== 'program',
   choice: objectWith({ values: listOf(tupleOf(isString, () => true)) }),
 })
 const isStatistics = objectWith({
@@ -92,6 +93,7 @@ const Kind = {
 } as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
+  assert(reply.kind !== 'executed' && reply.kind !== 'declined', 'a program runs on the node that planned it')
   if (reply.plan !== undefined) {
     writer.u8(Kind.plan)
     writer.byteString(utf8ToBytes(JSON.stringify(reply.plan)))

@@ -6,6 +6,9 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import type { Bounds, Metric } from '../../collections/distance/metric.ts'
+import type { Execution, Program } from '../../collections/executor/program.ts'
+import type { Table } from '../../collections/executor/table.ts'
+import type { Expiry } from '../../collections/filter/expired-rows.ts'
 import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
 import type { ScalarIndexDefinition } from '../../collections/scalar-index/scalar-index.ts'
 import type { Field, ScalarValue, Schema } from '../../collections/schema.ts'
@@ -27,6 +30,8 @@ export type ShardDefinition = {
   /** The field that holds the expiry time of each row. */
   readonly expiryField?: Field
   readonly source?: IndexSource
+  /** A view without it runs no programs. */
+  readonly table?: Table
 }
 /** The collection from which a restore or rebuild took its rows. Its index files may fit them. */
 export type IndexSource = {
@@ -54,9 +59,6 @@ export type RowChoice = {
 
 export type GroupBy = { readonly field: number; readonly size: number; readonly isStrict: boolean }
 
-/** Rows whose time in `field` is not after `nowMs` have expired. */
-export type Expiry = { readonly field: number; readonly nowMs: number }
-
 /**
  * A pseudo field id that makes a `keys` request return the partition of each row. Nodes before release 0.3 omit it from the
  * reply.
@@ -80,6 +82,8 @@ export type ViewRequest = RowsQuestion & {
   readonly snapshot?: SnapshotUse
   /** The node that serves the request sets this from its own catalog and clock. */
   readonly expiry?: Expiry
+  /** Only this node serves the read, and it declines after a few steps. */
+  readonly isBrief?: true
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
   /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */
@@ -90,11 +94,25 @@ export type ViewRequest = RowsQuestion & {
   readonly schemaRevision?: number
 }
 
+export const DECLINED = { kind: 'declined' } as const
 export const SCHEMA_CHANGED = 'the schema of the collection changed during the call'
 export const UNKNOWN_FIELD = 'the shard has a field that the gateway does not know'
 
+/** A program for this node's own views; it is never sent to a peer. `revisions` are those of the shards' schemas. */
+export type ProgramRequest = {
+  readonly kind: 'program'
+  readonly program: Program
+  readonly shards: readonly ByteString[]
+  readonly revisions: readonly number[]
+  readonly nowMs: number
+  readonly resultBytesMax?: number
+}
+
+export type SlowScan = { readonly shard: ByteString; readonly plan: ReadPlan }
+
 /** Fields are named by their ids; the primary key is always returned. */
 type RowsQuestion =
+  | ProgramRequest
   /** The first rows by `orderBy`, and then by ascending key. */
   | {
       readonly kind: 'query'
@@ -167,6 +185,14 @@ export type Hits = { readonly counts: readonly number[]; readonly scores: Float3
 export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
 
 type ReadResult =
+  /** `encoded` has an item for each effect, with its rows if they are large. `bytes` is the memory of the rows read and written. */
+  | (Execution & {
+      readonly kind: 'executed'
+      readonly encoded: readonly (Uint8Array | null)[]
+      readonly bytes: number
+      readonly slowScans: readonly SlowScan[]
+    })
+  | { readonly kind: 'declined' }
   | { readonly kind: 'rows'; readonly rows: Rows }
   | { readonly kind: 'count'; readonly count: number }
   | { readonly kind: 'groups'; readonly groups: Groups }

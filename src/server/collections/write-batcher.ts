@@ -4,10 +4,12 @@
  *
  * Failure model: the shard applies all writes of a batch with their receipts, or none. If it refuses, each is proposed on its own.
  */
-import type { ByteString } from '../../base/bytes.ts'
+
+import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import type { Rows } from '../../collections/column.ts'
+import type { ShardOutput } from '../../collections/executor/program.ts'
 import { joinRows } from '../../collections/join-rows.ts'
-import type { RecordBatch } from '../../collections/record-batch.ts'
+import { decodeRecordBatch, type EncodedBatch, type RecordBatch } from '../../collections/record-batch.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
 import { coverRanges } from '../../collections/shard/given-keys.ts'
 import type { GuardedOutcome, WriteGuards } from '../../collections/shard/guarded-write.ts'
@@ -16,7 +18,7 @@ import type { Clock } from '../../env/clock.ts'
 
 export type ShardWrite = {
   readonly shard: ByteString
-  readonly batches: readonly RecordBatch[]
+  readonly batches: ShardOutput['batches']
   readonly guards: WriteGuards
 }
 
@@ -32,7 +34,7 @@ type Batch = {
 }
 
 /** Larger rows are not copied to join them with others. */
-export const JOINED_BYTES_MAX: number = 8 * 1024
+const JOINED_BYTES_MAX: number = 8 * 1024
 /** Keeps a joined record within `BATCH_BYTES`. */
 const MEMBERS_MAX = 32
 const JOINABLE_GUARDS: ReadonlySet<string> = new Set<keyof WriteGuards>([
@@ -59,7 +61,7 @@ export class WriteBatcher {
 
   propose(write: ShardWrite): Promise<GuardedOutcome> {
     const { shard, batches, guards } = write
-    const only = batches.length === 1 ? batches[0] : undefined
+    const only = batches.length === 1 ? joinable(batches[0]) : undefined
     const names = Object.keys(guards)
     if (
       only?.kind !== 'rows' ||
@@ -150,4 +152,9 @@ function joinWatches(watches: readonly Watch[]): Watch[] {
 
 function watchesOf({ watches = [] }: WriteGuards): readonly Watch[] {
   return watches as readonly Watch[]
+}
+
+function joinable(batch: RecordBatch | EncodedBatch | undefined): RecordBatch | undefined {
+  if (batch?.kind !== 'encoded') return batch
+  return batch.bytes.length > JOINED_BYTES_MAX ? undefined : decodeRecordBatch(bytesToBuffer(batch.bytes))
 }

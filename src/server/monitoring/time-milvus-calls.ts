@@ -22,10 +22,10 @@ export function timeMilvusCalls(
   clock: Pick<Clock, 'monotonicMs'>,
   { latencies, errors }: Measurements,
 ): CallObserver {
-  return (method, outcome, signal) => {
+  return (method, outcome, signal, startedMs = clock.monotonicMs()) => {
     const operation = OPERATIONS.get(method)
     if (operation === undefined) return
-    const startedMs = clock.monotonicMs()
+
     const record = (status: OperationStatus): void =>
       latencies.histogram(operation, status).add(clock.monotonicMs() - startedMs)
     outcome.then(

@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict'
 import type { Rows } from '../../../collections/column.ts'
+import type { ArrayOperation } from '../../../collections/executor/program.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
-import type { ArrayOperation, ArrayOperations } from '../service/array-operations.ts'
+import type { ArrayOperations } from '../statements/write-rows.ts'
 
 export type FieldOperationMessage = { readonly field_name: string; readonly op: number }
 

@@ -1,7 +1,7 @@
 /** The RPC that reserves the primary keys of an autoID collection for an import (protocols/holdfast.proto). */
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { reserveIds } from '../service/auto-ids.ts'
 import { describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
+import { reserveIds } from '../statements/auto-ids.ts'
 import { type Method, OK } from './method.ts'
 
 const RESERVED_MAX = 1_048_576

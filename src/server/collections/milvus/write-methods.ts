@@ -2,20 +2,22 @@
 
 import { storageError } from '../../../base/errors/errors.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
-import type { Column, Rows } from '../../../collections/column.ts'
+import type { Column } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
+import { primaryKeyOf } from '../../../collections/schema.ts'
 import { COMPOSITE_KEY_NAME, hasCompositeKey } from '../../../collections/sharding.ts'
+import { toColumn } from '../../../collections/values/cells.ts'
+import { type RowBlock, valuesIn } from '../../../collections/values/row-block.ts'
 import { decodeFilter } from '../../../milvus/filter.ts'
 import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
+import { writeOnce } from '../commits/write-once.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
-import { deleteRows } from '../service/delete-rows.ts'
-import type { Planner } from '../service/mutation.ts'
-import { keyColumnOf } from '../service/staged-rows.ts'
-import { writeOnce } from '../service/write-once.ts'
-import { insertRows, type RowSource, upsertRows } from '../service/write-rows.ts'
+import { deleteRows } from '../statements/delete-rows.ts'
+import type { Planner } from '../statements/row-plan.ts'
+import { insertRows, type RowSource, upsertRows } from '../statements/write-rows.ts'
 import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
 import { type Method, OK, schemaTimestamp } from './method.ts'
 
@@ -116,7 +118,8 @@ async function writeRows(
       `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
     )
   })
-  return { time: written.time, keys: keyColumnOf(written.collection.schema, written.rows as Rows) }
+  const key = primaryKeyOf(written.collection.schema)
+  return { time: written.time, keys: toColumn(key, valuesIn(written.rows as RowBlock, key)) }
 }
 
 /** `keys` are those of the written rows, in request order. */

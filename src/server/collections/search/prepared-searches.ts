@@ -3,7 +3,7 @@
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { SearchInputs, SearchRequest } from '../../../collections/request/read-plans.ts'
 import type { Call } from '../service/call.ts'
-import { PlanCache } from '../service/plan-cache.ts'
+import { PlanCache } from '../statements/plan-cache.ts'
 import { type Found, type PreparedSearch, prepareSearch, runSearch } from './run-search.ts'
 
 /** Empty inputs for a cached plan, so that the cache does not retain the real ones, which can be megabytes. */

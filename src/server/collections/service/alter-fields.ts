@@ -12,18 +12,20 @@ import {
   fieldWithId,
   type SchemaChange,
 } from '../../../collections/catalog/collections.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
+import { everyRow } from '../../../collections/executor/unique-rows.ts'
 import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { acceptsNull, type Field } from '../../../collections/schema.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { randomHex } from '../../../env/random.ts'
-import type { Call } from './call.ts'
+import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
+import { attemptOn } from '../statements/shard-attempt.ts'
+import { shardNumbers } from '../statements/shard-routing.ts'
+import { type Call, newestVersion } from './call.ts'
 import { fenceWriters } from './define-constraints.ts'
-import { shardNumbers } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
-import { newestVersion, ShardDraft } from './shard-draft.ts'
-import { everyRow } from './unique-rows.ts'
 
 const RECEIPT_BYTES = 16
 
@@ -98,9 +100,10 @@ export async function requireField(call: Call, found: Collection, field: Field):
 }
 
 async function countNulls(call: Call, collection: Collection, { name }: Field): Promise<number> {
-  const choice = everyRow(collection, `${name} is null`, new Map())
-  const counts = await Promise.all(
-    shardNumbers(collection).map((number) => new ShardDraft(call, collection, number, false).count(choice)),
+  const filter = everyRow(tableOf(collection), `${name} is null`)
+  const stores = shardNumbers(collection).map(
+    (number) => new GatewayStore(attemptOn(call, collection, number)),
   )
+  const counts = await Promise.all(stores.map((store) => runOnGateway(store.count(filter), [store])))
   return counts.reduce((sum, count) => sum + count)
 }

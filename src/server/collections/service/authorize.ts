@@ -29,20 +29,39 @@ export function authorized<Request, Result>(
     call.principal.permissions.isAdmin ? method(call, request) : callAuthorized(name, method, call, request)
 }
 
+/** Whether this node's copy of the grants allows the call on `collections`. It neither rereads them nor audits a denial. */
+export function isAuthorized(call: Call, name: string, request: unknown, collections: Collections): boolean {
+  if (call.principal.permissions.isAdmin) return true
+  return (
+    agreesWithGrants(call, collections) &&
+    meets(call, METHOD_PRIVILEGES.get(name) ?? ADMIN, request, collections)
+  )
+}
+
+function meets(
+  { principal, database }: Call,
+  requirement: Requirement,
+  request: unknown,
+  collections: Collections,
+): boolean {
+  return (
+    principal.status !== 'revoked' &&
+    requirement.isMet(
+      { principal, rights: rightsOf(principal.permissions), collections, database },
+      request as never,
+    )
+  )
+}
+
 async function callAuthorized<Request, Result>(
   name: string,
   method: Action<Request, Result>,
   call: Call,
   request: Request,
 ): Promise<Result> {
-  const { principal, catalog, database } = call
+  const { catalog } = call
   const requirement = METHOD_PRIVILEGES.get(name) ?? ADMIN
-  const isMet = (collections: Collections): boolean =>
-    principal.status !== 'revoked' &&
-    requirement.isMet(
-      { principal, rights: rightsOf(principal.permissions), collections, database },
-      request as never,
-    )
+  const isMet = (collections: Collections): boolean => meets(call, requirement, request, collections)
   const requireMet = (collections: Collections): void => {
     if (!isMet(collections)) throw denial(call, name, requirement, request)
   }

@@ -17,9 +17,11 @@ import {
 } from '../../../base/memory-lease.ts'
 import { DEFAULT_DATABASE } from '../../../collections/catalog/collections.ts'
 import { type FailureKind, RequestError } from '../../../collections/request/request-error.ts'
-import { type CommitRequest, type CommitResult, commitAtomically } from './atomic-commit.ts'
+import { type CommitResult, commitAtomically } from '../commits/atomic-commit.ts'
+import type { CommitRequest } from '../commits/commit-request.ts'
 import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
+import { type BriefRead, runBriefReads } from './brief-reads.ts'
 import type { Action, Call, CollectionParts, Metadata, PortContext } from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
 import { LeasedReader } from './leased-reader.ts'
@@ -33,9 +35,16 @@ export interface CallDispatcher {
     action: Action<Request, Result>,
     context: AuthenticatedContext,
   ): Promise<Result>
+  /** Runs a batch of reads. `work` yields null for a read that must be sent alone, and else its method and its result. */
+  readBriefly(
+    work: (read: BriefRead) => Promise<BriefResult[]>,
+    context: AuthenticatedContext,
+  ): Promise<BriefResult[] | null>
   /** An atomic commit. Each row change is authorized separately. */
   commit(request: CommitRequest, context?: AuthenticatedContext): Promise<CommitResult>
 }
+
+export type BriefResult = { readonly method: string; readonly result: unknown } | null
 
 /** Without a principal, the caller is in the process and acts as root. */
 export type AuthenticatedContext = PortContext & {
@@ -43,8 +52,13 @@ export type AuthenticatedContext = PortContext & {
   readonly metadata?: Metadata | undefined
 }
 
-/** Called when each call starts. */
-export type CallObserver = (method: string, outcome: Promise<unknown>, signal?: AbortSignal) => void
+/** Called when each call starts, or with `startedMs` when a read of a batch has succeeded. */
+export type CallObserver = (
+  method: string,
+  outcome: Promise<unknown>,
+  signal?: AbortSignal,
+  startedMs?: number,
+) => void
 
 const NO_METADATA: Metadata = () => undefined
 
@@ -67,13 +81,14 @@ export function createCallDispatcher(
 ): CallDispatcher {
   const enter = <Result>(
     context: AuthenticatedContext,
-    work: (call: Call) => Promise<Result>,
+    work: (call: Call, ready: CollectionParts) => Promise<Result>,
   ): Promise<Result> => {
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
     const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
     const call = createCall(ready, access, lease, context)
-    const outcome = holdValues(lease, context.valueCount ?? 0)?.then(() => work(call)) ?? work(call)
+    const outcome =
+      holdValues(lease, context.valueCount ?? 0)?.then(() => work(call, ready)) ?? work(call, ready)
     return lease === context.lease ? outcome : outcome.finally(() => lease.release())
   }
   return {
@@ -85,6 +100,15 @@ export function createCallDispatcher(
         observe(method, outcome, context.signal)
         auditCall(call, method, request, outcome)
         return outcome
+      })
+    },
+    async readBriefly(work, context) {
+      return enter(context, async (call, { reader }) => {
+        const startedMs = call.clock.monotonicMs()
+        const outcome = runBriefReads(call, reader, work)
+        const results = await outcome
+        for (const one of results ?? []) if (one !== null) observe(one.method, outcome, undefined, startedMs)
+        return results
       })
     },
     async commit(request, context = {}) {

@@ -6,6 +6,7 @@ import {
   type Collection,
   type Collections,
   collectionNamed,
+  collectionWithId,
   type Database,
   databaseNamed,
   type Partition,
@@ -32,7 +33,7 @@ export type CollectionParts = {
   readonly logger: Logger
   readonly catalog: CollectionCatalog
   readonly writer: CollectionWriter
-  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'nextSequence' | 'countDeleted'>
+  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
   readonly router: ShardRouter
   readonly crossSlotCalls: CrossSlotCalls
   readonly feeds: ShardFeeds
@@ -163,3 +164,7 @@ export function nameOf(
 
 /** The work of a call. `request` is the one that was authorized, in which an alias may have been resolved. */
 export type Action<Request, Result> = (call: Call, request: Request) => Promise<Result>
+
+export function newestVersion({ catalog }: Call, collection: Collection): Collection {
+  return collectionWithId(catalog.known, collection.id) ?? collection
+}

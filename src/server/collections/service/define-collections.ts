@@ -29,8 +29,8 @@ import { shardKeyOf } from '../../../collections/sharding.ts'
 import { isValidAnalyzer } from '../../../collections/text/analyzer.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
+import { checkAutoIdMin } from '../statements/auto-ids.ts'
 import { requireSchemaChanges } from './alter-fields.ts'
-import { checkAutoIdMin } from './auto-ids.ts'
 import {
   type Call,
   callerRights,

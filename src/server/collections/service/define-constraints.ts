@@ -13,20 +13,25 @@ import {
 } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
 import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
+import { asRejection, type Rejection } from '../../../collections/executor/rejection.ts'
+import { versionsOf } from '../../../collections/executor/row-version.ts'
+import { fieldIn, tableOf } from '../../../collections/executor/table.ts'
+import { everyRow, requireDistinct, rowsWithValues } from '../../../collections/executor/unique-rows.ts'
 import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { hashesOf } from '../../../collections/shard/watches.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
+import type { Key } from '../../../collections/values/cells.ts'
+import { keysInBlock, toBlock } from '../../../collections/values/row-block.ts'
 import { sleep } from '../../../env/clock.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
+import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
+import { attemptOn } from '../statements/shard-attempt.ts'
+import { shardNumbers } from '../statements/shard-routing.ts'
 import type { Call } from './call.ts'
-import { asRejection, type Rejection, shardNumbers } from './mutation.ts'
 import { requireLoaded } from './read-rows.ts'
-import { ShardDraft } from './shard-draft.ts'
-import { type Key, keysOf } from './staged-rows.ts'
-import { everyRow, requireDistinct, rowsWithValues } from './unique-rows.ts'
 
 /** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
 const FENCE_DELAY_MS = 500
@@ -121,23 +126,24 @@ async function validate(
   number: number,
   fields: readonly number[],
 ): Promise<null> {
-  const { schema, name } = collection
-  let choice = everyRow(collection, '', new Map())
+  const table = tableOf(collection)
+  const { key, name } = table
+  let filter = everyRow(table, '')
   let seen: Uint8Array | undefined
   for (let rows = PAGE_ROWS; ; rows += PAGE_ROWS) {
-    const draft = new ShardDraft(call, collection, number, false)
-    const page = await draft.readStored({ kind: 'query', choice, fields, limit: PAGE_ROWS })
+    const store = new GatewayStore(attemptOn(call, collection, number))
+    const page = await store.rowsMatching({ filter, fields, limit: PAGE_ROWS })
     if (page.count === 0) return null
     seen ??= new Uint8Array(SEEN_BITS / 8)
-    const suspects = possibleDuplicates(page, fields, seen)
-    requireDistinct(collection, suspects, fields)
-    for await (const equal of rowsWithValues(draft, suspects, fields))
-      requireDistinct(collection, equal, fields)
+    const suspects = versionsOf(toBlock(possibleDuplicates(page, fields, seen)))
+    const checked = fields.map((id) => fieldIn(table, id))
+    requireDistinct(table, suspects, checked)
+    requireDistinct(table, await runOnGateway(rowsWithValues(store, suspects, checked), [store]), checked)
     if (page.count < PAGE_ROWS) return null
     if (rows % PROGRESS_ROWS === 0)
       call.logger.info('validating a unique constraint', { collection: name, rows })
-    const last = keysOf(schema, page).at(-1) as Key
-    choice = everyRow(collection, `${primaryKeyOf(schema).name} > {last}`, new Map([['last', last]]))
+    const last = keysInBlock(toBlock(page), key).at(-1) as Key
+    filter = everyRow(table, `${key.name} > {last}`, [['last', last]])
   }
 }
 

@@ -9,6 +9,7 @@ export async function explainRead(call: Call, read: (call: Call) => Promise<unkn
   const explaining: Call['reader'] = {
     nextSequence: (shard) => reader.nextSequence(shard),
     countDeleted: (...range) => reader.countDeleted(...range),
+    run: (...args) => reader.run(...args),
     askAt: (...args) => reader.askAt(...args),
     async ask(shard, request, ...rest) {
       const reply = await reader.ask(shard, { ...request, explain: true }, ...rest)

@@ -1,8 +1,10 @@
 /** The shard reader of one call. It charges every reply to the call's memory lease. */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { readLeased } from '../leased-reads.ts'
-import type { ViewReply, ViewRequest } from '../view-messages.ts'
+import type { ProgramTarget } from '../shard-reader.ts'
+import type { ProgramRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import type { Call } from './call.ts'
 
 type Reader = Call['reader']
@@ -39,6 +41,18 @@ export class LeasedReader implements Reader {
     return readLeased(this.#lease, {}, request, (one) =>
       this.#reader.ask(shard, one, isStrong, signal, early),
     ) as Promise<ViewReply>
+  }
+
+  run(
+    request: ProgramRequest,
+    targets: readonly ProgramTarget[],
+    signal?: AbortSignal,
+  ): Promise<ViewReply | null> {
+    const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
+    this.#attempts.push(part)
+    return readLeased(this.#lease, part, request, (one) =>
+      this.#reader.run(one as ProgramRequest, targets, signal),
+    )
   }
 
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {

@@ -6,6 +6,7 @@ import type { Rows } from '../../../collections/column.ts'
 import { SEED_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'
 import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
+import type { Random } from '../../../env/random.ts'
 import { type Call, requireVersion, requireVersion3 } from './call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
@@ -18,7 +19,7 @@ export async function queryRows(
 ): Promise<Rows> {
   refuseOwnPartitions(collection, partitions, 'parameterInvalid')
   requireLoaded(collection)
-  const choice = choiceOf(call, collection, withSeed(call, filter), partitions)
+  const choice = choiceOf(call, collection, withSeed(call.random, filter), partitions)
   const isStrong = isStrongRead(collection, consistency)
   if (output === null)
     return { count: await countRows(call, collection, choice, isStrong), columns: new Map() }
@@ -43,7 +44,7 @@ export function requireCursors(call: Call): void {
   requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'paging with a cursor')
 }
 
-function withSeed({ random }: Call, filter: Filter): Filter {
+export function withSeed(random: Pick<Random, 'u32'>, filter: Filter): Filter {
   if (!/random_sample/i.test(filter.expression)) return filter
   return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
 }

@@ -8,15 +8,17 @@ import type { Column, Rows } from '../../../collections/column.ts'
 import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
 import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
 import { createKeyIndex } from '../../../collections/view/key-index.ts'
 import { mergeHits, mergeRows } from '../merge-replies.ts'
 import { withStatistics } from '../search/sparse-search.ts'
 import { withinGroups } from '../search/within-groups.ts'
+import { routeValues, shardsToRead } from '../statements/shard-routing.ts'
 import {
   type Hits,
+  PARTITION_FIELD,
   type RowChoice,
   SCHEMA_CHANGED,
   type ViewReply,
@@ -31,7 +33,6 @@ import {
   requireVersion,
   requireVersion3,
 } from './call.ts'
-import { routeValues, shardsToRead } from './shard-routing.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
@@ -153,11 +154,9 @@ export async function askAll(
   isStrong: boolean,
   shards: readonly number[] = call.shards ?? shardsToRead(collection, request),
 ): Promise<readonly ViewReply[]> {
-  const { reader, signal, earlySequences, detectsNewFields, clusterVersion } = call
-  const { id, nextFieldId, schema } = collection
-  // Each request is built for one read, so it needs no copy.
-  if (detectsNewFields === true) (request as { nextFieldId?: number }).nextFieldId = nextFieldId
-  setSchemaRevision(request, schema, clusterVersion())
+  const { reader, signal, earlySequences, detectsNewFields } = call
+  const { id } = collection
+  stampSchema(call, request, collection)
   const ask = (number: number): Promise<ViewReply> =>
     reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
   const replies = shards.length === 1 ? [await ask(shards[0] as number)] : await Promise.all(shards.map(ask))
@@ -166,23 +165,30 @@ export async function askAll(
   earlySequences.discard()
   for (const reply of replies) {
     if (reply.kind === 'refused') throw refusalError(reply.message)
-    if (
-      detectsNewFields === true &&
-      'rows' in reply &&
-      'fields' in request &&
-      !request.fields.every((field) => reply.rows.columns.has(field))
-    )
-      throw storageError('groupUnavailable', {
-        message: 'a new field is not yet loaded on the replica that was read',
-        hint: 'Try again.',
-      })
+    if (detectsNewFields === true && 'rows' in reply && 'fields' in request)
+      requireFields(reply.rows, request.fields)
   }
   return replies
 }
 
-export function setSchemaRevision(request: ViewRequest, { revision }: Schema, clusterVersion: number): void {
-  if (revision !== undefined || clusterVersion >= FEATURE_VERSIONS.schemaChanges)
-    (request as { schemaRevision?: number }).schemaRevision = revision ?? 0
+/** Lets the view refuse a request for another schema. Each request is built for one read, so it needs no copy. */
+export function stampSchema(
+  call: Call,
+  request: ViewRequest,
+  { nextFieldId, schema: { revision } }: Collection,
+): void {
+  const stamped: { nextFieldId?: number; schemaRevision?: number } = request
+  if (call.detectsNewFields === true) stamped.nextFieldId = nextFieldId
+  if (revision !== undefined || call.clusterVersion() >= FEATURE_VERSIONS.schemaChanges)
+    stamped.schemaRevision = revision ?? 0
+}
+
+export function requireFields({ columns }: Rows, fields: readonly number[]): void {
+  if (!fields.every((id) => id === PARTITION_FIELD || columns.has(id)))
+    throw storageError('groupUnavailable', {
+      message: 'a new field is not yet loaded on the replica that was read',
+      hint: 'Try again.',
+    })
 }
 
 export function refusalError(message: string): Error {

@@ -4,9 +4,9 @@ import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { shardsToRead } from '../statements/shard-routing.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import type { Call } from './call.ts'
-import { shardsToRead } from './shard-routing.ts'
 
 type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
   Partial<Pick<Call, 'earlySequences'>>

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { unreachable } from '../../../base/unreachable.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
+import { type Expiry, unexpiredRows, withoutExpired } from '../../../collections/filter/expired-rows.ts'
 import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import type { Task } from '../../../collections/task.ts'
 import { searchGroups } from '../../../collections/view/group-hits.ts'
@@ -19,7 +20,6 @@ import { shardStatistics } from '../../../collections/view/search-sparse.ts'
 import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
 import type { ShardView } from '../../../collections/view/shard-view.ts'
 import {
-  type Expiry,
   PARTITION_FIELD,
   type RowChoice,
   type ShardDefinition,
@@ -29,7 +29,6 @@ import {
 } from '../view-messages.ts'
 import { aggregateRows } from './aggregate-rows.ts'
 import { countGroups } from './count-groups.ts'
-import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import type { KnownFilters } from './known-filters.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
 
@@ -67,7 +66,7 @@ export function* searchedSegments(
 
 export function* answer(
   hosted: Asked,
-  request: Exclude<ViewRequest, { readonly kind: 'deleted' }>,
+  request: Exclude<ViewRequest, { readonly kind: 'deleted' | 'program' }>,
   prepared: Prepared | undefined,
 ): Task<ViewReply> {
   const { view, indexes } = hosted

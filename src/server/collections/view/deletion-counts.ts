@@ -5,12 +5,12 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { expiredBefore } from '../../../collections/catalog/row-life.ts'
 import type { Column } from '../../../collections/column.ts'
+import { unexpiredRows } from '../../../collections/filter/expired-rows.ts'
 import { millisecondsOf } from '../../../collections/hybrid-time.ts'
 import type { StoredBatch } from '../../../collections/record-batch.ts'
 import { gatherPlaces } from '../../../collections/view/row-places.ts'
 import type { ShardView } from '../../../collections/view/shard-view.ts'
 import type { ShardDefinition, ViewReply } from '../view-messages.ts'
-import { unexpiredRows } from './expired-rows.ts'
 
 /** A node keeps the counts of at least this many batches, and at most twice as many. */
 const GENERATION_BATCHES = 16_384

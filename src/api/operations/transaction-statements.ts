@@ -1,0 +1,87 @@
+/** The statements of a transaction as a client sends them, for a preview and again for the commit. */
+
+import { isCount } from '../../base/json-shape.ts'
+import type { ReadGuard } from '../../server/collections/commits/read-guards.ts'
+import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
+import type { Call } from '../../server/collections/service/call.ts'
+import { invalidArgument } from '../arguments.ts'
+import { isVersion7Digest, STAGED_ROWS_MAX } from '../staged-writes.ts'
+import { countRead, lookupRead, queryRead } from './row-operations.ts'
+import type { ReadClient } from './service-client.ts'
+import { version7Digest } from './version-7-digests.ts'
+import { type RowChange, requestOf, type Use } from './write-operations.ts'
+
+const READS = ['get', 'query', 'count'] as const
+
+export type Statement =
+  | RowChange
+  | readonly [
+      method: 'Query',
+      collection: string,
+      operation: (typeof READS)[number],
+      args: readonly unknown[],
+    ]
+
+/** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
+export type Observed = {
+  readonly digest: string
+  readonly firstKey?: number
+  readonly seed?: number
+  readonly guard?: ReadGuard | undefined
+}
+
+/** The random choices of a preview, which its commit repeats. */
+export type Drawn = { firstKey?: number; seed?: number }
+
+/** A query stores the seed of its sample in `drawn`, unless that has one. */
+export function statementRequest(
+  caller: ReadClient,
+  statement: Statement,
+  drawn: Drawn,
+  use: Use,
+): RowRequest {
+  if (!isCount(use.firstKey ?? 0) || !isCount(drawn.seed ?? 0))
+    throw invalidArgument('a generated key or a seed is a positive integer')
+  if (statement?.[0] !== 'Query') return requestOf(caller, statement, use)
+  const [method, name, operation, args] = statement
+  if (!READS.includes(operation) || !Array.isArray(args))
+    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
+  const drawSeed = ({ random }: Call): number => (drawn.seed ??= random.u32())
+  const { planner, output, compared } =
+    operation === 'get'
+      ? lookupRead(args[0], args[1], args[2] === true && 'formerNames')
+      : operation === 'query'
+        ? queryRead(args[0], args[1], drawSeed)
+        : countRead(args[0], drawSeed)
+  const { db_name, collection_name } = caller.targetOf(method, name)
+  return {
+    db_name,
+    collection_name,
+    method,
+    revealsRows: false,
+    planner,
+    output,
+    compared,
+    expectation: use.expectation,
+    member: use.member,
+  }
+}
+
+/** A write that the client has answered without a preview is `'staged'`: each of its rows or IDs must change exactly one row. */
+export function expectationOf(
+  statement: Statement,
+  observed: Observed | 'staged',
+  usesGuard: boolean,
+): Expectation {
+  if (observed === 'staged') {
+    const rows: unknown = statement?.[2]
+    if (!Array.isArray(rows) || rows.length === 0 || rows.length > STAGED_ROWS_MAX)
+      throw invalidArgument(`a staged write is a row change with 1 to ${STAGED_ROWS_MAX} rows or IDs`)
+    return { kind: 'count', count: rows.length }
+  }
+  const digest = typeof observed?.digest === 'string' ? observed.digest : ''
+  const guard = usesGuard && statement?.[0] === 'Query' ? observed?.guard : undefined
+  return isVersion7Digest(digest)
+    ? { kind: 'version7', guard, matches: (planned, outcome) => version7Digest(planned, outcome) === digest }
+    : { kind: 'digest', guard, digest }
+}

@@ -1,0 +1,63 @@
+/**
+ * The digest by which a commit checks that a statement has the result of its preview (docs/internals/formats/library-calls.md). Any
+ * node may compute either, so a change needs a new cluster version.
+ */
+
+import { sha256Hex } from '../../base/checksum.ts'
+import { DataType, type Field } from '../schema.ts'
+import { type Cell, cellAt } from '../values/cells.ts'
+import { stringifyJson } from '../values/deep-json.ts'
+import { valuesIn } from '../values/row-block.ts'
+import { parseStoredJson } from '../values/stored-values.ts'
+import type { Compared, Effect } from './program.ts'
+import { Rejection } from './rejection.ts'
+import { fieldIn, type Table } from './table.ts'
+
+export type StatementOutcome = readonly Effect[] | Rejection
+
+/** A shorter text is its own digest. */
+const PLAIN_CHARS_MAX = 48
+/** The text is hashed in parts of this size, so that a large result is not copied whole. */
+const PART_CHARS = 64 * 1024
+
+export function digestOf(table: Table, compared: Compared | undefined, outcome: StatementOutcome): string {
+  let text = String(table.id)
+  if (outcome instanceof Rejection) text += `!${outcome.message}`
+  else
+    for (const { result, skipped, rows } of outcome) {
+      text += `;${result}${skipped === undefined ? '' : ` ${skipped.join()}`}`
+      if (compared === undefined || rows === undefined) continue
+      for (const id of compared.fields) {
+        const field = fieldIn(table, id)
+        const values = valuesIn(rows, field)
+        for (let row = compared.offset; row < rows.count; row++) {
+          const cell = cellAt(field, values, row)
+          text += textOf(field.type === DataType.json ? visibleJson(table, field, cell, compared) : cell)
+          if (text.length > PART_CHARS) text = sha256Hex(text)
+        }
+      }
+    }
+  return text.length <= PLAIN_CHARS_MAX ? `=${text}` : `#${sha256Hex(text)}`
+}
+
+function textOf(cell: Cell): string {
+  if (typeof cell === 'string') return `,${cell.length}:${cell}`
+  if (typeof cell !== 'object' || cell === null) return `,${Object.is(cell, -0) ? '-0' : cell}`
+  return cell instanceof Uint8Array ? `,${sha256Hex(cell)}` : `[${cell.map(textOf).join('')}]`
+}
+
+/** In a preview, the transaction's own rows have passed through the client, which keeps neither the stored text nor hidden keys. */
+function visibleJson({ schema }: Table, { isDynamic }: Field, cell: Cell, { dynamicKeys }: Compared): string {
+  const value = parseStoredJson((cell ?? '') as string)
+  const visible = isDynamic
+    ? Object.entries(value ?? {})
+        .filter(
+          ([name]) => dynamicKeys?.includes(name) ?? !schema.fields.some((field) => field.name === name),
+        )
+        .sort(([left], [right]) => (left < right ? -1 : 1))
+    : value
+  // The prefixes keep a string apart from a bigint.
+  return stringifyJson(visible, (_, item) =>
+    typeof item === 'bigint' ? `n${item}` : typeof item === 'string' ? `s${item}` : item,
+  )
+}

@@ -1,0 +1,93 @@
+/** Converts the rows of a draft to record batches. */
+
+import assert from 'node:assert/strict'
+import type { Rows } from '../column.ts'
+import { gatherRows } from '../gather-rows.ts'
+import { storedRows } from '../missing-values.ts'
+import { batchesOf, deletionsOf, type RecordBatch } from '../record-batch.ts'
+import { spreadRows } from '../spread.ts'
+import type { Task } from '../task.ts'
+import { blockBytes, CELL_ROWS_MAX, type RowBlock, toRows } from '../values/row-block.ts'
+import type { Draft } from './draft.ts'
+import { checkRowSizes } from './row-size.ts'
+import { blockOfVersions, type RowVersion, TOMBSTONE } from './row-version.ts'
+import type { Table } from './table.ts'
+
+/** Rows that share their record batches. */
+type Run = { readonly partition: number; readonly rows: RowBlock }
+
+export function* batchesOfDraft({ table, store, own, writeCount }: Draft): Task<RecordBatch[]> {
+  if (own.versions.length === 0) return []
+  // With one version for each key, the order of the runs does not matter. One operation keeps the order of equal keys,
+  // unless a partition key separates them.
+  const keepsOrder =
+    writeCount === 1 &&
+    (own.versions[0]?.partition === TOMBSTONE ||
+      !table.schema.fields.some(({ isPartitionKey }) => isPartitionKey))
+  const runs = runsOf(table, keepsOrder ? own.versions : [...own.latest.values()])
+  let bytes = 0
+  for (const { rows } of runs) bytes += blockBytes(rows)
+  yield* store.admit(bytes)
+  return runs.flatMap((run) => batchesOfRun(table, run))
+}
+
+/** The rows and tombstones that a replica would see. */
+export function writtenRows({ table, own }: Draft): Rows[] {
+  return runsOf(table, [...own.latest.values()]).map(({ rows }) => toRows(table.schema, rows))
+}
+
+/** Each run becomes a record, which every replica stores, applies and compacts separately, so there are as few as possible. */
+function runsOf(table: Table, all: readonly RowVersion[]): Run[] {
+  const groups = new Map<string | number, RowVersion[]>()
+  let group: RowVersion[] = []
+  let last: RowVersion | undefined
+  for (const row of all) {
+    if (row.block !== last?.block || row.changes !== last.changes || row.partition !== last.partition) {
+      // A null vector takes as much space as a real one, so rows that omit a vector stay apart.
+      let shape: string | number = row.partition
+      for (const id of table.vectorFields) shape = `${shape} ${row.has(id)}`
+      group = groups.get(shape) ?? []
+      groups.set(shape, group)
+    }
+    group.push(row)
+    last = row
+  }
+  const runs: Run[] = []
+  for (const rows of groups.values()) {
+    const { partition } = rows[0] as RowVersion
+    const fields =
+      partition === TOMBSTONE
+        ? [table.key.id]
+        : table.storedFields.filter((id) => rows.some((row) => row.has(id)))
+    for (const part of splitBulk(rows)) runs.push({ partition, rows: blockOfVersions(table, part, fields) })
+  }
+  return runs
+}
+
+/** Separates the long stretches of one block, which keep its columns, from the other rows. */
+function splitBulk(rows: readonly RowVersion[]): readonly (readonly RowVersion[])[] {
+  if (rows.length <= CELL_ROWS_MAX) return [rows]
+  const [parts, others]: [RowVersion[][], RowVersion[]] = [[], []]
+  for (let from = 0, to = 0; from < rows.length; from = to) {
+    while (rows[to]?.block === rows[from]?.block) to += 1
+    if (to - from > CELL_ROWS_MAX) parts.push(rows.slice(from, to))
+    else others.push(...rows.slice(from, to))
+  }
+  return others.length === 0 ? parts : [...parts, others]
+}
+
+function batchesOfRun(
+  { schema, partitions }: Table,
+  { partition, rows: block }: Run,
+): readonly RecordBatch[] {
+  const all = toRows(schema, block)
+  if (partition === TOMBSTONE) return deletionsOf(all)
+  checkRowSizes(schema, all)
+  const rows = storedRows(schema, all)
+  const key = schema.fields.find(({ isPartitionKey }) => isPartitionKey)
+  if (key === undefined) return batchesOf(rows, partition)
+  const values = all.columns.get(key.id) ?? assert.fail('the rows lack their partition key')
+  return spreadRows(values, partitions.length).flatMap((own, at) =>
+    own.length === 0 ? [] : batchesOf(gatherRows(rows, own), partitions[at] as number),
+  )
+}

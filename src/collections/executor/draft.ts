@@ -1,0 +1,198 @@
+/**
+ * One shard during an execution. A draft reads the stored rows as if its own had been applied, and records what it has read. The
+ * shard accepts its record batches only if none of that has changed.
+ */
+
+import assert from 'node:assert/strict'
+import { hasBit } from '../bitmap.ts'
+import { VectorArena } from '../distance/vector-arena.ts'
+import { evaluateFilter } from '../filter/evaluate-filter.ts'
+import { compileFilter } from '../filter/parse-filter.ts'
+import type { Condition, Filter } from '../filter/plan.ts'
+import { consecutiveRows } from '../gather-rows.ts'
+import { finish, type Task } from '../task.ts'
+import { cellAt, hashOfCell, type Key, type Values } from '../values/cells.ts'
+import { gatherBlock, keysInBlock, type RowBlock, toBlock, toRows, valuesIn } from '../values/row-block.ts'
+import { firstRows, rowComparator, withKeyOrder } from '../view/row-order.ts'
+import { ShardView } from '../view/shard-view.ts'
+import { OwnRows } from './own-rows.ts'
+import type { RowFilter, RowQuery, RowStore } from './program.ts'
+import { ReadSet, requiredWatches, WATCHED_HASHES_MAX } from './read-set.ts'
+import { blockOfVersions, isExpired, type RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
+import type { Table } from './table.ts'
+
+/** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
+const COUNTED_KEYS_MAX = 1_024
+const OWN_KEYS_TEMPLATE = 'holdfast_staged_keys'
+
+export class Draft {
+  readonly store: RowStore
+  readonly table: Table
+  readonly own: OwnRows
+  /** The unique constraints to whose fields a statement may have given new values. */
+  readonly affected: (readonly number[])[] = []
+  /** The number of operations that have written. */
+  writeCount = 0
+  readonly #isSerializable: boolean
+  #reads: ReadSet | undefined
+  /** Reads that are not in `#reads` yet. Most previews never ask for their watches. */
+  #keys: (Values | readonly Key[])[] = []
+  #conditions: Condition[] = []
+
+  /** Unless it `isSerializable`, the draft guards only the rows that it writes and what its callers add to `reads`. */
+  constructor(store: RowStore, isSerializable: boolean) {
+    this.store = store
+    this.table = store.table
+    this.own = new OwnRows(store.table)
+    this.#isSerializable = isSerializable
+  }
+
+  get reads(): ReadSet {
+    const { key, schema } = this.table
+    this.#reads ??= new ReadSet()
+    for (const condition of this.#conditions) this.#reads.addFilter(condition, schema)
+    const hashes: number[] = []
+    for (const keys of this.#keys)
+      for (let at = 0; at < keys.length && hashes.length <= WATCHED_HASHES_MAX; at++)
+        hashes.push(hashOfCell(key, cellAt(key, keys as Values, at) as Key))
+    this.#reads.isIncomplete ||= hashes.length > WATCHED_HASHES_MAX
+    this.#reads.add({ fields: [key.id], hashes })
+    this.#keys = []
+    this.#conditions = []
+    return this.#reads
+  }
+
+  /** `isAssigned` tells whether the rows may have a new value in a field. */
+  write(rows: readonly RowVersion[], isAssigned: (field: number) => boolean): void {
+    this.writeCount += 1
+    for (const row of rows) this.own.versions.push(row)
+    for (const fields of this.table.unique)
+      if (!this.affected.includes(fields) && fields.some(isAssigned)) this.affected.push(fields)
+  }
+
+  /** Like a view, a draft hides deleted and expired rows. */
+  isVisible(row: RowVersion): boolean {
+    return row.partition !== TOMBSTONE && !isExpired(row, this.table, this.store.nowMs)
+  }
+
+  /** See `RowStore.get`. */
+  get(keys: readonly Key[], fields: readonly number[], needsPartitions = false): Task<RowVersion[]> {
+    if (this.#isSerializable) this.#keys.push(keys)
+    const { latest } = this.own
+    const others = latest.size === 0 ? keys : keys.filter((key) => !latest.has(key))
+    const stored = this.store.get(others, fields, needsPartitions)
+    return others.length === keys.length ? stored : this.#withOwn(keys, stored)
+  }
+
+  *#withOwn(keys: readonly Key[], read: Task<RowVersion[]>): Task<RowVersion[]> {
+    const stored = yield* read
+    const rows: RowVersion[] = []
+    let next = 0
+    for (const key of keys) {
+      const own = this.own.latest.get(key)
+      if (own !== undefined && this.isVisible(own)) rows.push(own)
+      else if (stored[next]?.keyIn(this.table) === key) rows.push(stored[next++] as RowVersion)
+    }
+    assert(next === stored.length, 'a store returns rows in the order of their keys')
+    return rows
+  }
+
+  *query(query: RowQuery): Task<RowBlock> {
+    if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.query(query)
+    const { table } = this
+    const { fields, limit, orderBy = [] } = query
+    const compiled = this.#watchFilter(query.filter)
+    const stored = yield* this.#queryUnwritten(query, compiled)
+    const own = this.#ownMatches(compiled)
+    if (own.length === 0) return stored
+    const all = own.concat(versionsOf(stored))
+    const order = withKeyOrder(orderBy, table.key.id)
+    const sortKeys = toRows(
+      table.schema,
+      blockOfVersions(
+        table,
+        all,
+        order.map(({ field }) => field),
+      ),
+    )
+    const first = firstRows(all.length, limit, rowComparator(sortKeys, order))
+    return blockOfVersions(
+      table,
+      Array.from(first, (at) => all[at] as RowVersion),
+      fields,
+    )
+  }
+
+  *count(filter: RowFilter): Task<number> {
+    if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.count(filter)
+    const compiled = this.#watchFilter(filter)
+    const own = this.#ownMatches(compiled).length
+    if (this.#isSerializable && !this.reads.isAll) {
+      // Only its key reveals that a row has stopped matching.
+      const { count } = yield* this.#queryUnwritten(
+        { filter, fields: [this.table.key.id], limit: COUNTED_KEYS_MAX },
+        compiled,
+      )
+      if (count < COUNTED_KEYS_MAX) return own + count
+      this.reads.isIncomplete = true
+    }
+    return own + (yield* this.store.count(this.#without(filter, [...this.own.latest.keys()])))
+  }
+
+  /** The commit then conflicts with a row that starts to match. */
+  #watchFilter({ expression, values }: RowFilter): Filter {
+    const compiled = compileFilter(expression, this.table.schema, new Map(values))
+    if (this.#isSerializable) this.#conditions.push(compiled.condition)
+    return compiled
+  }
+
+  /** The stored matches that the draft has not replaced. Excluding all its keys in each read would make a long transaction quadratic. */
+  *#queryUnwritten(query: RowQuery, compiled: Filter): Task<RowBlock> {
+    const { key } = this.table
+    const { latest } = this.own
+    let rows = yield* this.store.query(query, compiled)
+    const keys = latest.size === 0 ? [] : keysInBlock(rows, key)
+    if (keys.some((one) => latest.has(one)))
+      rows =
+        rows.count < query.limit
+          ? gatherBlock(
+              rows,
+              consecutiveRows(0, rows.count).filter((at) => !latest.has(keys[at] as Key)),
+            )
+          : yield* this.store.query({ ...query, filter: this.#without(query.filter, [...latest.keys()]) })
+    if (this.#isSerializable) this.#keys.push(valuesIn(rows, key))
+    return rows
+  }
+
+  #without(filter: RowFilter, keys: readonly Key[]): RowFilter {
+    if (keys.length === 0) return filter
+    const { expression, values, partitions } = filter
+    const others = `${this.table.key.name} not in {${OWN_KEYS_TEMPLATE}}`
+    return {
+      expression: expression === '' ? others : `(${expression}) and ${others}`,
+      values: [...values, [OWN_KEYS_TEMPLATE, keys]],
+      partitions,
+    }
+  }
+
+  #ownMatches(filter: Filter): RowVersion[] {
+    const { table, own } = this
+    if (own.versions.length === 0) return []
+    const required = requiredWatches(filter.condition, table.schema)
+    const rows = (required === null ? [...own.latest.values()] : own.candidates(required)).filter((row) =>
+      this.isVisible(row),
+    )
+    if (rows.length === 0) return rows
+    const columns = toRows(table.schema, blockOfVersions(table, rows, [table.key.id, ...filter.fields]))
+    const fields = table.schema.fields.filter(({ id }) => columns.columns.has(id))
+    if (!fields.some(({ isMatchEnabled }) => isMatchEnabled)) {
+      const bits = evaluateFilter(filter, columns)
+      return rows.filter((_, at) => hasBit(bits, at))
+    }
+    // Only a view has the inverted index that a text match reads.
+    const view = new ShardView({ fields }, new VectorArena())
+    view.apply({ sequence: 1, time: 0n, batch: { kind: 'rows', partition: 0, rows: columns } })
+    const found = finish(view.query({ filter, partitions: null, fields: [table.key], limit: rows.length }))
+    return keysInBlock(toBlock(found), table.key).map((key) => own.latest.get(key) as RowVersion)
+  }
+}

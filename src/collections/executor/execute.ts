@@ -1,0 +1,156 @@
+/**
+ * The statement executor (docs/internals/design/transactions.md). It runs a program on one store for each shard, and returns results,
+ * record batches and the reads on which they depend. Pure: it changes no store.
+ *
+ * Failure model: an error that depends on the stored rows concludes the program. An invalid statement throws.
+ */
+
+import assert from 'node:assert/strict'
+import type { Watches } from '../shard/watches.ts'
+import type { Task } from '../task.ts'
+import { digestOf, type StatementOutcome } from './digest.ts'
+import { Draft } from './draft.ts'
+import { batchesOfDraft, writtenRows } from './draft-batches.ts'
+import { runOperation } from './operations.ts'
+import type {
+  Conclusion,
+  Effect,
+  Execution,
+  Program,
+  ProgramMember,
+  ProgramStatement,
+  RowOperation,
+  RowStore,
+  ShardOutput,
+} from './program.ts'
+import { ReadSet } from './read-set.ts'
+import { asRejection, KeyTaken, Rejection } from './rejection.ts'
+import type { Table } from './table.ts'
+import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
+
+/** The statements that run between two pauses. */
+const STEP_STATEMENTS = 256
+
+/** Whether a statement has its `expected` result. */
+export type Comparison = (statement: ProgramStatement, outcome: StatementOutcome, table: Table) => boolean
+
+export const hasExpectedResult: Comparison = ({ expected, compared }, outcome, table) => {
+  if (typeof expected === 'string') return digestOf(table, compared, outcome) === expected
+  return !(outcome instanceof Rejection) && outcome.reduce((sum, { result }) => sum + result, 0) === expected
+}
+
+export function* executeProgram(
+  program: Program,
+  stores: readonly RowStore[],
+  compare: Comparison = hasExpectedResult,
+): Task<Execution> {
+  const { goal, watches } = program
+  assert(goal === 'group' || program.members.length === 1, 'only a group has several members')
+  const drafts = stores.map((store) => new Draft(store, watches !== 'constraints'))
+  let conclusion: Conclusion
+  try {
+    conclusion = yield* runMembers(program, drafts, compare)
+    for (const draft of drafts)
+      if (goal !== 'read' && draft.affected.length > 0)
+        yield* (goal === 'group' ? requireUniqueThroughout : requireUnique)(draft)
+  } catch (error) {
+    conclusion =
+      error instanceof KeyTaken
+        ? { kind: 'keyTaken' }
+        : { kind: 'rejected', rejection: asRejection(error).toJSON() }
+  }
+  const shards: ShardOutput[] = []
+  if (
+    goal === 'read' &&
+    watches !== 'all' &&
+    !(watches === 'ifCostly' && stores.some(({ isCostly }) => isCostly))
+  )
+    return { conclusion, shards }
+  const isStale = goal === 'write' && conclusion.kind === 'done' && conclusion.staleMembers.length > 0
+  for (const draft of drafts) {
+    const { reads } = draft
+    shards.push({
+      watches: reads.watches,
+      narrowed: reads.narrowed,
+      claimed: isStale ? reads.claimed(draft.table.key.id) : null,
+      batches: goal !== 'read' && conclusion.kind === 'done' ? yield* batchesOfDraft(draft) : [],
+    })
+  }
+  return { conclusion, shards }
+}
+
+function* runMembers(
+  { goal, members }: Program,
+  drafts: readonly Draft[],
+  compare: Comparison,
+): Task<Conclusion> {
+  const effects: Effect[][] = []
+  const staleMembers: number[] = []
+  let count = 0
+  for (let member = 0; member < members.length; member++) {
+    const { statements, isAborted } = members[member] as ProgramMember
+    const savepoint = savepointOf(drafts)
+    let isStale = false
+    for (const statement of statements) {
+      if (++count % STEP_STATEMENTS === 0) yield
+      if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts))
+      else if (!(yield* repeatStatement(statement, drafts, compare))) isStale = true
+      // A transaction outside a group continues, so that its claim covers all of its rows.
+      if (isStale && goal === 'group') break
+    }
+    if (isStale) staleMembers.push(member)
+    if (isStale || isAborted) rollBack(drafts, savepoint)
+  }
+  return { kind: 'done', effects, staleMembers }
+}
+
+function* runStatement({ operations }: ProgramStatement, drafts: readonly Draft[]): Task<Effect[]> {
+  const effects: Effect[] = []
+  for (const operation of operations) effects.push(yield* runOperation(draftOf(drafts, operation), operation))
+  return effects
+}
+
+/** Runs a statement of a transaction. False if its result differs from the one that the callback has seen. */
+function* repeatStatement(
+  statement: ProgramStatement,
+  drafts: readonly Draft[],
+  compare: Comparison,
+): Task<boolean> {
+  const { operations, unchanged } = statement
+  const first = operations[0] ?? assert.fail('a statement without operations has no result to compare')
+  const draft = draftOf(drafts, first)
+  if (unchanged !== undefined && keepsResult(draft, first, unchanged)) {
+    draft.reads.inherit(unchanged, first, draft.table.schema)
+    return true
+  }
+  const savepoint = operations.length > 1 ? savepointOf(drafts) : []
+  try {
+    return compare(statement, yield* runStatement(statement, drafts), draft.table)
+  } catch (error) {
+    // The callback may have caught the error, and then the statement must have no effect in any shard.
+    rollBack(drafts, savepoint)
+    return !(error instanceof KeyTaken) && compare(statement, asRejection(error), draft.table)
+  }
+}
+
+/** Whether none of the draft's own rows affects a read with these watches. */
+function keepsResult(draft: Draft, read: RowOperation, watches: Watches): boolean {
+  const { length } = draft.own.versions
+  if (length === 0) return true
+  return (
+    length <= STEP_STATEMENTS &&
+    !new ReadSet().inherit(watches, read, draft.table.schema).isAffectedBy(writtenRows(draft))
+  )
+}
+
+function draftOf(drafts: readonly Draft[], { draft }: RowOperation): Draft {
+  return drafts[draft] ?? assert.fail('an operation names a shard outside its program')
+}
+
+function savepointOf(drafts: readonly Draft[]): readonly number[] {
+  return drafts.map(({ own }) => own.versions.length)
+}
+
+function rollBack(drafts: readonly Draft[], savepoint: readonly number[]): void {
+  for (const [at, length] of savepoint.entries()) drafts[at]?.own.truncate(length)
+}

@@ -1,0 +1,254 @@
+/** Runs one operation on a draft. An operation that throws has written nothing. */
+
+import { Buffer } from 'node:buffer'
+import { joinObject, splitObject } from '../json-object.ts'
+import { RequestError } from '../request/request-error.ts'
+import type { Field } from '../schema.ts'
+import type { Task } from '../task.ts'
+import { DECODED_BYTES_MAX } from '../values/assemble-rows.ts'
+import { type Cell, type Key, valuesBytes } from '../values/cells.ts'
+import { checkJson } from '../values/json-values.ts'
+import { blockBytes, EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
+import { isOptional } from '../values/spread-column.ts'
+import type { Draft } from './draft.ts'
+import { incremented } from './increments.ts'
+import type { ArrayOperation, Effect, OperationOf, Placement, RowOperation } from './program.ts'
+import { KeyTaken, Rejection } from './rejection.ts'
+import { blockOfVersions, type CellChanges, RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
+import { fieldIn, idsOfFields, type Table } from './table.ts'
+import { conflictingRows } from './unique-rows.ts'
+
+const ALL = (): boolean => true
+const NONE = (): boolean => false
+
+export function* runOperation(draft: Draft, operation: RowOperation): Task<Effect> {
+  switch (operation.kind) {
+    case 'get':
+      return effectOf(draft, yield* draft.get(operation.keys, operation.fields), operation.fields)
+    case 'query': {
+      const rows = yield* draft.query(operation)
+      return { result: rows.count, rows }
+    }
+    case 'count':
+      return { result: yield* draft.count(operation.filter) }
+    case 'put':
+      return yield* put(draft, operation)
+    case 'merge':
+      return yield* merge(draft, operation)
+    case 'update':
+      return yield* update(draft, operation)
+    case 'delete': {
+      const rows = yield* select(draft, operation, operation.returned ?? [draft.table.key.id], false)
+      draft.write(
+        rows.map(({ block, at }) => new RowVersion(block, at, TOMBSTONE)),
+        NONE,
+      )
+      return effectOf(draft, rows, operation.returned)
+    }
+    case 'tombstones':
+      draft.write(versionsOf(operation.rows, TOMBSTONE), NONE)
+      return { result: operation.rows.count }
+    case 'reject':
+      throw new Rejection('parameterInvalid', operation.message)
+  }
+}
+
+function effectOf(
+  { table }: Draft,
+  rows: readonly RowVersion[],
+  fields: readonly number[] | undefined,
+): Effect {
+  return { result: rows.length, rows: fields && blockOfVersions(table, rows, fields) }
+}
+
+function* put(draft: Draft, operation: OperationOf<'put'>): Task<Effect> {
+  const { table } = draft
+  const { onConflict, onTakenKey, positions, returned } = operation
+  let rows = versionsOf(operation.rows, operation.partition)
+  let skipped: number[] = []
+  if (onTakenKey !== undefined) {
+    const taken = yield* rowsByKey(draft, operation.rows, [table.key.id], false)
+    if (taken.size > 0 && onTakenKey === 'replan') throw new KeyTaken()
+    rows = rows.filter((row) => !taken.has(row.keyIn(table)))
+  }
+  if (onConflict !== 'replace') {
+    const conflicting = yield* conflictingRows(draft, rows, onConflict)
+    rows = rows.filter((row) => !conflicting.has(row))
+    skipped = Array.from(conflicting, ({ at }) => positions?.[at] ?? at)
+  }
+  draft.write(rows, ALL)
+  return {
+    result: operation.firstKey ?? operation.rows.count - skipped.length,
+    rows: returned && blockOfVersions(table, rows, returned),
+    skipped: skipped.length > 0 ? skipped : undefined,
+  }
+}
+
+function* rowsByKey(
+  draft: Draft,
+  given: RowBlock,
+  fields: readonly number[],
+  needsPartitions: boolean,
+): Task<ReadonlyMap<Key, RowVersion>> {
+  const rows = yield* draft.get([...new Set(keysInBlock(given, draft.table.key))], fields, needsPartitions)
+  return new Map(rows.map((row) => [row.keyIn(draft.table), row]))
+}
+
+function* select(
+  draft: Draft,
+  { selection, limit = Number.MAX_SAFE_INTEGER }: OperationOf<'update' | 'delete'>,
+  fields: readonly number[],
+  needsPartitions: boolean,
+): Task<RowVersion[]> {
+  if (!('expression' in selection)) {
+    const rows = yield* draft.get(selection, fields, needsPartitions)
+    return rows.length > limit ? rows.slice(0, limit) : rows
+  }
+  const { key } = draft.table
+  // Only a read by key returns the partition of each row.
+  const found = yield* draft.query({ filter: selection, fields: needsPartitions ? [key.id] : fields, limit })
+  return needsPartitions ? yield* draft.get(keysInBlock(found, key), fields, true) : versionsOf(found)
+}
+
+/** The fields whose stored values a write of `given` needs. The dynamic field is merged key by key. */
+export function keptFields({ storedFields, dynamicField }: Table, given: readonly unknown[]): number[] {
+  return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
+}
+
+function partitionFor(
+  { partitions }: Table,
+  stored: RowVersion,
+  { partition, keepsPartitions }: Placement,
+): number {
+  return keepsPartitions && partitions.includes(stored.partition) ? stored.partition : partition
+}
+
+function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
+  const { table } = draft
+  const { changes, increments } = operation
+  const stored = yield* select(draft, operation, keptFields(table, changes), operation.keepsPartitions)
+  const members = table.dynamicField && changes[slotOfField(table.dynamicField.id)]
+  const isUniform = increments.length === 0 && (members ?? '{}') === '{}'
+  const shared =
+    members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
+  if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
+  const rows = stored.map((row, at) =>
+    row.changed(
+      isUniform ? shared : changesTo(table, row, operation, at),
+      partitionFor(table, row, operation),
+    ),
+  )
+  draft.write(
+    rows,
+    (id) => changes[slotOfField(id)] !== undefined || increments.some(({ field }) => field === id),
+  )
+  return effectOf(draft, rows, operation.returned)
+}
+
+/** Each row gets a copy of the new values, so a small request can need much memory. */
+function admitUpdate({ table, store }: Draft, rows: readonly RowVersion[], changes: CellChanges): Task<void> {
+  const { length } = rows
+  const keptBytes = blockBytes(blockOfVersions(table, rows, keptFields(table, changes)))
+  const bytes = keptBytes + length * valuesBytes(changes.filter((cell) => cell !== undefined))
+  if (bytes <= DECODED_BYTES_MAX) return store.admit(bytes)
+  const most = Math.floor((length * DECODED_BYTES_MAX) / bytes)
+  throw new RequestError(
+    'parameterTooLarge',
+    `the update would rewrite ${length} rows of a shard (${bytes} bytes) and changed nothing; update up to ${most} at a time`,
+  )
+}
+
+function changesTo(
+  table: Table,
+  row: RowVersion,
+  operation: OperationOf<'update'>,
+  position: number,
+): CellChanges {
+  const changes = operation.changes.slice()
+  const { dynamicField } = table
+  if (dynamicField !== null) {
+    const slot = slotOfField(dynamicField.id)
+    changes[slot] = mergeObjects(dynamicField, row.cell(dynamicField), changes[slot] ?? '{}', position)
+  }
+  for (const increment of operation.increments) {
+    const field = fieldIn(table, increment.field)
+    const slot = slotOfField(field.id)
+    changes[slot] = incremented(
+      field,
+      changes[slot] === undefined ? row.cell(field) : changes[slot],
+      increment,
+    )
+  }
+  return changes
+}
+
+function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {
+  const { table } = draft
+  const { arrays, positions, partition } = operation
+  const kept = keptFields(table, operation.rows.values).map((id) => fieldIn(table, id))
+  const required = kept.filter((field) => !isOptional(field)).map(({ name }) => name)
+  const read = [table.key.id, ...idsOfFields(kept), ...arrays.map(([id]) => id)]
+  const present = yield* rowsByKey(draft, operation.rows, read, operation.keepsPartitions)
+  const defaults = new RowVersion(EMPTY_BLOCK, 0, partition)
+  const rows = versionsOf(operation.rows).map((given) => {
+    const position = positions?.[given.at] ?? given.at
+    const stored = present.get(given.keyIn(table)) ?? defaults
+    if (stored === defaults && required.length > 0)
+      throw new RequestError(
+        'parameterInvalid',
+        `row ${position} is not in the collection yet, and lacks ${required.join(', ')}: send all fields`,
+      )
+    const changes: Cell[] = []
+    for (const field of kept)
+      changes[slotOfField(field.id)] = field.isDynamic
+        ? mergeObjects(field, stored.cell(field), given.cell(field), position)
+        : stored.cell(field)
+    for (const [id, kind] of arrays) {
+      const field = fieldIn(table, id)
+      changes[slotOfField(id)] = mergeArrays(
+        field,
+        kind,
+        stored.cell(field) as Items,
+        given.cell(field) as Items,
+        position,
+      )
+    }
+    return given.changed(changes, partitionFor(table, stored, operation))
+  })
+  draft.write(rows, ALL)
+  return effectOf(draft, rows, operation.returned)
+}
+
+function mergeObjects(field: Field, stored: Cell, given: Cell, position: number): Cell {
+  if (given === '{}') return stored
+  const object = joinObject(
+    new Map([stored, given].flatMap((text) => [...splitObject(Buffer.from((text ?? '') as string))])),
+  )
+  checkJson(field, object, (what) => {
+    throw new RequestError('parameterInvalid', `row ${position}, merged with its stored values: ${what}`)
+  })
+  return Buffer.from(object).toString()
+}
+
+type Items = readonly Cell[] | null
+
+/** Appends the given items, or removes every occurrence of them. A null operand leaves the array unchanged. */
+function mergeArrays(
+  { name, maxCapacity }: Field,
+  kind: ArrayOperation,
+  stored: Items,
+  given: Items,
+  position: number,
+): Items {
+  if (given === null) return stored
+  if (kind === 'remove') {
+    const removed = new Set(given)
+    return stored && stored.filter((item) => !removed.has(item))
+  }
+  const items = [...(stored ?? []), ...given]
+  if (items.length <= maxCapacity) return items
+  throw new RequestError(
+    'parameterInvalid',
+    `field '${name}', row ${position}: the array would have ${items.length} items, more than max_capacity ${maxCapacity}`,
+  )
+}

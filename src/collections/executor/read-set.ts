@@ -1,0 +1,141 @@
+/** Collects what a draft has read of its shard, as the guards and the claim that replicas check. */
+
+import type { Rows } from '../column.ts'
+import { compileFilter } from '../filter/parse-filter.ts'
+import type { Condition } from '../filter/plan.ts'
+import { toPredicate } from '../filter/to-predicate.ts'
+import { DataType, type Schema } from '../schema.ts'
+import { affectsReads, type Predicate, type Reads } from '../shard/predicates.ts'
+import { hashesOf, matchesAny, type Watch, type Watches } from '../shard/watches.ts'
+import { listedKeys } from '../view/access-paths.ts'
+import type { RowOperation } from './program.ts'
+
+/** A draft that has read more values than this conflicts with every write to the shard. */
+export const WATCHED_HASHES_MAX = 65_536
+const CLAIMED_HASHES_MAX = 2_048
+/** Bounds the CPU time that replicas spend on each written row. Further filters have only their watches. */
+const PREDICATE_BYTES_MAX = 8 * 1024
+
+/** By the list of field IDs. */
+type Hashes = Map<string | number, { readonly fields: readonly number[]; readonly hashes: Set<number> }>
+
+export class ReadSet {
+  /** Some rows that were read are not listed, so any write may have changed one. */
+  isIncomplete = false
+  readonly #exact: Hashes = new Map()
+  /** The watches of the filters that `#predicates` describe more precisely. */
+  readonly #coarse: Hashes = new Map()
+  /** Those of the two that stand for every row. */
+  readonly #unbounded = new Set<Hashes>()
+  readonly #predicates: Predicate[] = []
+  #predicateBytes = 0
+
+  /** Whether further reads cannot change the guards. */
+  get isAll(): boolean {
+    return this.isIncomplete || this.#unbounded.has(this.#exact)
+  }
+
+  get watches(): Watches {
+    return this.isAll || this.#unbounded.size > 0 ? 'all' : [...listOf(this.#exact), ...listOf(this.#coarse)]
+  }
+
+  /** Null if it would be no more precise than `watches`. */
+  get narrowed(): Reads | null {
+    return this.isAll || this.#predicates.length === 0
+      ? null
+      : { watches: listOf(this.#exact), predicates: this.#predicates }
+  }
+
+  /** A claim need not be complete, so it omits the keys of a large result and keeps the filters that found them. */
+  claimed(keyField: number): Reads {
+    const all = listOf(this.#exact)
+    const watches = all.filter(({ hashes }) => hashes.length <= CLAIMED_HASHES_MAX)
+    const hasFilter =
+      this.#predicates.length > 0 || watches.some(({ fields }) => fields.join() !== String(keyField))
+    if (this.#unbounded.has(this.#exact) || (watches.length < all.length && !hasFilter)) return 'all'
+    return { watches, predicates: this.#predicates }
+  }
+
+  add({ fields, hashes }: Watch, target: Hashes = this.#exact): void {
+    if (hashes.length === 0) return
+    const name = fields.length === 1 ? (fields[0] as number) : fields.join()
+    const known = target.get(name)?.hashes ?? new Set()
+    target.set(name, { fields, hashes: known })
+    for (const hash of hashes) if (known.size <= WATCHED_HASHES_MAX) known.add(hash)
+    this.isIncomplete ||= known.size > WATCHED_HASHES_MAX
+  }
+
+  addFilter(condition: Condition, schema: Schema): void {
+    const required = requiredWatches(condition, schema)
+    const target = this.#addPredicate(condition, schema) ? this.#coarse : this.#exact
+    if (required === null) this.#unbounded.add(target)
+    for (const watch of required ?? []) this.add(watch, target)
+  }
+
+  /** Adds what a read has watched in its preview. Predicates never come from a client, so they are derived from the filter again. */
+  inherit(watches: Watches, operation: RowOperation, schema: Schema): this {
+    if (watches === 'all') this.isIncomplete = true
+    else for (const watch of watches) this.add(watch)
+    if ('filter' in operation) {
+      const { expression, values } = operation.filter
+      this.addFilter(compileFilter(expression, schema, new Map(values)).condition, schema)
+    }
+    return this
+  }
+
+  /** The test that a replica makes for these rows and tombstones. */
+  isAffectedBy(written: readonly Rows[]): boolean {
+    return matchesAny(this.watches, written) && affectsReads(this.narrowed ?? 'all', written)
+  }
+
+  #addPredicate(condition: Condition, schema: Schema): boolean {
+    if (this.#predicateBytes > PREDICATE_BYTES_MAX || hasOnlyEqualities(condition, schema)) return false
+    const predicate = toPredicate(condition, schema)
+    this.#predicateBytes += JSON.stringify(predicate).length
+    if (predicate === null || this.#predicateBytes > PREDICATE_BYTES_MAX) return false
+    this.#predicates.push(predicate)
+    return true
+  }
+}
+
+function listOf(all: Hashes): Watch[] {
+  return [...all.values()].map(({ fields, hashes }) => ({ fields, hashes: [...hashes] }))
+}
+
+function hasOnlyEqualities(condition: Condition, schema: Schema): boolean {
+  if ('operands' in condition)
+    return condition.operands.every((operand) => hasOnlyEqualities(operand, schema))
+  return requiredValues(condition, schema) !== null
+}
+
+/** Every match of the condition matches one of these watches. Null if no equality limits the matches. */
+export function requiredWatches(condition: Condition, schema: Schema): Watch[] | null {
+  return (
+    requiredValues(condition, schema)?.map((rows) => {
+      const fields = [...rows.columns.keys()]
+      return { fields, hashes: hashesOf(rows, fields) }
+    }) ?? null
+  )
+}
+
+/** Every match of the condition equals one of these rows in the columns that it has. Null if no equality limits the matches. */
+function requiredValues(condition: Condition, schema: Schema): readonly Rows[] | null {
+  if (condition.kind === 'always') return condition.isTrue ? null : []
+  if (condition.kind === 'or' || condition.kind === 'and') {
+    const parts = condition.operands.map((operand) => requiredValues(operand, schema))
+    const limited = parts.filter((part) => part !== null)
+    if (condition.kind === 'or') return limited.length === parts.length ? limited.flat() : null
+    const single = limited.flatMap(([rows, ...others]) =>
+      rows?.count === 1 && others.length === 0 ? [...rows.columns] : [],
+    )
+    return single.length > 0 ? [{ count: 1, columns: new Map(single) }] : (limited[0] ?? null)
+  }
+  const source = 'source' in condition ? condition.source : null
+  if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
+  const field = schema.fields.find(({ id }) => id === source.field)
+  // A batch that omits a column has its default value, which replicas do not know.
+  if (field?.defaultValue !== null || field.backfill !== undefined) return null
+  if (field.type !== DataType.int64 && field.type !== DataType.varChar) return null
+  const values = listedKeys(condition)
+  return values && [{ count: values.length, columns: new Map([[field.id, values]]) }]
+}

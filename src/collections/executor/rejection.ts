@@ -1,0 +1,36 @@
+/** The errors of statements that a shard must confirm. */
+
+import { RequestError } from '../request/request-error.ts'
+
+export type RejectionFields = Pick<Rejection, 'kind' | 'message' | 'fields'>
+
+/**
+ * An error that depends on the stored rows. An earlier attempt of the same request or a concurrent write may have caused it, so
+ * it is reported only after the shard has confirmed the reads and recorded it under the request's ID.
+ */
+export class Rejection extends RequestError {
+  /** The fields of a violated unique constraint. */
+  readonly fields: readonly string[] | undefined
+
+  constructor(kind: RequestError['kind'], message: string, fields?: readonly string[]) {
+    super(kind, message)
+    this.fields = fields
+  }
+
+  static from({ kind, message, fields }: RejectionFields): Rejection {
+    return new Rejection(kind, message, fields)
+  }
+
+  toJSON(): RejectionFields {
+    return { kind: this.kind, message: this.message, fields: this.fields }
+  }
+}
+
+/** For `catch`: makes a rejection a value, and rethrows any other error. */
+export function asRejection(error: unknown): Rejection {
+  if (error instanceof Rejection) return error
+  throw error
+}
+
+/** A key that the gateway has generated belongs to a row. */
+export class KeyTaken extends Error {}

@@ -1,0 +1,117 @@
+/** One row during an execution. It refers to its values in a view or in a request, so reading or updating it copies none. */
+
+import { gatherColumn } from '../gather-rows.ts'
+import type { Field } from '../schema.ts'
+import { combineHashes } from '../shard/watches.ts'
+import { type Cell, cellAt, defaultCell, hashOfCell, type Key, type Values } from '../values/cells.ts'
+import { CELL_ROWS_MAX, EMPTY_BLOCK, type RowBlock, slotOfField } from '../values/row-block.ts'
+import { fieldIn, type Table } from './table.ts'
+
+/** New values, indexed by `slotOfField`. */
+export type CellChanges = readonly (Cell | undefined)[]
+
+/** The partition of a deleted row. */
+export const TOMBSTONE = -1
+
+export class RowVersion {
+  readonly block: RowBlock
+  readonly at: number
+  /** 0 for a stored row whose partition was not read. */
+  readonly partition: number
+  readonly changes: CellChanges | null
+  /** Decoded on first use, which a bulk insert never makes. */
+  #key: Key | undefined
+
+  constructor(block: RowBlock, at: number, partition: number, key?: Key, changes: CellChanges | null = null) {
+    this.block = block
+    this.at = at
+    this.partition = partition
+    this.changes = changes
+    this.#key = key
+  }
+
+  keyIn(table: Table): Key {
+    this.#key ??= this.cell(table.key) as Key
+    return this.#key
+  }
+
+  has(field: number): boolean {
+    const slot = slotOfField(field)
+    return this.block.values[slot] !== undefined || this.changes?.[slot] !== undefined
+  }
+
+  /** A field that the row omits has its default. */
+  cell(field: Field): Cell {
+    const slot = slotOfField(field.id)
+    const changed = this.changes?.[slot]
+    if (changed !== undefined) return changed
+    const values = this.block.values[slot]
+    return values === undefined ? defaultCell(field) : cellAt(field, values, this.at)
+  }
+
+  /** The next version. It may keep `changes`. */
+  changed(changes: CellChanges, partition: number): RowVersion {
+    if (this.changes === null) return new RowVersion(this.block, this.at, partition, this.#key, changes)
+    const all = this.changes.slice()
+    for (let slot = 0; slot < changes.length; slot++)
+      if (changes[slot] !== undefined) all[slot] = changes[slot]
+    return new RowVersion(this.block, this.at, partition, this.#key, all)
+  }
+
+  /** Null if one of the values is null. */
+  hash(fields: readonly Field[]): number | null {
+    let hash = 0
+    for (const field of fields) {
+      const cell = this.cell(field)
+      if (cell === null) return null
+      hash = combineHashes(hash, hashOfCell(field, cell as Key))
+    }
+    return hash
+  }
+}
+
+export function versionsOf(block: RowBlock, partition = 0): RowVersion[] {
+  const rows: RowVersion[] = []
+  for (let at = 0; at < block.count; at++) rows.push(new RowVersion(block, at, partition))
+  return rows
+}
+
+export function isExpired(row: RowVersion, { expiryField }: Table, nowMs: number): boolean {
+  const time = expiryField && (row.cell(expiryField) as number | bigint | null)
+  return time !== null && time <= Math.floor(nowMs) * 1_000
+}
+
+/** The given fields of the rows. The unchanged columns of one block stay columns. */
+export function blockOfVersions(
+  table: Table,
+  rows: readonly RowVersion[],
+  fields: readonly number[],
+): RowBlock {
+  const block = rows[0]?.block ?? EMPTY_BLOCK
+  let isOneBlock = true
+  let isWhole = rows.length === block.count
+  let isChanged = false
+  for (let at = 0; at < rows.length; at++) {
+    const row = rows[at] as RowVersion
+    isOneBlock &&= row.block === block
+    isWhole &&= row.at === at
+    isChanged ||= row.changes !== null
+  }
+  const keepsColumns = isOneBlock && (isWhole || rows.length > CELL_ROWS_MAX)
+  const positions = keepsColumns && !isWhole ? new Uint32Array(rows.map(({ at }) => at)) : null
+  const values: Values[] = []
+  for (const id of fields) {
+    const slot = slotOfField(id)
+    const isKept = keepsColumns && !(isChanged && rows.some(({ changes }) => changes?.[slot] !== undefined))
+    const kept = isKept ? block.values[slot] : undefined
+    if (kept === undefined || Array.isArray(kept)) values[slot] = cellsOfVersions(rows, fieldIn(table, id))
+    else values[slot] = positions === null ? kept : gatherColumn(kept, positions)
+  }
+  return { count: rows.length, values }
+}
+
+function cellsOfVersions(rows: readonly RowVersion[], field: Field): Cell[] {
+  const cells: Cell[] = []
+  for (const row of rows) cells.push(row.cell(field))
+  return cells
+}

@@ -1,0 +1,82 @@
+/** What the executor knows of a collection. Plain data, because the views' thread has a copy. */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Collection } from '../catalog/collections.ts'
+import { constraintsOf } from '../catalog/constraints.ts'
+import { expiryFieldOf } from '../catalog/row-life.ts'
+import {
+  dynamicFieldOf,
+  type Field,
+  isDenseVector,
+  primaryKeyOf,
+  type Schema,
+  storedSchema,
+} from '../schema.ts'
+import { shardId } from '../shard/shard-records.ts'
+import { slotOfField } from '../values/row-block.ts'
+
+export type Table = {
+  readonly id: number
+  readonly name: string
+  readonly schema: Schema
+  readonly nextFieldId: number
+  readonly shards: readonly ByteString[]
+  readonly key: Field
+  /** Indexed by `slotOfField`. */
+  readonly bySlot: readonly Field[]
+  /** The IDs of the fields that rows store, and of the dense vectors among them. */
+  readonly storedFields: readonly number[]
+  readonly vectorFields: readonly number[]
+  readonly dynamicField: Field | null
+  readonly expiryField: Field | null
+  readonly unique: readonly (readonly number[])[]
+  readonly partitions: readonly number[]
+  readonly hasDroppedPartitions: boolean
+  readonly isLoaded: boolean
+}
+
+const tables = new WeakMap<Collection, Table>()
+
+/** The same object for the same version of a collection. */
+export function tableOf(collection: Collection): Table {
+  const known = tables.get(collection)
+  if (known !== undefined) return known
+  const { id, name, schema, nextFieldId } = collection
+  const bySlot: Field[] = []
+  for (const field of schema.fields) bySlot[slotOfField(field.id)] = field
+  const table = {
+    id,
+    name,
+    schema,
+    nextFieldId,
+    bySlot,
+    shards: Array.from({ length: collection.shardCount }, (_, number) => shardId({ collection: id, number })),
+    key: primaryKeyOf(schema),
+    storedFields: idsOfFields(storedSchema(schema).fields),
+    vectorFields: idsOfFields(schema.fields.filter(({ type }) => isDenseVector(type))),
+    dynamicField: dynamicFieldOf(schema),
+    expiryField: expiryFieldOf(collection),
+    unique: constraintsOf(collection).unique.map(({ fields }) => fields),
+    partitions: collection.partitions.map((partition) => partition.id),
+    hasDroppedPartitions: collection.hasDroppedPartitions === true,
+    isLoaded: collection.loaded !== null,
+  }
+  tables.set(collection, table)
+  return table
+}
+
+export function fieldIn({ bySlot }: Table, id: number): Field {
+  return bySlot[slotOfField(id)] ?? assert.fail(`the table has no field ${id}`)
+}
+
+export function idsOfFields(fields: readonly Field[]): number[] {
+  return fields.map(({ id }) => id)
+}
+
+/** The IDs of the fields and of the primary key. */
+export function withKeyField({ key }: Table, fields: readonly Field[]): number[] {
+  const ids = idsOfFields(fields)
+  if (!ids.includes(key.id)) ids.push(key.id)
+  return ids
+}

@@ -1,0 +1,137 @@
+/**
+ * Sends the short reads of one tick as one call (docs/internals/design/transactions.md#batches-of-reads).
+ *
+ * Failure model: a read that the node does not answer in the batch is sent again alone, and similar reads then stay out of batches.
+ */
+
+import { BATCHED_OPERATIONS, BATCHED_READS_MAX } from '../api/arguments.ts'
+import { HoldfastError } from '../api/holdfast-error.ts'
+import type { BatchedRead } from '../api/operations/read-batches.ts'
+import type { Statement } from '../api/operations/transaction-statements.ts'
+import { sizeOf } from '../api/operations/value-size.ts'
+import type { Matching } from '../api/where-types.ts'
+import { afterTick } from './after-tick.ts'
+import { GroupBackoff } from './commit-groups.ts'
+import { copyIfPlain } from './copy-values.ts'
+import { CLOSED, type Transport } from './transport.ts'
+
+type Waiting = {
+  readonly read: BatchedRead
+  readonly resolve: (result: unknown) => void
+  readonly reject: (error: unknown) => void
+}
+
+const READ_BYTES_MAX = 16 * 1024
+/** Two batches then overlap under load, so that the caller, the node and the views work at the same time. */
+const READS_MAX = BATCHED_READS_MAX / 2
+const BACKOFFS_MAX = 1_024
+/** These have no order among the other calls of a handle. */
+const UNORDERED: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
+
+export class ReadBatches {
+  /** The previews that wait for a batch, or are in one. */
+  previewCount = 0
+  readonly #transport: Transport
+  readonly #node: Transport
+  readonly #send: (...read: BatchedRead) => Promise<unknown>
+  /** By operation and collection. */
+  readonly #backoffs = new Map<string, GroupBackoff>()
+  readonly #inFlight = new Set<Promise<void>>()
+  #waiting: Waiting[] = []
+  #listeners: (() => void)[] = []
+  #isClosing = false
+
+  /** `transport` leads to `node`. */
+  constructor(transport: Transport, node: Transport) {
+    this.#transport = transport
+    this.#node = node
+    this.#send = transport.call.bind(transport) as never
+  }
+
+  readonly call = (...call: [string, ...unknown[]]): Promise<unknown> => {
+    if (this.#isClosing) return Promise.reject(new HoldfastError(CLOSED))
+    const read = this.#copyIfShort(call)
+    if (read === null) {
+      if (!UNORDERED.has(call[0])) this.#flush()
+      return this.#send(...call)
+    }
+    if (read[0] === 'preview') this.previewCount += 1
+    return new Promise((resolve, reject) => {
+      const count = this.#waiting.push({ read, resolve, reject })
+      if (count === 1) afterTick(() => this.#flush())
+      else if (count === READS_MAX) this.#flush()
+    })
+  }
+
+  /** Calls `listener` once, after `previewCount` has fallen and the callers of those previews have continued. */
+  onAnswer(listener: () => void): void {
+    this.#listeners.push(listener)
+  }
+
+  readonly close = (): Promise<void> => {
+    this.#isClosing = true
+    this.#flush()
+    return this.#inFlight.size === 0
+      ? this.#transport.close()
+      : Promise.all(this.#inFlight).then(() => this.#transport.close())
+  }
+
+  #copyIfShort(call: BatchedRead): BatchedRead | null {
+    const operation = call[0]
+    if (!BATCHED_OPERATIONS.includes(operation) || this.#node.acceptsReadBatches === false) return null
+    // The views spread other searches over several threads.
+    if (operation === 'search' && (call[3] as Matching | undefined)?.where === undefined) return null
+    if (this.#backoffs.size > 0 && this.#backoffs.get(kindOfRead(call))?.skips()) return null
+    if (sizeOf(call) > READ_BYTES_MAX) return null
+    // A transaction has copied its statement. A call with a signal is not plain data.
+    return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
+  }
+
+  #flush(): void {
+    const batch = this.#waiting
+    if (batch.length === 0) return
+    this.#waiting = []
+    if (batch.length === 1) return this.#settle(batch, [])
+    const sent = this.#transport
+      .call(
+        'readBatch',
+        batch.map(({ read }) => read),
+      )
+      .then(
+        (results) => {
+          this.#inFlight.delete(sent)
+          for (const [at, { read }] of batch.entries()) this.#record(read, results[at] !== null)
+          this.#settle(batch, results)
+        },
+        (error: unknown) => {
+          this.#inFlight.delete(sent)
+          for (const { reject } of batch) reject(error)
+          this.#answered(batch)
+        },
+      )
+    this.#inFlight.add(sent)
+  }
+
+  #settle(batch: readonly Waiting[], results: readonly unknown[]): void {
+    for (const [at, { read, resolve }] of batch.entries()) resolve(results[at] ?? this.#send(...read))
+    this.#answered(batch)
+  }
+
+  #answered(batch: readonly Waiting[]): void {
+    for (const { read } of batch) if (read[0] === 'preview') this.previewCount -= 1
+    for (const listener of this.#listeners.splice(0)) afterTick(listener)
+  }
+
+  #record(read: BatchedRead, isAnswered: boolean): void {
+    if (isAnswered && this.#backoffs.size === 0) return
+    const kind = kindOfRead(read)
+    if (this.#backoffs.size >= BACKOFFS_MAX) this.#backoffs.clear()
+    if (!isAnswered && !this.#backoffs.has(kind)) this.#backoffs.set(kind, new GroupBackoff())
+    this.#backoffs.get(kind)?.record(isAnswered)
+  }
+}
+
+function kindOfRead([operation, first]: BatchedRead): string {
+  const name = operation === 'preview' ? (first as Statement)[1] : first
+  return `${operation} ${typeof name === 'string' ? name : ''}`
+}

@@ -1,0 +1,53 @@
+/** Names what an attempt has read and written. The transactions of one handle queue by these names after a conflict. */
+
+import type { Id, QueryOptions } from '../../api/api.ts'
+import type { Statement } from '../../api/operations/transaction-statements.ts'
+import type { RowChange } from '../../api/operations/write-operations.ts'
+import { partsOf } from '../../api/write-arguments.ts'
+import { toWideJson } from '../../base/wide-json.ts'
+
+export type Touched = { readonly read: Set<string>; readonly written: Set<string> }
+
+/** `readIds` is null if the result may depend on any row. */
+export type RowAccess = {
+  readonly statement: Statement
+  readonly collection: number
+  readonly readIds: readonly string[] | null
+  readonly writtenIds: readonly Id[]
+}
+
+export const ALL_FIELDS = '*'
+
+/** `shardValue`: that of the shard key, if the attempt covers one. */
+export function addTouchedRows(
+  { read, written }: Touched,
+  accesses: readonly RowAccess[],
+  shardValue: string | undefined,
+): void {
+  const readFields = new Set<string>()
+  for (const { statement, collection, readIds, writtenIds } of accesses) {
+    const nameOf = (id: Id): string =>
+      `${collection} ${id}${shardValue === undefined ? '' : ` ${shardValue}`}`
+    for (const id of readIds ?? (statement[0] === 'Query' ? [toWideJson(statement)] : []))
+      read.add(nameOf(id))
+    for (const field of fieldsReadBy(statement, readIds)) readFields.add(`${collection} ${field}`)
+    if (statement[0] !== 'Query' && !commutes(statement, (field) => readFields.has(`${collection} ${field}`)))
+      for (const id of writtenIds) written.add(nameOf(id))
+  }
+}
+
+/** Increments of fields that the attempt has not seen commute. Taking turns for them would serialize all writers of a hot counter. */
+function commutes(change: RowChange, isSeen: (field: string) => boolean): boolean {
+  const { method, options } = partsOf(change)
+  const { changes = {}, increments = [], returning } = options
+  const onlyAdds = method === 'Update' && returning === undefined && Object.keys(changes).length === 0
+  return onlyAdds && !isSeen(ALL_FIELDS) && !increments.some(([field]) => isSeen(field))
+}
+
+/** The fields on which the result of a statement may depend. */
+function fieldsReadBy(statement: Statement, ids: readonly string[] | null): readonly string[] {
+  if (ids === null) return [ALL_FIELDS]
+  if (statement[0] !== 'Query') return []
+  const [, , , [, options]] = statement
+  return (options as QueryOptions | undefined)?.fields ?? [ALL_FIELDS]
+}

@@ -1,0 +1,79 @@
+/** The handles that `tx.collection()` returns. Their converters are built once for a `Database`, because that costs more than a statement. */
+
+import assert from 'node:assert/strict'
+import type { Collection } from '../../api/api.ts'
+import type { CallOperation } from '../../api/operations/table.ts'
+import type { Statement } from '../../api/operations/transaction-statements.ts'
+import type { ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
+import type { TransactionCollection } from '../../api/transaction-types.ts'
+import { takeSignal } from '../abortable.ts'
+import { nameOf } from '../atomic.ts'
+import { createCollection, declaredFields } from '../collections.ts'
+import { copyOf } from '../copy-values.ts'
+import type { Declaration } from '../declaration.ts'
+import type { HandlePolicy } from '../handle-policy.ts'
+import type { CallbackRun } from './callback-run.ts'
+
+type Run = (statement: Statement) => Promise<unknown>
+type Method = (...args: unknown[]) => Promise<unknown>
+export type Named = string | { readonly name: string }
+
+const NAMES_MAX = 1_024
+
+export class TransactionCollections {
+  readonly #policy: HandlePolicy
+  readonly #converters = new WeakMap<Declaration, Map<string, Collection>>()
+  /** The attempt whose call is starting. A converter passes its statement on before it awaits anything. */
+  #run: Run | null = null
+
+  constructor(policy: HandlePolicy) {
+    this.#policy = policy
+  }
+
+  open(handle: Named, run: Run, callback: CallbackRun): TransactionCollection<Collection> {
+    const whole = this.#converterOf(nameOf(handle), declaredFields(handle))
+    const bind =
+      (method: unknown): Method =>
+      (...args) => {
+        const outer = this.#run
+        this.#run = run
+        try {
+          return callback.call(method as Method, args)
+        } finally {
+          this.#run = outer
+        }
+      }
+    return {
+      name: whole.name,
+      get: bind(whole.get),
+      getBy: bind(whole.getBy),
+      query: bind(whole.query),
+      count: bind(whole.count),
+      insert: bind(whole.insert),
+      upsert: bind(whole.upsert),
+      update: bind(whole.update),
+      delete: bind(whole.delete),
+    } as TransactionCollection<Collection>
+  }
+
+  #converterOf(name: string, declaration: Declaration): Collection {
+    const byName = this.#converters.get(declaration) ?? new Map<string, Collection>()
+    const known = byName.get(name)
+    if (known !== undefined) return known
+    const run: Run = (statement) => (this.#run ?? assert.fail('a statement has no attempt'))(statement)
+    const call = (operation: 'get', collection: string, ...args: unknown[]): Promise<unknown> => {
+      takeSignal(args)
+      return run(['Query', collection, operation, copyOf(args) as unknown[]])
+    }
+    const writer = { send: (change: RowChange) => run(change) as Promise<ChangeResult>, copy: copyOf }
+    const converter = createCollection(
+      { call: call as CallOperation, policy: this.#policy },
+      name,
+      declaration,
+      writer,
+    )
+    if (byName.size >= NAMES_MAX) byName.clear()
+    this.#converters.set(declaration, byName.set(name, converter))
+    return converter
+  }
+}

@@ -1,0 +1,311 @@
+/**
+ * Plans and sends an atomic commit or a transaction: checks, key commands and row changes in one log entry
+ * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
+ * row changes.
+ *
+ * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error
+ * is `outcomeUnknown`.
+ */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import {
+  bypassedReservation,
+  parseGuardedOutcome,
+  type Refusal,
+} from '../../../collections/shard/guarded-write.ts'
+import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
+import type { Attempted, Footprint, RetryGuards } from '../conflict-loop.ts'
+import type { Call } from '../service/call.ts'
+import { guardedStep } from '../shard-writer.ts'
+import { declareGivenKeys } from '../statements/auto-ids.ts'
+import type { ShardWrite } from '../write-batcher.ts'
+import { CommitPlan, type Verdict } from './commit-plan.ts'
+import {
+  type CommitRequest,
+  isGroup,
+  mustWatch,
+  obeysShardRule,
+  priorityOf,
+  requireWithinLimit,
+  validateCommit,
+} from './commit-request.ts'
+import { commitWriteOf } from './commit-writes.ts'
+import { joinCompletions } from './join-completions.ts'
+import { formatNote, parseNote } from './notes.ts'
+import { observeCommit } from './observe-commit.ts'
+import { changeReceipt } from './request-tags.ts'
+import { type Resolved, resolveStatements } from './resolve-statements.ts'
+
+type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
+/** `results` are the outputs of the statements. A transaction or group that `isStale` has written nothing. */
+export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
+
+/** As long as the longest lease on a reservation. */
+const CONTENDED_MS = 5_000
+/** How long a group of transactions queues for its rows. The write ahead of it may be waiting for a reservation. */
+const GROUP_WAIT_MS_MAX = 100
+const GROUP_ATTEMPTS_MAX = 2
+const PIPELINED = { ignoresReservation: true, reportsReservation: true } as const
+const OUTDATED = { refusal: 'outdated', shard: '' } as const
+const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
+
+export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
+  validateCommit(call, request)
+  const joined = request.mode.kind === 'commitGroup' ? joinCompletions(request.commands) : null
+  const { commands } = joined && call.clusterVersion() >= FEATURE_VERSIONS.queueControls ? joined : request
+  const { outcome, note } = await new Committer(call, joined ? { ...request, commands } : request).run()
+  // After a lost reply, the client would report the error of a group as `outcomeUnknown`.
+  if (outcome.kind === 'split' && isGroup(request.mode)) return { isStale: true, ...NOTHING }
+  if (outcome.kind === 'split') throw storageError('crossGroup')
+  const result = note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  return joined && result.kind === 'committed'
+    ? { ...result, replies: joined.divide(result.replies) }
+    : result
+}
+
+/** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
+type Ended = { readonly outcome: Sent; readonly note?: ByteString | undefined }
+
+class Committer {
+  readonly #call: Call
+  readonly #request: CommitRequest
+  readonly #receipt: string | null
+  /** The writes of the last attempt. */
+  #writes: readonly ShardWrite[] = []
+  /**
+   * A tagged attempt was rejected because its rows were reserved. A duplicate of that attempt may still be in flight, and write
+   * deduplication would not keep it from being applied.
+   */
+  #mayApplyLater = false
+  /** A group of transactions neither waits for a reservation nor takes one, because that would delay unrelated members. */
+  #isDeclined: boolean
+
+  constructor(call: Call, request: CommitRequest) {
+    this.#call = call
+    this.#request = request
+    this.#isDeclined = request.mode.kind === 'transactionGroup' && request.mode.meetsReservation
+    // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
+    const needsReceipt =
+      request.checks.length + request.commands.length === 0 &&
+      call.requestId !== undefined &&
+      call.clusterVersion() >= FEATURE_VERSIONS.nameChanges
+    this.#receipt = needsReceipt ? changeReceipt(call) : null
+  }
+
+  async run(): Promise<Ended> {
+    const { conflicts } = this.#call.writer
+    const { position, mode } = this.#request
+    const owner = priorityOf(mode)?.owner
+    let resolved = await this.#resolve()
+    observeCommit(this.#call, this.#request, resolved?.statements ?? [])
+    // The holder of a position or a reservation must not queue behind writes that wait for it.
+    const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
+    let attempts = 0
+    const attempt = async (guards: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> => {
+      // Every attempt resolves the collections and checks the grants again.
+      if (attempts++ > 0) resolved = await this.#resolve()
+      return resolved === null ? OUTDATED : this.#attempt(resolved, guards, isSlow)
+    }
+    try {
+      if (mode.kind === 'transactionGroup') return await this.#runGroup(footprints, () => attempt({}, false))
+      return await conflicts.admit(footprints, () => conflicts.run(attempt, owner))
+    } catch (error) {
+      throw this.#mayApplyLater ? storageError('outcomeUnknown', { cause: error }) : error
+    }
+  }
+
+  async #runGroup(
+    footprints: readonly Footprint[],
+    attempt: () => Promise<Attempted<Ended>>,
+  ): Promise<Ended> {
+    const {
+      writer: { conflicts },
+      clock,
+    } = this.#call
+    const [admitted, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const timer = clock.setTimer(GROUP_WAIT_MS_MAX, admitted.resolve)
+    void conflicts.admit(footprints, () => {
+      timer.cancel()
+      admitted.resolve()
+      return ended.promise
+    })
+    await admitted.promise
+    try {
+      for (let attempts = 0; attempts < GROUP_ATTEMPTS_MAX && !this.#isDeclined; attempts++) {
+        const outcome = await attempt()
+        if ('result' in outcome) return outcome.result
+        this.#isDeclined = outcome.refusal === 'reserved'
+      }
+      this.#isDeclined = true
+      return await conflicts.run(attempt)
+    } finally {
+      ended.resolve()
+    }
+  }
+
+  async #resolve(): Promise<Resolved | null> {
+    const resolved = await resolveStatements(this.#call, this.#request.rows, this.#receipt)
+    for (const { call, collection, plan } of resolved?.statements ?? [])
+      if (plan.givenKeys?.length) await declareGivenKeys(call, collection, plan)
+    return resolved
+  }
+
+  async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
+    if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
+    const mustSplit = !obeysShardRule(this.#request, resolved)
+    const { position, mode } = this.#request
+    const priority = priorityOf(mode)
+    if (resolved.statements.some(({ plan }) => plan.footprint)) await position?.earlierEnded
+    if (retry.reserve !== undefined && !(await this.#reserve(retry)))
+      return { refusal: 'reserved', shard: '' }
+    const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
+    const plan = new CommitPlan(resolved.statements, mode)
+    // Only a shard can record that a group was declined, which a retry of the request must find.
+    const verdict: Verdict | null =
+      this.#isDeclined && plan.attempts.length > 0
+        ? { isStale: true }
+        : await plan.runAll(mayWatch || mustWatch(this.#request) ? 'all' : 'constraints')
+    if (verdict === null) return OUTDATED
+    const isAborted = mode.kind === 'transaction' && mode.isAborted
+    assert(!isAborted || verdict.rejection === undefined, 'an aborted transaction violates no constraint')
+    const omits = verdict.isStale ? 'keys' : verdict.rejection || isAborted ? 'commands' : undefined
+    const note = Object.keys(verdict).length === 0 ? undefined : formatNote(verdict)
+    // Without a request ID or a reservation, the group has nothing to record about a stale attempt.
+    if (verdict.isStale && this.#request.tag === null && (priority ?? retry.reserve) === undefined)
+      return { result: { outcome: NOTHING, note } }
+    const shared = {
+      ...(note !== undefined && { note }),
+      ...(this.#receipt !== null && {
+        request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
+      }),
+      ...retry,
+    }
+    // The session is in the slot of the first shard, and deduplicates the commit unless that shard's name moves.
+    const others = this.#call.clusterVersion() >= FEATURE_VERSIONS.executor ? retry : shared
+    const writes = await Promise.all(
+      plan.attempts.map((one) =>
+        commitWriteOf(one, plan.outputOf(one), {
+          shared: one.draft === 0 ? shared : others,
+          omits,
+          priority,
+        }),
+      ),
+    )
+    if (!writes.every((write) => write !== null)) return OUTDATED
+    this.#writes = writes
+    await position?.reached
+    // A pipelined commit cannot be planned again once it is sent.
+    if (plan.attempts.some((one) => one.lacksConstraint)) return OUTDATED
+    return this.#send(omits, note, verdict, mustSplit)
+  }
+
+  /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
+  async #reserve(retry: RetryGuards): Promise<boolean> {
+    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions || this.#writes.length === 0) return true
+    const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
+      guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
+    )
+    const outcome = await sendCommit(this.#call.router, { checks: [], commands: [], shards, tag: null })
+    return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
+  }
+
+  async #send(
+    omits: Commit['omits'],
+    note: ByteString | undefined,
+    { staleMembers }: Verdict,
+    mustSplit: boolean,
+  ): Promise<Attempted<Ended>> {
+    const [call, request, writes] = [this.#call, this.#request, this.#writes]
+    const { checks, commands, tag, position, mode } = request
+    assert(
+      staleMembers === undefined || mode.kind === 'transactionGroup',
+      'only a group of transactions has stale members',
+    )
+    const kept =
+      mode.kind === 'transactionGroup'
+        ? joinCompletions(mode.members.flatMap((one, at) => (staleMembers?.includes(at) ? [] : one.commands)))
+            .commands
+        : commands
+    const isPipelined = mayPipeline(call, request, writes)
+    const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
+    // Do not send an empty commit: the group would interpret it as a fence.
+    if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : kept.length) === 0)
+      return { result: { outcome: NOTHING, note } }
+    requireWithinLimit(request, shards)
+    call.writer.flushBefore(writes)
+    const sent = sendCommit(call.router, {
+      checks,
+      commands,
+      shards,
+      tag,
+      position,
+      omits,
+      isGroup: mode.kind === 'commitGroup',
+      kept,
+      mustSplit,
+    })
+    if (isPipelined) position?.release()
+    const outcome = await sent
+    if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
+    if (outcome.kind === 'committed') {
+      markContended(
+        call,
+        writes.filter((_, at) => bypassedReservation(outcome.shardReplies[at] ?? '')),
+      )
+      const [reply] = outcome.shardReplies
+      const first = reply === undefined ? reply : parseGuardedOutcome(reply)
+      return {
+        result: { outcome, note: first === undefined ? note : 'note' in first ? first.note : undefined },
+      }
+    }
+    if (outcome.kind !== 'shardRefused') return { result: { outcome } }
+    const { kind } = parseGuardedOutcome(outcome.reply)
+    if (kind === 'dropped')
+      throw new RequestError('collectionNotFound', 'a collection was dropped during the commit')
+    // The client retries in its ordered session, as after a change of leader.
+    if (isPipelined)
+      throw storageError('groupUnavailable', {
+        message: 'a constraint was added during the commit, so nothing was written',
+        hint: 'Try again.',
+      })
+    if (kind === 'reserved') markContended(call, writes)
+    // A commit that waits for a claim must not keep its shards reserved meanwhile.
+    if (kind === 'reserved' && call.clusterVersion() >= FEATURE_VERSIONS.claims) this.#writes = []
+    this.#mayApplyLater ||= kind === 'reserved' && tag !== null
+    return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
+  }
+}
+
+function footprintsOf(resolved: Resolved | null): readonly Footprint[] {
+  return resolved?.statements.map(({ plan }) => plan.footprint).filter((one) => one !== null) ?? []
+}
+
+/**
+ * Whether later commands may follow the commit into the log before its outcome is known. It must then never be planned again, so
+ * it bypasses row reservations. After a shard reports that, its commits honour them for `CONTENDED_MS`, so that no update starves.
+ */
+function mayPipeline(
+  { writer, clusterVersion, clock }: Call,
+  { position, hasFilter }: CommitRequest,
+  writes: readonly ShardWrite[],
+): boolean {
+  if (position === undefined || hasFilter === true) return false
+  if (writes.length > 0 && clusterVersion() < FEATURE_VERSIONS.reservationReport) return false
+  return writes.every(
+    ({ shard, guards }) =>
+      guards.unchangedSince === undefined && (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),
+  )
+}
+
+/** One commit that meets no reservation does not end the contention: it may have written other rows, or run between two owners. */
+function markContended({ writer, clock }: Call, writes: readonly ShardWrite[]): void {
+  if (writes.length === 0) return
+  const nowMs = clock.monotonicMs()
+  for (const [shard, untilMs] of writer.contendedShards)
+    if (untilMs <= nowMs) writer.contendedShards.delete(shard)
+  for (const { shard } of writes) writer.contendedShards.set(shard, nowMs + CONTENDED_MS)
+}

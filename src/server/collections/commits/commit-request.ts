@@ -1,0 +1,129 @@
+/** The four kinds of commit, and the rules that a request must obey before it is planned. */
+
+import assert from 'node:assert/strict'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { accessByRows, crossShardError } from '../../../collections/shard-rule.ts'
+import type { ShardStep } from '../../../kv/command.ts'
+import type { CommandInfo } from '../../../kv/command-info.ts'
+import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
+import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
+import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
+import type { Commit } from '../commit-router.ts'
+import type { Call } from '../service/call.ts'
+import { requireTransactions } from '../service/define-constraints.ts'
+import { bytesOfCommand } from '../shard-router.ts'
+import type { Resolved, RowRequest } from './resolve-statements.ts'
+
+/** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. Clients before release 0.7 send no `ticket`. */
+export type Priority = { readonly owner: number; readonly attemptMs: number; readonly ticket?: number }
+
+/** The commands and the collection names of one commit in a group, and the rows or keys of the change to each name. */
+export type MemberTargets = {
+  readonly commands: Commit['commands']
+  readonly names: readonly string[]
+  readonly rows?: readonly (readonly unknown[])[]
+}
+
+/** `isAborted`: only the reads are validated, because the callback has thrown. */
+export type CommitMode =
+  | { readonly kind: 'commit' }
+  /** Several commits of one handle, whose statements are joined. */
+  | { readonly kind: 'commitGroup'; readonly listMembers: () => readonly MemberTargets[] }
+  | { readonly kind: 'transaction'; readonly isAborted: boolean; readonly priority: Priority | undefined }
+  /** It is declined at once if it `meetsReservation` on a key. */
+  | {
+      readonly kind: 'transactionGroup'
+      readonly members: readonly { readonly commands: Commit['commands']; readonly isAborted: boolean }[]
+      readonly listMembers: () => readonly MemberTargets[]
+      readonly meetsReservation: boolean
+    }
+
+export type CommitRequest = Pick<Commit, 'checks' | 'commands' | 'tag' | 'position'> & {
+  readonly mode: CommitMode
+  readonly rows: readonly RowRequest[]
+  /** A change has a filter or inserts rows, so the commit may have to be planned again. */
+  readonly hasFilter?: boolean
+}
+
+export function isGroup(mode: CommitMode): mode is Extract<CommitMode, { readonly listMembers: unknown }> {
+  return mode.kind === 'commitGroup' || mode.kind === 'transactionGroup'
+}
+
+export function isTransaction({ kind }: CommitMode): boolean {
+  return kind === 'transaction' || kind === 'transactionGroup'
+}
+
+export function priorityOf(mode: CommitMode): Priority | undefined {
+  return mode.kind === 'transaction' ? mode.priority : undefined
+}
+
+/** A commit of only upserts and deletes can fall back to guarding just the rows that it writes. */
+export function mustWatch({ mode, rows }: CommitRequest): boolean {
+  return isTransaction(mode) || rows.some(({ output }) => output !== undefined)
+}
+
+export function validateCommit(call: Call, request: CommitRequest): void {
+  const { clusterVersion } = call
+  const { checks, commands, mode, position } = request
+  assert(position === undefined || !isTransaction(mode), 'a transaction is outside the call order')
+  if (mustWatch(request))
+    requireTransactions(call, isTransaction(mode) ? 'a transaction' : 'a commit that inserts or updates rows')
+  if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
+    throw storageError('clusterVersionTooLow', {
+      message: `an atomic commit requires cluster version ${FEATURE_VERSIONS.atomicCommits}, but the cluster is at version ${clusterVersion()}`,
+    })
+  requireAtMost(checks.length, WATCHED_KEYS_MAX, 'checks')
+  requireAtMost(commands.length, TRANSACTION_COMMANDS_MAX, 'commands')
+  for (const { info } of commands) {
+    const reason = reasonToExclude(info)
+    if (reason !== null)
+      throw new RequestError(
+        'parameterInvalid',
+        `'${info.name}' cannot be part of an atomic commit: ${reason}`,
+      )
+  }
+}
+
+/** A single commit throws its error. A group is split, so that only the member at fault gets it. */
+export function obeysShardRule({ checks, commands, mode }: CommitRequest, { statements }: Resolved): boolean {
+  const error = crossShardError(statements, { hasKeys: checks.length + commands.length > 0 })
+  if (error === null) return true
+  if (mode.kind === 'transactionGroup')
+    return [...Map.groupBy(statements, ({ request }) => request.member ?? 0)].every(
+      ([at, own]) => crossShardError(own, { hasKeys: mode.members[at]?.commands.length !== 0 }) === null,
+    )
+  if (mode.kind !== 'commitGroup') throw error
+  const collections = new Map(
+    statements.map(({ request, collection }) => [request.collection_name, collection]),
+  )
+  const commits = mode.listMembers()
+  // The statements of a group of commits are joined, so the values come from each member's own rows.
+  return (
+    commits.length > 0 &&
+    commits.every(
+      ({ commands: own, names, rows = [] }) =>
+        crossShardError(
+          names.map((name, at) => accessByRows(collections.get(name) as Collection, rows[at] ?? [])),
+          { hasKeys: own.length > 0 },
+        ) === null,
+    )
+  )
+}
+
+function reasonToExclude(info: CommandInfo): string | null {
+  // The leader replaces a command that contains a script with the script's effects, which would lose the rows.
+  if (info.docs.group === 'scripting') return 'use plain commands and checks instead of a script'
+  return isAboutAllKeys(info) || isScan(info) ? 'it spans all groups; send it separately' : null
+}
+
+function requireAtMost(count: number, max: number, what: string): void {
+  if (count > max) throw new RequestError('parameterInvalid', `an atomic commit has at most ${max} ${what}`)
+}
+
+export function requireWithinLimit({ checks, commands }: CommitRequest, shards: readonly ShardStep[]): void {
+  const bytes = bytesOfCommand(checks, [...commands, ...shards])
+  requireAtMost(bytes, TRANSACTION_BYTES_MAX, 'bytes; split it')
+}

@@ -1,0 +1,70 @@
+/** Derives the guarded write of a commit to one shard, with the claim or reservation of a starving transaction. */
+
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ShardOutput } from '../../../collections/executor/program.ts'
+import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
+import type { Commit } from '../commit-router.ts'
+import { claimFor, leaseFor } from '../conflict-loop.ts'
+import { callerRights } from '../service/call.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
+import type { ShardWrite } from '../write-batcher.ts'
+import type { Priority } from './commit-request.ts'
+
+/** `omits` is `keys` for a stale attempt, and `commands` for one that only validates its reads. */
+export type WriteTerms = {
+  readonly shared: Partial<WriteGuards>
+  readonly omits: Commit['omits']
+  readonly priority: Priority | undefined
+}
+
+/** Null if the attempt is outdated. */
+export async function commitWriteOf(
+  attempt: ShardAttempt,
+  output: ShardOutput,
+  { shared, omits, priority }: WriteTerms,
+): Promise<ShardWrite | null> {
+  const write = await attempt.toWrite(output)
+  if (write === null) return null
+  const { shard, batches, guards } = write
+  assert(omits === undefined || batches.length === 0, 'a commit without its commands writes no rows')
+  const checked = omits === 'keys' ? { keyField: guards.keyField } : guards
+  if (priority === undefined) return { shard, batches, guards: Object.assign(checked, shared) }
+  const { owner, ticket, attemptMs } = priority
+  const holdsRows = omits === 'keys' && mayDelayWrites(attempt)
+  if (ticket !== undefined && attempt.call.clusterVersion() >= FEATURE_VERSIONS.claims) {
+    const reads = holdsRows && output.claimed !== null && { reads: output.claimed }
+    return {
+      shard,
+      batches,
+      guards: { ...checked, ...shared, claim: { owner, ticket, leaseMs: claimFor(attemptMs), ...reads } },
+    }
+  }
+  const holds = holdsRows ? keysToHold(guards) : undefined
+  return {
+    shard,
+    batches,
+    guards: {
+      ...checked,
+      ...shared,
+      reserve: { owner, leaseMs: leaseFor(attemptMs) },
+      ...(holds && { holds }),
+    },
+  }
+}
+
+/** A user who may only read must not hold a reservation while application code runs. */
+function mayDelayWrites({ call, collection: { database, name } }: ShardAttempt): boolean {
+  if (call.principal.permissions.isAdmin) return true
+  return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
+    callerRights(call).allows(privilege, database, name),
+  )
+}
+
+/** A reservation names only primary keys, so any other read reserves the shard. */
+function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
+  if (watches === undefined || watches === 'all') return watches
+  return watches.every(({ fields }) => fields.join() === String(keyField))
+    ? watches.flatMap(({ hashes }) => hashes)
+    : 'all'
+}

@@ -1,0 +1,75 @@
+/**
+ * The alias fence of writes that a client may send more than once. If a name has moved, another attempt may have reached a former
+ * target, or may still do so (docs/internals/design/collection-names.md#retried-writes).
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+  collectionWithId,
+} from '../../../collections/catalog/collections.ts'
+import { HAS_RECEIPT, ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { type Call, databaseOf, type OfCollection } from '../service/call.ts'
+import { shardNumbers } from '../statements/shard-routing.ts'
+import { requestIdOf } from './request-tags.ts'
+
+/** `applied`: the former target that has a receipt of the request, and the note in that receipt. */
+export type Fenced = {
+  readonly applied: { readonly collection: Collection; readonly note: ByteString } | undefined
+}
+
+/**
+ * Makes the former targets without a receipt refuse every attempt that used an older catalog. `receiptIn` is undefined for a
+ * collection in which no attempt can apply. Returns null if the name has not moved recently or the call has no request ID;
+ * otherwise the write must carry the catalog's version.
+ */
+export async function fenceFormerTargets(
+  call: Call,
+  catalog: Collections,
+  target: OfCollection,
+  receiptIn: (former: Collection) => Promise<string | undefined>,
+): Promise<Fenced | null> {
+  const [database, name] = [databaseOf(call, target), target.collection_name]
+  const recent = formerTargets(call, catalog, target)
+  if (recent.length === 0 || requestIdOf(call) === '') return null
+  const current = collectionNamed(catalog, database, name)
+
+  const formers = recent
+    .filter(({ collection }) => collection !== current?.id)
+    .flatMap(({ collection }) => collectionWithId(catalog, collection) ?? [])
+  return { applied: await fenceCollections(call, catalog, formers, receiptIn) }
+}
+
+/** The collections that the name has recently left. */
+export function formerTargets(
+  call: Call,
+  { index }: Collections,
+  target: OfCollection,
+): readonly { readonly collection: number }[] {
+  const all = index?.formerlyNamed(databaseOf(call, target), target.collection_name) ?? []
+  return all.filter(({ untilMs }) => call.clock.wallMs() < untilMs)
+}
+
+export async function fenceCollections(
+  call: Call,
+  catalog: Collections,
+  collections: readonly Collection[],
+  receiptIn: (collection: Collection) => Promise<string | undefined>,
+): Promise<Fenced['applied']> {
+  const fence = async (collection: Collection): Promise<Fenced['applied']> => {
+    const id = await receiptIn(collection)
+    if (id === undefined) return undefined
+    const step = [ShardStep.fence, id, String(catalog.version)]
+    const replies = await Promise.all(
+      shardNumbers(collection).map((number) =>
+        call.router.ask(shardId({ collection: collection.id, number }), step, true),
+      ),
+    )
+    const note = replies.find((reply) => reply.startsWith(HAS_RECEIPT))?.slice(HAS_RECEIPT.length)
+    return note === undefined ? undefined : { collection, note }
+  }
+  return (await Promise.all(collections.map(fence))).find((found) => found !== undefined)
+}

@@ -1,0 +1,41 @@
+/** Completes the jobs of a group of commits with one command for each queue, which then rewrites its records once. */
+
+import type { Reply } from '../../../kv/reply.ts'
+import type { Commit } from '../commit-router.ts'
+
+type Commands = Commit['commands']
+
+type JoinedCommands = {
+  readonly commands: Commands
+  /** Returns one reply for each of the original commands. A session may have recorded the replies of either form. */
+  readonly divide: (replies: readonly Reply[]) => readonly Reply[]
+}
+
+export function joinCompletions(given: Commands): JoinedCommands {
+  const byQueue = Map.groupBy(given.filter(isCompletion), ({ args }) => args[1])
+  // A completion must not pass another command on its queue.
+  for (const command of given)
+    if (!isCompletion(command)) for (const word of command.args) byQueue.delete(word)
+  const joinedWith = (command: Commands[number]): Commands =>
+    (isCompletion(command) ? byQueue.get(command.args[1]) : undefined) ?? [command]
+  const isKept = (command: Commands[number]): boolean => joinedWith(command)[0] === command
+  return {
+    commands: given.filter(isKept).map((command) => {
+      const all = joinedWith(command)
+      if (all.length === 1) return command
+      return {
+        ...command,
+        args: [...command.args.slice(0, 2), 'all', ...all.flatMap(({ args }) => args.slice(2))],
+      }
+    }),
+    divide(replies) {
+      if (replies.length === given.length) return replies
+      let next = 0
+      return given.map((command) => (isKept(command) ? (replies[next++] ?? null) : 1))
+    },
+  }
+}
+
+function isCompletion({ info, args }: Commands[number]): boolean {
+  return info.name === 'holdfast.qcomplete' && args.length === 4
+}

@@ -1,0 +1,148 @@
+/** Authorizes the row statements of a commit or transaction, resolves their names in one catalog, and plans them. */
+
+import assert from 'node:assert/strict'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+} from '../../../collections/catalog/collections.ts'
+import type { StatementOutcome } from '../../../collections/executor/digest.ts'
+import type { Compared } from '../../../collections/executor/program.ts'
+import { authorized } from '../service/authorize.ts'
+import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
+import { planStatement } from '../statements/replanning.ts'
+import type { Planner, RowPlan, StatementResult } from '../statements/row-plan.ts'
+import type { Route } from '../statements/shard-routing.ts'
+import { type Fenced, fenceCollections, fenceFormerTargets, formerTargets } from './former-targets.ts'
+
+/** What the callback of a transaction has seen of a statement. */
+export type Expectation =
+  /** The client has predicted the row count of a staged write. */
+  | { readonly kind: 'count'; readonly count: number }
+  /** `guard` is the `ReadGuard` of a read, as the client has sent it. */
+  | { readonly kind: 'digest'; readonly digest: string; readonly guard: unknown }
+  /** The preview preceded `FEATURE_VERSIONS.executor`. */
+  | {
+      readonly kind: 'version7'
+      readonly matches: (statement: PlannedStatement, outcome: StatementOutcome) => boolean
+      readonly guard: unknown
+    }
+
+export type RowRequest = OfCollection & {
+  /** The method whose privilege the statement needs. */
+  readonly method: string
+  /** It also needs that of `Query`. */
+  readonly revealsRows?: boolean
+  /** Without one, the statement changes no rows, but its collection is still resolved and authorized. */
+  readonly planner?: Planner | undefined
+  /** The result as plain data. An atomic commit returns it. */
+  readonly output?: ((collection: Collection, result: StatementResult) => unknown) | undefined
+  /** The part of the result's rows that `output` reveals. */
+  readonly compared?: ((collection: Collection) => Compared | undefined) | undefined
+  readonly expectation?: Expectation | undefined
+  /** The position of its transaction in a group. */
+  readonly member?: number | undefined
+}
+
+export type PlannedStatement = Route & {
+  readonly request: RowRequest
+  readonly call: Call
+  readonly collection: Collection
+  readonly plan: RowPlan
+}
+
+export type Resolved = {
+  readonly statements: readonly PlannedStatement[]
+  readonly catalogVersion: number
+} & Fenced
+/** A call that has passed the privilege check of a statement. */
+type Granted = { readonly request: RowRequest; readonly call: Call; readonly catalog: Collections }
+
+const NO_ROWS: RowPlan = {
+  shards: [],
+  shardValues: [],
+  content: () => ({ parameters: [], rows: null }),
+  footprint: null,
+  operationIn: () => assert.fail('a statement without rows has no shard'),
+  summarize: () => ({ count: 0, rows: null }),
+}
+
+/** Null if the catalog changed between two privilege checks. `receipt` is needed to fence former targets. */
+export async function resolveStatements(
+  outer: Call,
+  requests: readonly RowRequest[],
+  receipt: string | null,
+): Promise<Resolved | null> {
+  if (requests.length === 0) return { statements: [], catalogVersion: 0, applied: undefined }
+  await outer.catalog.read()
+  const { distinct, positions } = distinctPrivileges(requests)
+  const grant: Action<RowRequest, Granted> = async (call, request) => ({
+    request,
+    call,
+    catalog: call.catalog.known,
+  })
+  const granted = await Promise.all(
+    distinct.map((one) =>
+      authorized(one.method, one.revealsRows ? authorized('Query', grant) : grant)(outer, one),
+    ),
+  )
+  const { catalog } = granted[0] as Granted
+  // The names, the fences and all writes must have one catalog version.
+  if (granted.some((one) => one.catalog.version !== catalog.version)) return null
+  const moved =
+    receipt === null ? [] : distinct.filter((one) => formerTargets(outer, catalog, one).length > 0)
+  for (const target of new Map(moved.map((one) => [`${one.db_name}.${one.collection_name}`, one])).values()) {
+    const applied = (await fenceFormerTargets(outer, catalog, target, async () => receipt ?? undefined))
+      ?.applied
+    if (applied !== undefined) return { statements: [], catalogVersion: catalog.version, applied }
+  }
+  try {
+    const collections = granted.map(({ call, request }) => findCollection(catalog, call, request))
+    const statements = requests.map((request, at) => {
+      const position = positions[at] as number
+      return statementOf((granted[position] as Granted).call, collections[position] as Collection, request)
+    })
+    return { statements, catalogVersion: catalog.version, applied: undefined }
+  } catch (error) {
+    // The commit cannot reach its session, but an attempt before the move may have left its receipt under another name.
+    const current =
+      moved.length === 0
+        ? []
+        : distinct.flatMap(
+            (one) => collectionNamed(catalog, databaseOf(outer, one), one.collection_name) ?? [],
+          )
+    const applied = await fenceCollections(
+      outer,
+      catalog,
+      [...new Set(current)],
+      async () => receipt ?? undefined,
+    )
+    if (applied === undefined) throw error
+    return { statements: [], catalogVersion: catalog.version, applied }
+  }
+}
+
+/** One request for each name and set of privileges, and the position of each request among those. */
+function distinctPrivileges(requests: readonly RowRequest[]): {
+  readonly distinct: RowRequest[]
+  readonly positions: number[]
+} {
+  const distinct: RowRequest[] = []
+  const byName = new Map<string, number[]>()
+  const positions = requests.map((request) => {
+    const known = byName.get(request.collection_name) ?? []
+    for (const at of known) {
+      const { method, revealsRows, db_name } = distinct[at] as RowRequest
+      if (method === request.method && revealsRows === request.revealsRows && db_name === request.db_name)
+        return at
+    }
+    byName.set(request.collection_name, [...known, distinct.length])
+    return distinct.push(request) - 1
+  })
+  return { distinct, positions }
+}
+
+export function statementOf(call: Call, collection: Collection, request: RowRequest): PlannedStatement {
+  const plan = request.planner === undefined ? NO_ROWS : planStatement(call, collection, request.planner)
+  return { request, call, collection, plan, shards: plan.shards, shardValues: plan.shardValues }
+}

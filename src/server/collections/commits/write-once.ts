@@ -1,0 +1,178 @@
+/**
+ * Executes one insert, upsert, update or delete. A retry of the request returns the original result. Unlike a commit, the write
+ * may span groups, and is then atomic only within each shard.
+ *
+ * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
+ */
+
+import { Buffer } from 'node:buffer'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Effect, Execution, ShardOutput } from '../../../collections/executor/program.ts'
+import { Rejection } from '../../../collections/executor/rejection.ts'
+import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { decodeRows } from '../../../collections/rows-codec.ts'
+import { toBlock } from '../../../collections/values/row-block.ts'
+import type { KeyedInsert } from '../collection-writer.ts'
+import { type Call, findCollection, newestVersion, type OfCollection } from '../service/call.ts'
+import { isSchemaChange } from '../service/read-rows.ts'
+import type { ShardResult } from '../shard-writer.ts'
+import { declareGivenKeys } from '../statements/auto-ids.ts'
+import { planIfValid, planStatement, taggedContent } from '../statements/replanning.ts'
+import type { Planner, StatementResult } from '../statements/row-plan.ts'
+import { programOf, runStatements, soleEffect } from '../statements/run-statements.ts'
+import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
+import type { ShardWrite } from '../write-batcher.ts'
+import { type AppliedEffect, queueWrite, type SingleWrite } from './fold-updates.ts'
+import { fenceFormerTargets } from './former-targets.ts'
+import { formatNote, noteOf, parseNote } from './notes.ts'
+import { explicitTag, inferredTag, requestIdOf } from './request-tags.ts'
+
+export type Written = StatementResult & { readonly time: HybridTime; readonly collection: Collection }
+
+/** A rejected write has no effect. */
+type Planned = { readonly write: ShardWrite; readonly effect: Effect | null }
+
+/** Runs on the former target of the name that has applied the request, or else on the current one, which `accept` may reject. */
+export async function writeOnce(
+  call: Call,
+  target: OfCollection,
+  planner: Planner,
+  accept: (current: Collection) => Collection = (current) => current,
+): Promise<Written> {
+  const catalog = await call.catalog.read()
+  const fenced = await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
+  const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
+  const plan = planStatement(call, collection, planner)
+  const tagOf =
+    requestIdOf(call) !== '' ? explicitTag : plan.infersTag && call.stream !== undefined ? inferredTag : null
+  const found = await (tagOf?.(call, ...taggedContent(call, collection, planner, plan)) ?? null)
+  const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
+  await declareGivenKeys(call, collection, plan)
+  const effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
+  const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
+  const result = { time, collection, ...plan.summarize(effects) }
+  return plan.countDeleted === undefined ? result : { ...result, count: await plan.countDeleted(effects) }
+}
+
+/** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
+async function receiptIn(call: Call, collection: Collection, planner: Planner): Promise<string | undefined> {
+  const plan = planIfValid(call, collection, planner)
+  if (plan === null) return undefined
+  return (await explicitTag(call, ...taggedContent(call, collection, planner, plan)))?.id
+}
+
+/** All shards are planned before any is written, so an invalid request changes nothing. */
+async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffect[]> {
+  const {
+    call,
+    collection,
+    plan: { sharedFirstKey, shards },
+    tag,
+  } = request
+  if (sharedFirstKey !== undefined && tag !== null) {
+    const planFrom: KeyedInsert['planFrom'] = (first) => {
+      const plan = {
+        ...request.plan,
+        operationIn: (attempt: ShardAttempt) => request.plan.operationIn(attempt, first),
+      }
+      return async (number, isRetry) => {
+        if (isRetry) await call.catalog.read()
+        return (await planShard({ ...request, plan }, number)).write
+      }
+    }
+    const { time, firstKey } = await call.writer.insertOnce(
+      collection,
+      { firstKey: await sharedFirstKey(), planFrom },
+      tag,
+    )
+    return [{ time: time ?? refuseDropped(), result: firstKey }]
+  }
+  const parts = await Promise.all(
+    shards.map(async (number) => ({ number, time: 0n, ...(await planShard(request, number)) })),
+  )
+  type Part = (typeof parts)[number]
+  const apply = (some: readonly Part[]): Promise<unknown> =>
+    call.writer.apply(
+      some.map(({ write }) => write),
+      (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
+      async (at, isSlow) => {
+        await call.catalog.read()
+        const { temporary } = newestVersion(call, collection)
+        // The shard of a replaced collection would refuse every further plan.
+        if (temporary !== undefined && temporary.source === undefined)
+          throw storageError('collectionRebuilding')
+        return Object.assign(some[at] as Part, await planShard(request, (some[at] as Part).number, isSlow))
+          .write
+      },
+    )
+  const rejected = parts.filter(({ effect }) => effect === null)
+  // Even an empty change stores its receipt. Otherwise the retry of a delete that matched nothing would delete rows written since.
+  const others = parts.filter(
+    ({ effect, write }) => effect !== null && (write.batches.length > 0 || tag !== null),
+  )
+  if (rejected.length > 0) await apply(rejected)
+  await apply(others)
+  return parts.map(({ time, effect }) => ({ time, ...(effect as Effect) }))
+}
+
+async function planShard(request: SingleWrite, number: number, isSlow = false): Promise<Planned> {
+  const { call, collection, plan, tag } = request
+  const isSerializable =
+    plan.preventsPhantoms === true && !isSlow && call.clusterVersion() >= FEATURE_VERSIONS.transactions
+  const attempt = attemptOn(call, collection, number)
+  const run = async (): Promise<Execution> =>
+    runStatements(
+      [attempt],
+      programOf('write', isSerializable ? 'all' : 'constraints', [
+        { operations: [await plan.operationIn(attempt)] },
+      ]),
+    )
+  const execution = await run().catch((error: unknown) =>
+    isSchemaChange(error) ? null : Promise.reject(error as Error),
+  )
+  if (execution === null) return call.catalog.read().then(() => planShard(request, number, isSlow))
+  const { conclusion, shards } = execution
+  const write = conclusion.kind === 'keyTaken' ? null : await attempt.toWrite(shards[0] as ShardOutput)
+  if (write === null) return planShard(request, number, isSlow)
+  const effect =
+    conclusion.kind === 'rejected' ? Rejection.from(conclusion.rejection) : soleEffect(conclusion)
+  const isRejected = effect instanceof Rejection
+  const note = isRejected ? { rejection: effect } : tag && noteOf(attempt.table.schema, effect)
+  const guards = {
+    // A write that changes nothing takes effect at its read.
+    ...(isRejected || write.batches.length > 0 ? write.guards : { keyField: write.guards.keyField }),
+    ...(tag !== null && { request: { ...tag, result: isRejected ? 0 : effect.result } }),
+    ...(plan.countDeleted !== undefined && { returnsSequence: true }),
+    ...(note !== null && { note: formatNote(note) }),
+  }
+  return {
+    write: { shard: write.shard, guards, batches: write.batches },
+    effect: isRejected ? null : effect,
+  }
+}
+
+/** Throws the rejection that the shard has recorded. */
+function settle(
+  { write, effect }: Planned,
+  outcome: ShardResult,
+): { readonly time: HybridTime; readonly effect: Effect } {
+  if (outcome.kind === 'dropped') return refuseDropped()
+  const { kind, time, result, note } = outcome
+  if (kind === 'applied' && effect !== null && write.guards.returnsSequence !== true) return { time, effect }
+  const { skipped = [], rows } = parseNote<{ skipped: number[]; rows: string }>(note)
+  return {
+    time,
+    effect: {
+      result,
+      skipped,
+      ...(rows !== undefined && { rows: toBlock(decodeRows(Buffer.from(rows, 'base64'))) }),
+    },
+  }
+}
+
+function refuseDropped(): never {
+  throw new RequestError('collectionNotFound', 'the collection was dropped while it was written to')
+}

@@ -1,0 +1,234 @@
+/** Allocates the primary keys of autoID collections, and keeps them apart from the keys that clients choose. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import type { OperationOf } from '../../../collections/executor/program.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import {
+  coverRanges,
+  findOverlap,
+  type KeyRange,
+  parseRanges,
+} from '../../../collections/shard/given-keys.ts'
+import { idFieldOf } from '../../../collections/sharding.ts'
+import type { Key } from '../../../collections/values/cells.ts'
+import { keysInBlock, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
+import { type Call, newestVersion, requireVersion3 } from '../service/call.ts'
+import { constrain } from '../service/define-constraints.ts'
+import { requireLoaded } from '../service/read-rows.ts'
+import { GatewayStore } from './gateway-store.ts'
+import type { RowPlan } from './row-plan.ts'
+import { attemptOn, ShardAttempt } from './shard-attempt.ts'
+import { shardNumbers } from './shard-routing.ts'
+
+/** Generated keys start at this collection property or above. An import sets it past the keys that it copied. */
+export const AUTO_ID_MIN_PROPERTY = 'holdfast.autoid.min'
+
+/**
+ * The maximum value of `holdfast.autoid.min`. Generated keys never get this large, and skipping further ahead would exhaust
+ * the safe integer range.
+ */
+export const AUTO_ID_MIN_LIMIT = 2 ** 48
+
+/** Marks an upsert whose keys come from `reserveIds`, and so cannot be generated again. */
+export const RESERVED_KEYS_HEADER = 'holdfast-reserved-keys'
+
+/**
+ * Validates `holdfast.autoid.min`. It requires cluster version 3, because nodes before release 0.3 ignore it and would
+ * generate keys that are in use.
+ */
+export function checkAutoIdMin(call: Call, properties: Properties): void {
+  const text = properties[AUTO_ID_MIN_PROPERTY]
+  if (text === undefined) return
+  requireVersion3(call, `the property ${AUTO_ID_MIN_PROPERTY}`)
+  if (!/^\d+$/.test(text) || Number(text) > AUTO_ID_MIN_LIMIT)
+    throw new RequestError(
+      'parameterInvalid',
+      `${AUTO_ID_MIN_PROPERTY} must be an integer from 0 to ${AUTO_ID_MIN_LIMIT}, not '${text}'`,
+    )
+}
+
+/** `onTakenKey` is set if no guard covers the keys, so that the executor must look them up. */
+export type GeneratedKeys = {
+  readonly firstKey: number
+  readonly onTakenKey: OperationOf<'put'>['onTakenKey']
+}
+
+/** The first of `count` consecutive keys that no row has. `attempts` are those of all shards, and guard the keys. */
+export async function allocateRowIds(
+  attempts: readonly ShardAttempt[],
+  count: number,
+): Promise<GeneratedKeys> {
+  const { call } = attempts[0] as ShardAttempt
+  let floor = floorOf(await withKeyFloor(attempts))
+  const given = (await Promise.all(attempts.map(givenRanges))).flat()
+  for (let step = count; ; step *= 2) {
+    const first = await call.catalog.allocateIds(count, floor)
+    // Do not write if the client has disconnected, because it is about to retry through another node.
+    call.signal?.throwIfAborted()
+    const range = [first, first + count - 1] as const
+    const overlap = findOverlap(given, range)
+    if (overlap === undefined) {
+      for (const attempt of attempts) guardGenerated(attempt, [range])
+      return { firstKey: first, onTakenKey: undefined }
+    }
+    if (overlap[1] < AUTO_ID_MIN_LIMIT) floor = overlap[1] + 1
+    else if (await areUnused(attempts, first, count)) return { firstKey: first, onTakenKey: 'replan' }
+    // The step doubles, so that a long run of chosen keys takes few lookups.
+    else floor = Math.min(first + step, AUTO_ID_MIN_LIMIT)
+  }
+}
+
+/** As `allocateRowIds`, for keys that no single attempt writes. Each attempt must check its own with `guardReserved`. */
+export async function reserveIds(
+  call: Call,
+  collection: Collection,
+  count: number,
+  preferred?: number,
+): Promise<number> {
+  const attempts = shardNumbers(collection).map((number) => attemptOn(call, collection, number))
+  if (preferred !== undefined && (await areUnused(attempts, preferred, count))) return preferred
+  return (await allocateRowIds(attempts, count)).firstKey
+}
+
+/**
+ * Guards keys from `reserveIds`. If a client may have chosen one since, other shards may have their rows already. The insert then
+ * keeps its keys and omits the rows of those that are taken: the client's concurrent upsert is ordered after it.
+ */
+export async function guardReserved(
+  attempt: ShardAttempt,
+  rows: RowBlock,
+): Promise<GeneratedKeys['onTakenKey']> {
+  if (rows.count === 0) return undefined
+  const given = await givenRanges(attempt)
+  const ranges = rangesOf(generableKeys(attempt.table.schema, rows))
+  if (ranges.some((range) => findOverlap(given, range))) return 'omit'
+  guardGenerated(attempt, ranges)
+  return undefined
+}
+
+/** The keys of the rows that the collection could generate. Those that an import copies from Milvus are beyond that range. */
+export function generableKeys(schema: Schema, rows: RowBlock): number[] {
+  if (!idFieldOf(schema).isAutoId) return []
+  return keysInBlock(rows, idFieldOf(schema))
+    .map(Number)
+    .filter((key) => Number.isSafeInteger(key) && key >= 0)
+}
+
+/** Makes the shard record that a client has chosen these keys. */
+export function guardGiven(attempt: ShardAttempt, keys: readonly number[]): void {
+  if (constraintsOf(attempt.collection).givenKeysEnd !== undefined) attempt.givenKeys.push(...rangesOf(keys))
+}
+
+function guardGenerated(attempt: ShardAttempt, ranges: readonly KeyRange[]): void {
+  if (attempt.call.clusterVersion() >= FEATURE_VERSIONS.transactions) attempt.generatedKeys.push(...ranges)
+}
+
+function rangesOf(keys: readonly number[]): KeyRange[] {
+  return coverRanges(keys.map((key) => [key, key]))
+}
+
+async function givenRanges({
+  call,
+  collection,
+  shard,
+  givenKeys,
+}: ShardAttempt): Promise<readonly KeyRange[]> {
+  if (constraintsOf(collection).givenKeysEnd === undefined) return []
+  return [...parseRanges(await call.router.ask(shard, [ShardStep.givenKeys], false)), ...givenKeys]
+}
+
+/** Records in the catalog that a client is about to write a key that could also be generated. */
+export async function declareGivenKeys(
+  call: Call,
+  collection: Collection,
+  { givenKeys = [] }: RowPlan,
+): Promise<void> {
+  if (givenKeys.length === 0 || call.clusterVersion() < FEATURE_VERSIONS.transactions) return
+  let end = 1
+  for (const key of givenKeys) while (end <= key && key < AUTO_ID_MIN_LIMIT) end *= 2
+  const isDeclared = (one: Collection): boolean => end <= (constraintsOf(one).givenKeysEnd ?? 0)
+  if (!isDeclared(collection))
+    await changeOnce(call, collection, async (current) =>
+      isDeclared(current) ? current : constrain(call, current, { kind: 'givenKeys', end }),
+    )
+}
+
+export function consecutiveIds(first: number, count: number): number[] {
+  const ids: number[] = []
+  while (ids.length < count) ids.push(first + ids.length)
+  return ids
+}
+
+export function idsAsKeys(schema: Schema, ids: readonly number[]): readonly Key[] {
+  return idFieldOf(schema).type === DataType.int64 ? ids : ids.map(String)
+}
+
+export function floorOf({ properties, minRowId = 0, constraints }: Collection): number {
+  const wanted = Number(properties[AUTO_ID_MIN_PROPERTY] ?? 0)
+  return Math.max(
+    Number.isInteger(wanted) && wanted <= AUTO_ID_MIN_LIMIT ? wanted : 0,
+    minRowId,
+    constraints?.keyFloor ?? 0,
+  )
+}
+
+async function areUnused(attempts: readonly ShardAttempt[], first: number, count: number): Promise<boolean> {
+  const { collection } = attempts[0] as ShardAttempt
+  const [field, keys] = [
+    idFieldOf(collection.schema),
+    idsAsKeys(collection.schema, consecutiveIds(first, count)),
+  ]
+  // A lookup in the stored records can name only the primary key.
+  if (field.isRowId) requireLoaded(collection)
+  const found = await Promise.all(
+    attempts.map((attempt) => new GatewayStore(attempt).rowsListed(field, keys)),
+  )
+  return found.flat().every((rows) => rows.count === 0)
+}
+
+/** Releases before 0.6 did not declare chosen keys, so the first insert into a loaded collection looks up the highest key. */
+async function withKeyFloor(attempts: readonly ShardAttempt[]): Promise<Collection> {
+  const { call, collection } = attempts[0] as ShardAttempt
+  const { id, name, type } = primaryKeyOf(collection.schema)
+  const isNeeded = ({ loaded, constraints }: Collection): boolean =>
+    loaded !== null && constraints?.keyFloor === undefined
+  if (
+    !isNeeded(collection) ||
+    type !== DataType.int64 ||
+    call.clusterVersion() < FEATURE_VERSIONS.transactions
+  )
+    return collection
+  return changeOnce(call, collection, async (current) => {
+    if (!isNeeded(current)) return current
+    const filter = { expression: `${name} < ${AUTO_ID_MIN_LIMIT}`, values: [], partitions: null }
+    const orderBy = [{ field: id, path: [], isDescending: true, isNullFirst: false }]
+    const request = { filter, fields: [], limit: 1, orderBy }
+    const highest = await Promise.all(
+      attempts.map(({ number }) =>
+        new GatewayStore(new ShardAttempt(call, current, number)).rowsMatching(request),
+      ),
+    )
+    const floor =
+      1 +
+      Math.max(
+        0,
+        ...highest.flatMap((rows) => keysInBlock(toBlock(rows), primaryKeyOf(current.schema)).map(Number)),
+      )
+    return constrain(call, current, { kind: 'keyFloor', floor })
+  })
+}
+
+/** Concurrent writes take turns, so that only the first one proposes the change. */
+function changeOnce(
+  call: Call,
+  collection: Collection,
+  change: (current: Collection) => Promise<Collection>,
+): Promise<Collection> {
+  return call.writer.catalogChanges.run([String(collection.id)], () =>
+    change(newestVersion(call, collection)),
+  )
+}

@@ -1,0 +1,122 @@
+/** Plans deletes. One by filter reads its rows first; one by a plain list of keys needs no view. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { RowFilter } from '../../../collections/executor/program.ts'
+import { deletionsOf } from '../../../collections/record-batch.ts'
+import { SEQUENCE_RESULT_BASE } from '../../../collections/shard/guarded-write.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { type RowBlock, toRows } from '../../../collections/values/row-block.ts'
+import type { RequestContent } from '../commits/request-tags.ts'
+import { type Call, partitionOf } from '../service/call.ts'
+import { requireLoaded } from '../service/read-rows.ts'
+import { mergeEffects, type Planner, type RowPlan } from './row-plan.ts'
+import {
+  type RowsNamed,
+  rowFilterOf,
+  type Selected,
+  selectedFootprint,
+  selectionIn,
+  selectRows,
+} from './select-rows.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+import { blockOfKeys, routeRows, rowsInShard } from './shard-routing.ts'
+
+export type DeleteOptions = {
+  readonly partitionName?: string
+  /** The delete and its count are exact. By default, as in Milvus, listed keys count even without a row. */
+  readonly countsRows?: boolean
+  /** Changes only this many of the matching rows, those with the lowest keys. */
+  readonly limit?: number | undefined
+  /** The fields to return, including the primary key. */
+  readonly returned?: readonly number[] | undefined
+}
+
+export function deleteRows(
+  given: RowsNamed,
+  { partitionName = '', countsRows = false, returned, limit }: DeleteOptions = {},
+): Planner {
+  return (call, collection) => {
+    const selected = selectRows('a delete', collection, given, limit)
+    const { filter, named, route } = selected
+    const content = (): RequestContent => ({
+      parameters: [
+        'Delete',
+        partitionName,
+        filter.expression,
+        [...filter.values],
+        ...(limit === undefined ? [] : [limit]),
+      ],
+      rows: null,
+    })
+    if (named !== null && partitionName === '' && returned === undefined && limit === undefined)
+      return { content, ...deleteKeys(call, collection, blockOfKeys(collection, named), countsRows) }
+    return {
+      shards: route.shards,
+      shardValues: route.shardValues,
+      content,
+      footprint: selectedFootprint(collection, selected),
+      selects: named === null ? 'filter' : 'keys',
+      preventsPhantoms: countsRows,
+      operationIn(attempt) {
+        const selection =
+          partitionName === ''
+            ? selectionIn(attempt, selected)
+            : inPartition(attempt, selected, partitionName)
+        return { kind: 'delete', draft: attempt.draft, selection, limit, returned }
+      },
+      summarize: (effects) => mergeEffects(collection, effects),
+    }
+  }
+}
+
+/**
+ * As in Milvus, keys can be deleted from a partition that is not loaded. A tombstone applies to the whole shard, so they are looked
+ * up first: in the view, which holds every partition, or else in the shard's records.
+ */
+function inPartition(
+  { call, collection }: ShardAttempt,
+  { filter, named }: Selected,
+  name: string,
+): RowFilter {
+  if (named === null || call.clusterVersion() < FEATURE_VERSIONS.storedLookup) requireLoaded(collection)
+  if (named === null) return rowFilterOf(call, collection, filter, [name])
+  return { ...rowFilterOf(call, collection, filter), partitions: [partitionOf(collection, name).id] }
+}
+
+function deleteKeys(
+  call: Call,
+  collection: Collection,
+  keys: RowBlock,
+  countsRows: boolean,
+): Omit<RowPlan, 'content'> {
+  const { id, loaded, schema } = collection
+  const route = routeRows(collection, keys)
+  const { shards, shardValues } = route
+  const returnsSequence =
+    countsRows && loaded !== null && call.clusterVersion() >= FEATURE_VERSIONS.sequenceResult
+  const countIn = async (number: number, first: number): Promise<number | null> => {
+    const { length } = deletionsOf(toRows(schema, rowsInShard(route, keys, number)))
+    return first < 0
+      ? null
+      : call.reader.countDeleted(shardId({ collection: id, number }), first, first + length)
+  }
+  const countDeleted: RowPlan['countDeleted'] = async (effects) => {
+    const counts = await Promise.all(
+      effects.map(({ result }, at) => countIn(shards[at] as number, result - SEQUENCE_RESULT_BASE)),
+    )
+    return counts.every((count) => count !== null) ? counts.reduce((sum, count) => sum + count, 0) : null
+  }
+  return {
+    shards,
+    shardValues,
+    footprint: null,
+    operationIn: ({ draft, number }) => ({
+      kind: 'tombstones',
+      draft,
+      rows: rowsInShard(route, keys, number),
+    }),
+    summarize: () => ({ count: countsRows ? null : keys.count, rows: null }),
+    ...(returnsSequence && { countDeleted }),
+  }
+}

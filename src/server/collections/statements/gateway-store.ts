@@ -1,0 +1,172 @@
+/**
+ * The stored rows of a shard for an executor on the gateway's thread. Each read is a request to some replica's view, which every
+ * release serves, or to the records of a collection that is not loaded.
+ */
+
+import assert from 'node:assert/strict'
+import type { Rows } from '../../../collections/column.ts'
+import { keptFields } from '../../../collections/executor/operations.ts'
+import type { RowFilter, RowOperation, RowQuery, RowStore } from '../../../collections/executor/program.ts'
+import { RowVersion } from '../../../collections/executor/row-version.ts'
+import type { Table } from '../../../collections/executor/table.ts'
+import type { Field } from '../../../collections/schema.ts'
+import type { Task } from '../../../collections/task.ts'
+import { type Key, toColumn } from '../../../collections/values/cells.ts'
+import { type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
+import { sleep } from '../../../env/clock.ts'
+import { refusalError, requireFields, stampSchema } from '../service/read-rows.ts'
+import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
+import { holdWrite } from './leased-writes.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+import { parsed } from './shard-routing.ts'
+
+type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
+
+/** The keys per lookup in the records. */
+const LISTED_KEYS_MAX = 16_384
+/** The keys of later operations are not prefetched, which bounds the time until the first one runs. */
+const PREFETCHED_KEYS_MAX = 4_096
+
+/** Runs a task that reads from `stores`. It pauses for the event loop where the task does. */
+export async function runOnGateway<Result>(
+  task: Task<Result>,
+  stores: readonly GatewayStore[],
+): Promise<Result> {
+  for (let step = parsed(() => task.next()); ; step = parsed(() => task.next())) {
+    if (step.done === true) return step.value
+    await (stores.find(({ pending }) => pending !== null)?.pending ??
+      sleep((stores[0] as GatewayStore).attempt.call.clock, 0))
+  }
+}
+
+export class GatewayStore implements RowStore {
+  readonly attempt: ShardAttempt
+  readonly table: Table
+  readonly nowMs: number
+  readonly isCostly = true
+  /** What the task waits for. */
+  pending: Promise<unknown> | null = null
+  /** Null stands for an absent key. */
+  #prefetched: ReadonlyMap<Key, RowVersion | null> = new Map()
+  #prefetchedFields: readonly number[] = []
+
+  constructor(attempt: ShardAttempt) {
+    this.attempt = attempt
+    this.table = attempt.table
+    this.nowMs = attempt.call.clock.wallMs()
+  }
+
+  /** Reads in one request the rows that several operations will read by key. */
+  async prefetch(operations: readonly RowOperation[]): Promise<void> {
+    const keys = new Set<Key>()
+    const fields = new Set([this.table.key.id])
+    for (const operation of operations) {
+      const named =
+        'selection' in operation ? operation.selection : operation.kind === 'get' ? operation.keys : null
+      if (named === null || 'expression' in named || keys.size + named.length > PREFETCHED_KEYS_MAX) continue
+      for (const key of named) keys.add(key)
+      if (operation.kind === 'get') for (const id of operation.fields) fields.add(id)
+      if (operation.kind === 'update')
+        for (const id of keptFields(this.table, operation.changes)) fields.add(id)
+    }
+    if (keys.size === 0) return
+    this.#prefetched = await this.#lookUp([...keys], [...fields])
+    this.#prefetchedFields = [...fields]
+  }
+
+  *get(keys: readonly Key[], fields: readonly number[], needsPartitions: boolean): Task<RowVersion[]> {
+    if (keys.length === 0) return []
+    const wanted = needsPartitions ? [...fields, PARTITION_FIELD] : fields
+    const isKnown =
+      wanted.every((id) => this.#prefetchedFields.includes(id)) &&
+      keys.every((key) => this.#prefetched.has(key))
+    const found = isKnown ? this.#prefetched : yield* this.#wait(this.#lookUp(keys, wanted))
+    return keys.flatMap((key) => found.get(key) ?? [])
+  }
+
+  *query(query: RowQuery): Task<RowBlock> {
+    return toBlock(yield* this.#wait(this.rowsMatching(query)))
+  }
+
+  *count(filter: RowFilter): Task<number> {
+    const reply = yield* this.#wait(this.#ask({ kind: 'count', choice: toChoice(filter) }))
+    assert(reply.kind === 'count')
+    return reply.count
+  }
+
+  *admit(bytes: number): Task<void> {
+    const admission = holdWrite(this.attempt.call.lease, this.attempt.shard, bytes)
+    if (admission !== null) yield* this.#wait(admission)
+  }
+
+  /** In a collection that is not loaded, the filter and the result have only the primary key. */
+  rowsMatching({ filter, fields, limit, orderBy }: RowQuery): Promise<Rows> {
+    return this.#askForRows({
+      kind: 'query',
+      choice: toChoice(filter),
+      limit,
+      ...(orderBy && { orderBy }),
+      ...(this.table.isLoaded ? { fields } : { fields: [], isStored: true }),
+    })
+  }
+
+  /** The rows with one of these values in `field`, in parts. */
+  async rowsListed(field: Field, keys: readonly Key[]): Promise<Rows[]> {
+    const parts: Rows[] = []
+    for (let from = 0; from < keys.length; from += LISTED_KEYS_MAX) {
+      const values = [['keys', keys.slice(from, from + LISTED_KEYS_MAX)] as const]
+      const filter = { expression: `${field.name} in {keys}`, values, partitions: null }
+      parts.push(await this.rowsMatching({ filter, fields: [], limit: LISTED_KEYS_MAX }))
+    }
+    return parts
+  }
+
+  async #lookUp(keys: readonly Key[], fields: readonly number[]): Promise<Map<Key, RowVersion | null>> {
+    const { table } = this
+    const found = new Map<Key, RowVersion | null>(keys.map((key) => [key, null]))
+    const parts = table.isLoaded
+      ? [await this.#askForRows({ kind: 'keys', keys: toColumn(table.key, keys as Key[]), fields })]
+      : await this.rowsListed(table.key, keys)
+    for (const rows of parts) {
+      const block = toBlock(rows)
+      const partitions = rows.columns.get(PARTITION_FIELD)
+      for (let at = 0; at < rows.count; at++) {
+        const row = new RowVersion(
+          block,
+          at,
+          partitions?.kind === 'numbers' ? (partitions.values[at] as number) : 0,
+        )
+        found.set(row.keyIn(table), row)
+      }
+    }
+    return found
+  }
+
+  async #askForRows(request: RowsRequest): Promise<Rows> {
+    const reply = await this.#ask(request)
+    assert(reply.kind === 'rows')
+    requireFields(reply.rows, request.fields)
+    return reply.rows
+  }
+
+  async #ask(request: ViewRequest): Promise<ViewReply> {
+    const { call, collection, shard } = this.attempt
+    stampSchema(call, request, collection)
+    const reply = await call.reader.askAt(shard, request, await this.attempt.begin(), call.signal)
+    if (reply.kind === 'refused') throw refusalError(reply.message)
+    return reply
+  }
+
+  /** If the promise rejects, `runOnGateway` abandons the task, which holds no resource. */
+  *#wait<Value>(promise: Promise<Value>): Task<Value> {
+    let result: Value | undefined
+    this.pending = promise.then((value) => (result = value))
+    yield
+    this.pending = null
+    return result as Value
+  }
+}
+
+function toChoice({ expression, values, partitions }: RowFilter): RowChoice {
+  return { expression, values: new Map(values), partitions }
+}

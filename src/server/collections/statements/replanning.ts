@@ -1,0 +1,104 @@
+/** Plans a statement so that it survives a schema change between its attempts (docs/internals/design/schema-changes.md). */
+
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { type Field, fieldNamed, namesOf } from '../../../collections/schema.ts'
+import type { RequestContent } from '../commits/request-tags.ts'
+import type { Call } from '../service/call.ts'
+import type { Planner, RowPlan } from './row-plan.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+
+/** The plan validates and encodes its statement again for an attempt with a newer schema. */
+export function planStatement(call: Call, collection: Collection, planner: Planner): RowPlan {
+  const first = planOrReject(call, collection, planner)
+  let planned = collection
+  let latest = first
+  const planFor = ({ collection: current }: ShardAttempt): RowPlan => {
+    const hasNewField = first.keepsNewFields === true && current.nextFieldId !== planned.nextFieldId
+    if (hasNewField || current.schema.revision !== planned.schema.revision)
+      [planned, latest] = [current, planOrReject(call, current, planner)]
+    return latest
+  }
+  const { sharedFirstKey } = first
+  const adapted = { ...first }
+  adapted.summarize = (effects) => latest.summarize(effects)
+  // All shards must use the same keys, whichever schema each of them sees.
+  adapted.operationIn =
+    sharedFirstKey === undefined
+      ? (attempt) => planFor(attempt).operationIn(attempt)
+      : async (attempt, firstKey) =>
+          planFor(attempt).operationIn(attempt, firstKey ?? (await sharedFirstKey()))
+  return adapted
+}
+
+/** What the request tag covers: the rows as they were encoded before any change, so that a retry keeps its tag. */
+export function taggedContent(
+  call: Call,
+  collection: Collection,
+  planner: Planner,
+  plan: RowPlan,
+): [Collection, RequestContent] {
+  const { revision, dropped, fields } = collection.schema
+  const isSame = revision === undefined || (dropped === undefined && !fields.some(({ original }) => original))
+  if (isSame) return [collection, plan.content()]
+  const original = originalOf(collection)
+  return [original, (planIfValid(call, original, planner) ?? plan).content()]
+}
+
+/** Null if the request is invalid for the collection. */
+export function planIfValid(call: Call, collection: Collection, planner: Planner): RowPlan | null {
+  try {
+    return planner(call, collection)
+  } catch (error) {
+    if (isInvalid(error)) return null
+    throw error
+  }
+}
+
+/** An earlier attempt may have been applied before a change made the request invalid, so the shard must confirm the refusal. */
+function planOrReject(call: Call, collection: Collection, planner: Planner): RowPlan {
+  try {
+    return planner(call, collection)
+  } catch (error) {
+    if (collection.schema.revision === undefined || !isInvalid(error)) throw error
+    const earlier = planIfValid(call, originalOf(collection), planner)
+    if (earlier === null) throw error
+
+    // An insert into several shards has no single receipt that could confirm it.
+    if (earlier.sharedFirstKey !== undefined) throw error
+    return { ...earlier, operationIn: ({ draft }) => ({ kind: 'reject', draft, message: error.message }) }
+  }
+}
+
+function isInvalid(error: unknown): error is Error {
+  return error instanceof RequestError
+    ? error.isInputError
+    : (error as { code?: unknown }).code === 'parameterInvalid'
+}
+
+const originals = new WeakMap<Collection, Collection>()
+
+/** The collection with a schema that accepts the rows of all its revisions. */
+function originalOf(collection: Collection): Collection {
+  const known = originals.get(collection)
+  if (known !== undefined) return known
+  const { fields, dropped = [] } = collection.schema
+  const all = [...fields, ...dropped].toSorted((left, right) => left.id - right.id)
+  const restored = all.map((field, at): Field => {
+    const { requiredSince: _, backfill: _backfill, ...rest } = field
+    const { defaultValue, isNullable, backfill } = field.original ?? field
+    const mayBeAbsent =
+      dropped.includes(field) || (field.original ?? field.hasChangedNullability) !== undefined
+    const isReplaced = namesOf(field).some((name) => fieldNamed({ fields: all.slice(at + 1) }, name) !== null)
+    return {
+      ...rest,
+      defaultValue,
+      isNullable: isNullable || (mayBeAbsent && defaultValue === null),
+      ...(backfill && { backfill }),
+      ...(isReplaced && { name: `$${field.id}`, formerNames: [] }),
+    }
+  })
+  const original = { ...collection, schema: { fields: restored } }
+  originals.set(collection, original)
+  return original
+}

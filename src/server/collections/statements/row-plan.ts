@@ -1,0 +1,66 @@
+/** A statement that the gateway has validated and routed. Single calls, commits and transactions all plan their statements so. */
+
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Effect, RowOperation } from '../../../collections/executor/program.ts'
+import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
+import type { OrderKey } from '../../../collections/view/row-order.ts'
+import type { RequestContent } from '../commits/request-tags.ts'
+import type { Footprint } from '../conflict-loop.ts'
+import { mergeRows } from '../merge-replies.ts'
+import type { Call } from '../service/call.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+import type { Route } from './shard-routing.ts'
+
+export type StatementResult = {
+  /** Null if rows were deleted without a view to count them. */
+  readonly count: number | null
+  /** The inserted rows in the order of the request, or else the rows of the effects, merged. */
+  readonly rows: RowBlock | null
+  readonly skipped?: readonly number[]
+}
+
+/** Its route is the same in every attempt. */
+export type RowPlan = Route & {
+  /** What the request tag of a single write covers. */
+  content(): RequestContent
+  /** Null unless the statement reads the rows that it writes. */
+  readonly footprint: Footprint | null
+  /** A repetition would change the result, so it is detected without a request ID too. */
+  readonly infersTag?: boolean
+  /** The keys that the caller has chosen, and that could also be generated. */
+  readonly givenKeys?: readonly number[]
+  /** Set if generated keys choose among several shards. All of those use the same first key. */
+  readonly sharedFirstKey?: (() => Promise<number>) | undefined
+  /** How an update or delete that reads rows selects them. */
+  readonly selects?: 'oneKey' | 'keys' | 'filter'
+  /** As a single write, it also conflicts with a row that starts to match its filter. */
+  readonly preventsPhantoms?: boolean
+
+  /** It keeps the fields that it does not name, so it is planned again after one was added. */
+  readonly keepsNewFields?: boolean
+  /** `firstKey` replaces that of `sharedFirstKey`. */
+  operationIn(attempt: ShardAttempt, firstKey?: number): RowOperation | Promise<RowOperation>
+  /** `effects` are in the order of `shards`. */
+  summarize(effects: readonly Effect[]): StatementResult
+  /** Counts the rows of a single delete by key after it was applied. The shards must return their sequences. */
+  readonly countDeleted?: (effects: readonly Effect[]) => Promise<number | null>
+}
+
+/** Validates a request against a collection. It has no side effect, and throws only for an invalid request. */
+export type Planner = (call: Call, collection: Collection) => RowPlan
+
+/** The sum of the counts, and the first `limit` rows of all shards. */
+export function mergeEffects(
+  { schema }: Collection,
+  effects: readonly Effect[],
+  limit: number = Number.MAX_SAFE_INTEGER,
+  orderBy?: readonly OrderKey[],
+): StatementResult {
+  const [first] = effects
+  if (effects.length < 2) return { count: first?.result ?? 0, rows: first?.rows ?? null }
+  const parts = effects.flatMap(({ rows }) => (rows === undefined ? [] : toRows(schema, rows)))
+  return {
+    count: effects.reduce((sum, { result }) => sum + result, 0),
+    rows: parts.length < effects.length ? null : toBlock(mergeRows(schema, parts, limit, orderBy)),
+  }
+}

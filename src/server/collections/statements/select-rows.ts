@@ -1,0 +1,108 @@
+/** Resolves and routes the rows that a statement selects. */
+
+import { toWideJson } from '../../../base/wide-json.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { RowFilter, RowSelection } from '../../../collections/executor/program.ts'
+import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
+import type { FilterTemplates } from '../../../collections/filter/parse-filter.ts'
+import { timeZoneOf } from '../../../collections/request/property-values.ts'
+import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import type { ScalarValue } from '../../../collections/schema.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
+import { ascendingKeys, type Key } from '../../../collections/values/cells.ts'
+import { narrow } from '../../../collections/values/exact-json.ts'
+import type { Footprint } from '../conflict-loop.ts'
+import type { Call } from '../service/call.ts'
+import { choiceOf, partitionIdsOf, requireLoaded } from '../service/read-rows.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+import {
+  blockOfKeys,
+  keysInShard,
+  parsed,
+  type RowRoute,
+  routeKeys,
+  routeValues,
+  valuesOfFilter,
+} from './shard-routing.ts'
+import { footprintOf } from './write-rows.ts'
+
+/** `keys` is set if the caller knows that the filter lists exactly these primary keys, which saves parsing it. */
+export type RowsNamed = Filter & { readonly keys?: readonly Key[] }
+
+export type Selected = {
+  readonly filter: Filter
+  /** Null unless the filter is a plain list of primary keys. `keys` are the distinct ones, ascending. */
+  readonly named: readonly Key[] | null
+  readonly keys: readonly Key[]
+  readonly route: RowRoute
+}
+
+export function resolveSelection(collection: Collection, given: RowsNamed): Selected {
+  const { schema, properties } = collection
+  const filter = withTimeZone(given, timeZoneOf(properties))
+  const named =
+    given.keys ??
+    parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))?.map(toKey) ??
+    null
+  const keys = ascendingKeys(named ?? [])
+  const route =
+    named === null
+      ? { byShard: [], ...routeValues(collection, valuesOfFilter(schema, filter)) }
+      : routeKeys(collection, keys)
+  return { filter, named, keys, route }
+}
+
+function toKey(value: ScalarValue): Key {
+  return typeof value === 'string' ? value.toWellFormed() : narrow(BigInt(value))
+}
+
+/** As `resolveSelection`, for an update or delete. Rejects an empty filter, which would match every row. */
+export function selectRows(
+  write: string,
+  collection: Collection,
+  given: RowsNamed,
+  limit: number | undefined,
+): Selected {
+  if (given.expression === '')
+    throw new RequestError('parameterMissing', `${write} requires a filter expression`)
+  const selected = resolveSelection(collection, given)
+  if (limit !== undefined && (selected.route.shardValues?.length ?? collection.shardCount) > 1)
+    refuseLimit(write, collection)
+  return selected
+}
+
+/** A lookup by key cannot omit the rows of released and dropped partitions, so those need the filter. */
+export function selectionIn(
+  { call, collection, number }: ShardAttempt,
+  { filter, named, keys, route }: Selected,
+): RowSelection {
+  requireLoaded(collection)
+  return named !== null && partitionIdsOf(collection, []) === null
+    ? keysInShard(route, keys, number)
+    : rowFilterOf(call, collection, filter)
+}
+
+export function rowFilterOf(
+  call: Call,
+  collection: Collection,
+  filter: Filter,
+  partitionNames: readonly string[] = [],
+): RowFilter {
+  const { expression, values, partitions } = choiceOf(call, collection, filter, partitionNames)
+  return { expression, values: [...values], partitions }
+}
+
+export function selectedFootprint(collection: Collection, { filter, named, keys }: Selected): Footprint {
+  if (named !== null) return footprintOf(collection, blockOfKeys(collection, keys))
+  return { collection: collection.id, rows: [toWideJson([filter.expression, ...filter.values])], bytes: 0 }
+}
+
+function refuseLimit(write: string, { name, schema, shardCount }: Collection): never {
+  const shardKey = shardKeyOf(schema)
+  const requirement =
+    shardKey === null
+      ? `one shard, but collection '${name}' has ${shardCount}`
+      : `one value of '${shardKey.name}', by which '${name}' is sharded`
+  throw new RequestError('parameterInvalid', `${write} with a limit requires ${requirement}`)
+}

@@ -1,0 +1,83 @@
+/**
+ * The library's `update()`: sets some fields of the rows that match a filter. Unlike a partial upsert, it never inserts.
+ *
+ * Failure model: a shard applies the write only if the rows have not changed since the filter matched them, and otherwise
+ * they are read again. So a filter on a version field makes an update a compare-and-set.
+ */
+
+import { type Amount, resolveIncrement } from '../../../collections/executor/increments.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
+import { timeZoneOf } from '../../../collections/request/property-values.ts'
+import type { Field } from '../../../collections/schema.ts'
+import { withoutKeyFields } from '../../../collections/sharding.ts'
+import { cellAt } from '../../../collections/values/cells.ts'
+import { toBlock, toRows } from '../../../collections/values/row-block.ts'
+import { mergeEffects, type Planner } from './row-plan.ts'
+import { type RowsNamed, selectedFootprint, selectionIn, selectRows } from './select-rows.ts'
+import { type RowSource, writtenPartition } from './write-rows.ts'
+
+export type UpdateOptions = {
+  readonly increments?: readonly (readonly [name: string, by: Amount])[]
+  /** Changes only this many of the matching rows, those with the lowest keys. */
+  readonly limit?: number | undefined
+  /** The fields to return, including the primary key. */
+  readonly returned?: readonly number[] | undefined
+}
+
+/** `source` yields one row with the new values, without a primary key. */
+export function updateRows(
+  given: RowsNamed,
+  source: RowSource,
+  { increments: amounts = [], returned, limit }: UpdateOptions = {},
+): Planner {
+  return (_call, collection) => {
+    const { schema, properties } = collection
+    const { bySlot } = tableOf(collection)
+    const row = toBlock(
+      source(withoutKeyFields(schema), {
+        autoId: 'refused',
+        isPartial: true,
+        timeZone: timeZoneOf(properties),
+      }),
+    )
+    const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
+    const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+    const selected = selectRows('an update', collection, given, limit)
+    const { filter, named, route } = selected
+    return {
+      shards: route.shards,
+      shardValues: route.shardValues,
+      content: () => ({
+        parameters: [
+          'UpdateRows',
+          filter.expression,
+          [...filter.values],
+          ...amounts,
+          ...(limit === undefined ? [] : [limit]),
+        ],
+        rows: toRows(schema, row),
+      }),
+      footprint: selectedFootprint(collection, selected),
+      selects: named === null ? 'filter' : named.length === 1 ? 'oneKey' : 'keys',
+      preventsPhantoms: true,
+      operationIn(attempt) {
+        const { draft, collection: current } = attempt
+        const selection = selectionIn(attempt, selected)
+        const partition = writtenPartition(current, '')
+        const keepsPartitions = !current.hasPartitionKey && current.partitions.length > 1
+        return {
+          kind: 'update',
+          draft,
+          selection,
+          limit,
+          changes,
+          increments,
+          partition,
+          keepsPartitions,
+          returned,
+        }
+      },
+      summarize: (effects) => mergeEffects(collection, effects),
+    }
+  }
+}

@@ -1,0 +1,305 @@
+/** Plans inserts and upserts. They read rows only for a partial upsert, a conflict check or a generated key that may be in use. */
+
+import assert from 'node:assert/strict'
+import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { keptFields } from '../../../collections/executor/operations.ts'
+import type { ArrayOperation, Effect, OperationOf } from '../../../collections/executor/program.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
+import { consecutiveRows } from '../../../collections/gather-rows.ts'
+import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { declaredSchema, hasCompositeKey, idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
+import type { WriteRules } from '../../../collections/values/assemble-rows.ts'
+import {
+  blockBytes,
+  EMPTY_BLOCK,
+  gatherBlock,
+  hasField,
+  keysInBlock,
+  type RowBlock,
+  toBlock,
+  toRows,
+  withValues,
+} from '../../../collections/values/row-block.ts'
+import type { RequestContent } from '../commits/request-tags.ts'
+import type { Footprint } from '../conflict-loop.ts'
+import { type Call, partitionOf, requireVersion3 } from '../service/call.ts'
+import { requireLoaded } from '../service/read-rows.ts'
+import {
+  allocateRowIds,
+  consecutiveIds,
+  type GeneratedKeys,
+  generableKeys,
+  guardGiven,
+  guardReserved,
+  idsAsKeys,
+  RESERVED_KEYS_HEADER,
+  reserveIds,
+} from './auto-ids.ts'
+import type { Planner, RowPlan, StatementResult } from './row-plan.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
+import {
+  type RowRoute,
+  routeKeys,
+  routeRows,
+  rowsInShard,
+  shardNumbers,
+  withCompositeKeys,
+} from './shard-routing.ts'
+
+/** Converts the caller's rows, and validates them against the schema and the rules. */
+export type RowSource = (schema: Schema, rules: WriteRules) => Rows | RowBlock
+/** By field ID. */
+export type ArrayOperations = ReadonlyMap<number, ArrayOperation>
+
+type PutOptions = {
+  readonly partitionName?: string
+  /** The fields of the effects' rows. */
+  readonly returned?: readonly number[] | undefined
+}
+
+export type InsertOptions = PutOptions & {
+  readonly onConflict?: 'error' | 'ignore' | 'replace' | undefined
+  /** The first generated key, if a transaction has already reported it. The transaction is stale if it is in use. */
+  readonly firstKey?: number | undefined
+}
+
+export type UpsertOptions = PutOptions & {
+  /** Omitted fields keep their stored values. */
+  readonly isPartial?: boolean
+  readonly operationsOn?: (schema: Schema, rows: Rows) => ArrayOperations
+}
+
+type Insertion = {
+  readonly collection: Collection
+  readonly rows: RowBlock
+  readonly partition: number
+  readonly options: InsertOptions
+  /** What the request tag covers besides the rows. */
+  readonly parameters: readonly unknown[]
+}
+type Put = OperationOf<'put'>
+
+const NO_OPERATIONS: ArrayOperations = new Map()
+/** A write of more rows does not queue behind other writes of the same rows. */
+const FOOTPRINT_KEYS_MAX = 64
+
+export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
+  return (call, collection) => {
+    const { schema, properties, shardCount } = collection
+    const { partitionName = '', onConflict = 'replace' } = options
+    const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
+    const rows = encode(source, schema, { autoId, isPartial: false, timeZone: timeZoneOf(properties) })
+    const partition = writtenPartition(collection, partitionName)
+    const parameters = onConflict === 'replace' ? ['Insert', partition] : ['Insert', partition, onConflict]
+    const insertion = { collection, rows, partition, options, parameters }
+    if (hasField(rows, tableOf(collection).key)) return withGivenKeys(insertion, false)
+    return shardCount === 1 || hasCompositeKey(schema)
+      ? withIdsByShard(insertion)
+      : withSharedKeys(call, insertion)
+  }
+}
+
+export function upsertRows(source: RowSource, options: UpsertOptions = {}): Planner {
+  const { partitionName = '', isPartial = false, operationsOn, returned } = options
+  return (call, collection) => {
+    const { schema, properties, partitions, hasPartitionKey, shardCount } = collection
+    const rows = encode(source, schema, { autoId: 'required', isPartial, timeZone: timeZoneOf(properties) })
+    const arrays = [...(operationsOn?.(schema, toRows(schema, rows)) ?? NO_OPERATIONS)]
+    if (arrays.length > 0) requireVersion3(call, 'an upsert with field_ops')
+    const partition = writtenPartition(collection, partitionName)
+    const parameters = ['Upsert', partition, isPartial, ...arrays]
+    const isReserved = call.metadata(RESERVED_KEYS_HEADER) !== undefined && !hasCompositeKey(schema)
+    const whole = withGivenKeys({ collection, rows, partition, options, parameters }, isReserved)
+    if (!isPartial) return whole
+    const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
+    // Even an upsert of all known fields reads if it can, so that it keeps a field that is added meanwhile.
+    const isComplete =
+      !keepsPartitions && arrays.length === 0 && keptFields(tableOf(collection), rows.values).length === 0
+    if (isComplete && (collection.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null)))
+      return whole
+    const route = routeRows(collection, rows)
+    const operationIn: RowPlan['operationIn'] = (attempt) => {
+      const { draft, number } = attempt
+      requireLoaded(attempt.collection)
+      guardGiven(attempt, whole.givenKeys ?? [])
+      const own = rowsInShard(route, rows, number)
+      const positions = route.byShard[number]
+      return { kind: 'merge', draft, rows: own, positions, partition, keepsPartitions, arrays, returned }
+    }
+    return { ...whole, operationIn, infersTag: arrays.length > 0, footprint: footprintOf(collection, rows) }
+  }
+}
+
+function encode(source: RowSource, schema: Schema, rules: WriteRules): RowBlock {
+  return withCompositeKeys(schema, toBlock(source(declaredSchema(schema), rules)))
+}
+
+/** Request tags hash a composite key after the other fields. */
+function contentOf({ collection: { schema }, rows, parameters }: Insertion): RequestContent {
+  const fields = hasCompositeKey(schema)
+    ? [...declaredSchema(schema).fields, primaryKeyOf(schema)]
+    : schema.fields
+  return { parameters, rows: toRows({ fields }, rows) }
+}
+
+/** `rows` are those of the attempt's shard. */
+function putOf(
+  { draft, number }: ShardAttempt,
+  { partition, options }: Insertion,
+  route: RowRoute,
+  rows: RowBlock,
+  keys?: Partial<GeneratedKeys>,
+): Put {
+  const { onConflict = 'replace', returned } = options
+  const positions = onConflict === 'ignore' ? route.byShard[number] : undefined
+  return {
+    kind: 'put',
+    draft,
+    rows,
+    positions,
+    partition,
+    onConflict,
+    returned,
+    firstKey: keys?.firstKey,
+    onTakenKey: keys?.onTakenKey,
+  }
+}
+
+/** `isReserved`: the keys come from `reserveIds`. */
+function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
+  const { collection, rows } = insertion
+  const givenKeys = isReserved ? [] : generableKeys(collection.schema, rows)
+  const route = routeRows(collection, rows)
+  return {
+    shards: route.shards,
+    shardValues: route.shardValues,
+    content: () => contentOf(insertion),
+    footprint: checksRows(insertion) ? footprintOf(collection, rows) : null,
+    givenKeys,
+    operationIn(attempt) {
+      const own = rowsInShard(route, rows, attempt.number)
+      if (isReserved)
+        return guardReserved(attempt, own).then((onTakenKey) =>
+          putOf(attempt, insertion, route, own, { onTakenKey }),
+        )
+      guardGiven(attempt, givenKeys)
+      return putOf(attempt, insertion, route, own)
+    },
+    summarize: (effects) => inserted(rows, effects),
+  }
+}
+
+/** The keys choose the shards. All shards must use the same keys, so none of them can choose again after a conflict. */
+function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
+  const { collection, rows, options } = insertion
+  const unchecked = { ...insertion, options: { returned: options.returned } }
+  let shared: Promise<number> | undefined
+  let latest: { readonly first: number; readonly keyed: RowBlock; readonly route: RowRoute } | undefined
+  const from = (first: number): NonNullable<typeof latest> => {
+    if (latest?.first === first) return latest
+    const keyed = withIds(collection, rows, consecutiveIds(first, rows.count))
+    latest = { first, keyed, route: routeRows(collection, keyed) }
+    return latest
+  }
+  return {
+    shards: shardNumbers(collection),
+    shardValues: null,
+    content: () => contentOf(insertion),
+    footprint: keylessFootprint(insertion),
+    infersTag: true,
+    sharedFirstKey: () => (shared ??= reserveIds(call, collection, rows.count, options.firstKey)),
+    async operationIn(attempt, firstKey) {
+      assert(firstKey !== undefined, 'the caller passes the shared first key')
+      const { keyed, route } = from(firstKey)
+      const own = route.shards.includes(attempt.number)
+        ? rowsInShard(route, keyed, attempt.number)
+        : EMPTY_BLOCK
+      return putOf(attempt, unchecked, route, own, {
+        firstKey,
+        onTakenKey: await guardReserved(attempt, own),
+      })
+    },
+    summarize: (effects) => inserted(from((effects[0] as Effect).result).keyed, effects),
+  }
+}
+
+/** The shard of a row does not depend on its ID, so each shard generates its own IDs and records them in its receipt. */
+function withIdsByShard(insertion: Insertion): RowPlan {
+  const { collection, rows, options } = insertion
+  const route = collection.shardCount === 1 ? routeKeys(collection, []) : routeRows(collection, rows)
+  const { shards, shardValues, byShard } = route
+  return {
+    shards,
+    shardValues,
+    content: () => contentOf(insertion),
+    footprint: keylessFootprint(insertion),
+    infersTag: true,
+    async operationIn(attempt) {
+      const own = rowsInShard(route, rows, attempt.number)
+      const keys: GeneratedKeys =
+        options.firstKey === undefined
+          ? await allocateRowIds([attempt], own.count)
+          : { firstKey: options.firstKey, onTakenKey: 'replan' }
+      return putOf(
+        attempt,
+        insertion,
+        route,
+        withIds(collection, own, consecutiveIds(keys.firstKey, own.count)),
+        keys,
+      )
+    },
+    summarize(effects) {
+      const ids = consecutiveIds(effects[0]?.result ?? 0, rows.count)
+      for (const [at, { result }] of effects.entries())
+        for (const [offset, row] of byShard[shards[at] as number]?.entries() ?? []) ids[row] = result + offset
+      return inserted(withIds(collection, rows, ids), effects)
+    },
+  }
+}
+
+function withIds({ schema }: Collection, rows: RowBlock, ids: readonly number[]): RowBlock {
+  return withCompositeKeys(schema, withValues(rows, idFieldOf(schema), idsAsKeys(schema, ids)))
+}
+
+function keylessFootprint(insertion: Insertion): Footprint | null {
+  return checksRows(insertion)
+    ? { collection: insertion.collection.id, rows: [], bytes: blockBytes(insertion.rows) }
+    : null
+}
+
+function checksRows({ collection, options: { onConflict = 'replace' } }: Insertion): boolean {
+  return onConflict !== 'replace' || constraintsOf(collection).unique.length > 0
+}
+
+function inserted(all: RowBlock, effects: readonly Effect[]): StatementResult {
+  const skipped = effects.flatMap((effect) => effect.skipped ?? [])
+  const omitted = new Set(skipped)
+  const rows =
+    skipped.length === 0
+      ? all
+      : gatherBlock(
+          all,
+          consecutiveRows(0, all.count).filter((row) => !omitted.has(row)),
+        )
+  return { count: rows.count, rows, skipped }
+}
+
+export function footprintOf(collection: Collection, rows: RowBlock): Footprint {
+  const keys = rows.count > FOOTPRINT_KEYS_MAX ? [] : keysInBlock(rows, tableOf(collection).key)
+  return { collection: collection.id, rows: keys.map(String), bytes: blockBytes(rows) }
+}
+
+export function writtenPartition(collection: Collection, partitionName: string): number {
+  if (collection.hasPartitionKey && partitionName !== '')
+    throw new RequestError(
+      'parameterInvalid',
+      'the collection has a partition key, so a partition name is not allowed',
+    )
+  return collection.hasPartitionKey
+    ? 0
+    : partitionOf(collection, partitionName === '' ? DEFAULT_PARTITION : partitionName).id
+}

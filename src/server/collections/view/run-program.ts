@@ -1,0 +1,305 @@
+/**
+ * Runs a program beside the views, where a statement reads values straight from the columns and indexes.
+ *
+ * Failure model: it declines a program that is invalid, or whose tables have changed. The gateway then runs the program itself,
+ * and so reports every error in one place.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { isCorruption } from '../../../base/errors/errors.ts'
+import { expiredBefore } from '../../../collections/catalog/row-life.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
+import { executeProgram } from '../../../collections/executor/execute.ts'
+import type {
+  Execution,
+  Program,
+  RowFilter,
+  RowOperation,
+  RowQuery,
+  RowStore,
+} from '../../../collections/executor/program.ts'
+import { isExpired, RowVersion } from '../../../collections/executor/row-version.ts'
+import type { Table } from '../../../collections/executor/table.ts'
+import { withoutExpired } from '../../../collections/filter/expired-rows.ts'
+import { FilterError } from '../../../collections/filter/filter-error.ts'
+import type { Filter } from '../../../collections/filter/plan.ts'
+import { pooledArray } from '../../../collections/pooled-array.ts'
+import { type EncodedBatch, encodeRecordBatch, insertedRowsOf } from '../../../collections/record-batch.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
+import { DataType, type Field, isVector } from '../../../collections/schema.ts'
+import { runWhile, type Task } from '../../../collections/task.ts'
+import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
+import { type Cell, cellsIn, type Key } from '../../../collections/values/cells.ts'
+import {
+  blockBytes,
+  CELL_ROWS_MAX,
+  type RowBlock,
+  slotOfField,
+  toBlock,
+  toRows,
+} from '../../../collections/values/row-block.ts'
+import { NO_ROW } from '../../../collections/view/key-index.ts'
+import { ReadTrace } from '../../../collections/view/read-plan.ts'
+import { AnswerTooLarge, gatherResult, NeedsMemory } from '../../../collections/view/result-size.ts'
+import { rowOf, segmentOf } from '../../../collections/view/row-places.ts'
+import type { Segment } from '../../../collections/view/segment.ts'
+import type { PinnedChoice } from '../../../collections/view/shard-read.ts'
+import type { ShardView } from '../../../collections/view/shard-view.ts'
+import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
+import { DECLINED, type ProgramRequest, type SlowScan, type ViewReply } from '../view-messages.ts'
+import type { Hosted } from './answer-request.ts'
+
+/** The commit repeats a read that has examined fewer rows. */
+const COSTLY_ROWS = 512
+/** A larger result crosses the threads in its encoding, which the gateway can forward. */
+const CELL_BYTES_MAX = 2_048
+const DECLINED_ERRORS = [RequestError, FilterError, AnswerTooLarge, LanguageLibraryError, TextIndexTooLarge]
+
+/** What the stores of one program share. */
+type Run = {
+  readonly nowMs: number
+  readonly bytesMax: number
+  /** The memory of the rows that were gathered or written. */
+  bytes: number
+  readonly slowScans: SlowScan[]
+  readonly checkCancelled: () => void
+}
+
+export function* runProgram(
+  { program, shards, revisions, nowMs, resultBytesMax: bytesMax = Number.POSITIVE_INFINITY }: ProgramRequest,
+  views: ReadonlyMap<ByteString, Hosted>,
+  checkCancelled: () => void,
+): Task<ViewReply> {
+  const run: Run = { nowMs, bytesMax, bytes: 0, slowScans: [], checkCancelled }
+  const stores: ViewStore[] = []
+  for (const shard of shards) {
+    const hosted = views.get(shard)
+    const table = hosted?.definition.table
+    if (
+      hosted === undefined ||
+      table === undefined ||
+      (table.schema.revision ?? 0) !== revisions[stores.length]
+    )
+      return DECLINED
+    stores.push(new ViewStore(hosted, table, run))
+  }
+  const isCurrent = (): boolean => {
+    checkCancelled()
+    return stores.every((store) => store.isCurrentIn(views))
+  }
+  try {
+    const execution = yield* runWhile(executeProgram(program, stores), isCurrent)
+    return execution === null ? DECLINED : replyOf(program, execution, stores, run)
+  } catch (error) {
+    if (error instanceof NeedsMemory)
+      return { kind: 'needsMemory', bytes: Math.ceil(run.bytes + error.bytes) }
+    if (isCorruption(error) || DECLINED_ERRORS.some((type) => error instanceof type)) return DECLINED
+    throw error
+  }
+}
+
+/** Nothing in the reply refers to the memory of a view, because structured cloning copies whole buffers. */
+function replyOf(
+  { members }: Program,
+  { conclusion, shards }: Execution,
+  stores: readonly ViewStore[],
+  run: Run,
+): ViewReply {
+  const encoded: (Uint8Array | null)[] = []
+  let resultBytes = 0
+  if (conclusion.kind === 'done') {
+    let next = 0
+    for (const { statements } of members)
+      for (const { operations, expected } of statements) {
+        if (expected !== undefined) continue
+        const effects = conclusion.effects[next++] as readonly { rows?: RowBlock | undefined }[]
+        for (let at = 0; at < effects.length; at++) {
+          const effect = effects[at] as (typeof effects)[number]
+          const { table } = stores[(operations[at] as RowOperation).draft] as ViewStore
+          const block = effect.rows
+          effect.rows = block && smallCells(table, block)
+          const rows = block === undefined || effect.rows !== undefined ? null : toRows(table.schema, block)
+          resultBytes += rows === null ? 0 : rowsBytes(rows)
+          if (resultBytes > run.bytesMax) return { kind: 'needsMemory', bytes: resultBytes }
+          encoded.push(rows && encodeRows(rows, pooledArray(Uint8Array, rowsBytes(rows))))
+        }
+      }
+  }
+  const outputs = shards.map(({ watches, narrowed, claimed, batches }) => ({
+    watches,
+    narrowed,
+    claimed,
+    batches: batches.map(
+      (batch): EncodedBatch => ({
+        kind: 'encoded',
+        insertedRows: insertedRowsOf(batch),
+        bytes: encodeRecordBatch(batch),
+      }),
+    ),
+  }))
+  return {
+    kind: 'executed',
+    conclusion,
+    shards: outputs,
+    encoded,
+    bytes: run.bytes,
+    slowScans: run.slowScans,
+  }
+}
+
+function smallCells({ bySlot }: Table, block: RowBlock): RowBlock | undefined {
+  if (blockBytes(block) > CELL_BYTES_MAX) return undefined
+  const values: Cell[][] = []
+  for (let slot = 0; slot < block.values.length; slot++) {
+    const own = block.values[slot]
+    if (own === undefined) continue
+    const field = bySlot[slot] as Field
+    if (field.type === DataType.bytes || isVector(field.type)) return undefined
+    values[slot] = Array.isArray(own) ? own : cellsIn(field, own)
+  }
+  return { count: block.count, values }
+}
+
+class ViewStore implements RowStore {
+  readonly table: Table
+  readonly nowMs: number
+  isCostly = false
+  readonly #hosted: Hosted
+  readonly #run: Run
+  readonly #sinceSeconds: number
+
+  constructor(hosted: Hosted, table: Table, run: Run) {
+    this.table = table
+    this.nowMs = run.nowMs
+    this.#hosted = hosted
+    this.#run = run
+    this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.nowMs)
+  }
+
+  /** Rows can be ahead of this node's catalog. Rewriting such a row would erase its newer fields. */
+  isCurrentIn(views: ReadonlyMap<ByteString, Hosted>): boolean {
+    const { shard, view, definition } = this.#hosted
+    if (views.get(shard) !== this.#hosted || definition.table !== this.table) return false
+    const { revision = 0 } = this.table.schema
+    return (
+      (view.schema.revision ?? 0) === revision &&
+      view.lastRevision <= revision &&
+      view.lastFieldId < this.table.nextFieldId
+    )
+  }
+
+  // oxlint-disable-next-line require-yield -- a lookup by key takes one step
+  *get(keys: readonly Key[], wanted: readonly number[]): Task<RowVersion[]> {
+    const { table } = this
+    const { view } = this.#hosted
+    const fields = table.expiryField === null ? wanted : [...wanted, table.expiryField.id]
+    const places: number[] = []
+    const present: Key[] = []
+    for (const key of keys) {
+      const place = view.placeOfKey(key, this.#sinceSeconds)
+      if (place === NO_ROW) continue
+      places.push(place)
+      present.push(key)
+    }
+    if (places.length === 0) return []
+    this.isCostly ||= places.length >= COSTLY_ROWS
+    const inPlace = places.length > CELL_ROWS_MAX ? null : columnsInMemory(view, table, places, fields)
+    const block =
+      inPlace ??
+      this.#charged(
+        gatherResult(view.segments, this.#fieldsOf(fields), new Uint32Array(places), this.#spareBytes),
+      )
+    const rows: RowVersion[] = []
+    for (let at = 0; at < places.length; at++) {
+      const place = places[at] as number
+      const partition = (view.segments[segmentOf(place)] as Segment).partitionOf(rowOf(place))
+      const row = new RowVersion(block, inPlace === null ? at : rowOf(place), partition, present[at])
+      if (!isExpired(row, table, this.nowMs)) rows.push(row)
+    }
+    return rows
+  }
+
+  *query({ filter, fields, limit, orderBy }: RowQuery, compiled?: Filter): Task<RowBlock> {
+    const trace = new ReadTrace()
+    const rows = yield* this.#hosted.view.query({
+      fields: this.#fieldsOf(fields),
+      limit,
+      orderBy,
+      ...this.#choiceOf(filter, trace, compiled),
+    })
+    this.#record(trace, rows.count)
+    return this.#charged(rows)
+  }
+
+  *count(filter: RowFilter): Task<number> {
+    const trace = new ReadTrace()
+    const count = yield* this.#hosted.view.count(this.#choiceOf(filter, trace))
+    this.#record(trace)
+    return count
+  }
+
+  // oxlint-disable-next-line require-yield -- the gateway has obtained the memory in advance
+  *admit(bytes: number): Task<void> {
+    if (bytes > this.#spareBytes) throw new NeedsMemory(bytes)
+    this.#run.bytes += bytes
+  }
+
+  get #spareBytes(): number {
+    return this.#run.bytesMax - this.#run.bytes
+  }
+
+  #charged(rows: Rows): RowBlock {
+    this.#run.bytes += rowsBytes(rows)
+    return toBlock(rows)
+  }
+
+  #fieldsOf(ids: readonly number[]): Field[] {
+    return this.table.schema.fields.filter(({ id }) => ids.includes(id))
+  }
+
+  #choiceOf(
+    { expression, values, partitions }: RowFilter,
+    trace: ReadTrace,
+    compiled?: Filter,
+  ): PinnedChoice {
+    const { schema, expiryField } = this.table
+    // Segments cache their results for the filters without values that `filters` returns.
+    const reused = values.length > 0 ? compiled : undefined
+    const filter =
+      expression === '' ? null : (reused ?? this.#hosted.filters.compile(expression, schema, new Map(values)))
+    return {
+      filter:
+        expiryField === null ? filter : withoutExpired(filter, { field: expiryField.id, nowMs: this.nowMs }),
+      partitions: partitions && new Set(partitions),
+      sinceSeconds: this.#sinceSeconds,
+      resultBytesMax: this.#spareBytes,
+      checkCancelled: this.#run.checkCancelled,
+      trace,
+    }
+  }
+
+  #record(trace: ReadTrace, rowsReturned?: number): void {
+    this.isCostly ||= trace.rowsExamined >= COSTLY_ROWS
+    const plan = trace.slowPlan(rowsReturned)
+    if (plan !== null) this.#run.slowScans.push({ shard: this.#hosted.shard, plan })
+  }
+}
+
+/** Null unless one segment has all the rows, and all the fields in memory. */
+function columnsInMemory(
+  { segments }: ShardView,
+  { vectorFields }: Table,
+  places: readonly number[],
+  fields: readonly number[],
+): RowBlock | null {
+  const number = segmentOf(places[0] as number)
+  if (segments.length > 1 && places.some((place) => segmentOf(place) !== number)) return null
+  const segment = segments[number] as Segment
+  const values: Column[] = []
+  for (const id of fields) {
+    if (segment.longBytesOf(id) > 0 || vectorFields.includes(id)) return null
+    values[slotOfField(id)] = segment.columnOf(id)
+  }
+  return { count: segment.count, values }
+}
