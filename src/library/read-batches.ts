@@ -10,6 +10,7 @@ import type { BatchedRead } from '../api/operations/read-batches.ts'
 import type { Statement } from '../api/operations/transaction-statements.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import type { Matching } from '../api/where-types.ts'
+import type { Timer } from '../env/clock.ts'
 import { afterTick } from './after-tick.ts'
 import { GroupBackoff } from './commit-groups.ts'
 import { copyIfPlain } from './copy-values.ts'
@@ -24,9 +25,10 @@ type Waiting = {
 const READ_BYTES_MAX = 16 * 1024
 /** Two batches then overlap under load, so that the caller, the node and the views work at the same time. */
 const READS_MAX = BATCHED_READS_MAX / 2
+const HOLD_MS_MAX = 2
 const BACKOFFS_MAX = 1_024
-/** These have no order among the other calls of a handle. */
-const UNORDERED: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
+/** Any other call is sent after the earlier reads of its handle. */
+const UNORDERED: ReadonlySet<string> = new Set(['transact', 'transactGroup', 'command', 'unorderedCommand'])
 
 export class ReadBatches {
   /** The previews that wait for a batch, or are in one. */
@@ -40,6 +42,8 @@ export class ReadBatches {
   #waiting: Waiting[] = []
   #listeners: (() => void)[] = []
   #isClosing = false
+  #unanswered = 0
+  #hold: Timer | null = null
 
   /** `transport` leads to `node`. */
   constructor(transport: Transport, node: Transport) {
@@ -58,7 +62,7 @@ export class ReadBatches {
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
       const count = this.#waiting.push({ read, resolve, reject })
-      if (count === 1) afterTick(() => this.#flush())
+      if (count === 1) afterTick(this.#flushOrHold)
       else if (count === READS_MAX) this.#flush()
     })
   }
@@ -87,11 +91,30 @@ export class ReadBatches {
     return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
   }
 
+  /** Reads wait briefly for the reply to earlier ones, so that callers who are out of step share batches too. */
+  readonly #flushOrHold = (): void => {
+    if (this.#unanswered === 0) this.#flush()
+    else if (this.#waiting.length > 0)
+      this.#hold ??= this.#transport.env.clock.setTimer(HOLD_MS_MAX, () => this.#flush())
+  }
+
+  readonly #onReply = (): void => {
+    this.#unanswered -= 1
+    if (this.#waiting.length > 0) afterTick(() => this.#flush())
+  }
+
   #flush(): void {
     const batch = this.#waiting
     if (batch.length === 0) return
     this.#waiting = []
-    if (batch.length === 1) return this.#settle(batch, [])
+    this.#hold?.cancel()
+    this.#hold = null
+    this.#unanswered += 1
+    if (batch.length === 1) {
+      const result = this.#send(...(batch[0] as Waiting).read)
+      result.then(this.#onReply, this.#onReply)
+      return this.#settle(batch, [result])
+    }
     const sent = this.#transport
       .call(
         'readBatch',
@@ -110,6 +133,7 @@ export class ReadBatches {
         },
       )
     this.#inFlight.add(sent)
+    void sent.then(this.#onReply)
   }
 
   #settle(batch: readonly Waiting[], results: readonly unknown[]): void {

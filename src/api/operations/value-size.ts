@@ -29,7 +29,9 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
 export function countValues(value: unknown, ancestors: object[] = []): number {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return 1
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return 1
-  if (Array.isArray(value) && typeof value[0] === 'number' && value.length <= VECTOR_LENGTH_MAX) return 1
+  // `value[0]` makes V8 deoptimize this function for each new array of integers.
+  if (Array.isArray(value) && typeof Reflect.get(value, 0) === 'number' && value.length <= VECTOR_LENGTH_MAX)
+    return 1
   let count = Array.isArray(value) ? ARRAY_WEIGHT : 1
   ancestors.push(value)
   if (Array.isArray(value))
