@@ -8,7 +8,7 @@ import { DataType, type Field } from '../schema.ts'
 import { toColumn, type Values } from './cells.ts'
 import { parseWithIntegers } from './deep-json.ts'
 import { narrow } from './exact-json.ts'
-import { type RowBlock, slotOfField, toBlock } from './row-block.ts'
+import { type RowBlock, slotOfField } from './row-block.ts'
 import { formatTimestamp } from './timestamps.ts'
 
 type Row = Record<string, unknown>
@@ -24,9 +24,10 @@ type Output = {
 const PLAIN_TYPES: ReadonlySet<DataType> = new Set([DataType.int64, DataType.double, DataType.varChar])
 
 export function objectsFromRows(given: Rows | RowBlock, { fields, dynamicKeys, time }: Output): Row[] {
-  const { count, values } = toBlock(given)
+  const { count } = given
   const valuesOf = ({ id }: NamedField): Values =>
-    values[slotOfField(id)] ?? assert.fail(`rows have no column of field ${id}`)
+    ('values' in given ? given.values[slotOfField(id)] : given.columns.get(id)) ??
+    assert.fail(`rows have no column of field ${id}`)
   const rows: Row[] = []
   for (let row = 0; row < count; row++) rows.push({})
   for (const field of fields) {

@@ -70,7 +70,8 @@ test("a row and its deletion go to the same shard, and a tenant's rows to one pa
       }
       assert.deepEqual(
         found.map(({ id }) => String(id)).toSorted(byText),
-        valuesOf(columnOf(rows, KEY)).map(String).toSorted(byText),
+        // Only the last row with a key is stored.
+        [...new Set(valuesOf(columnOf(rows, KEY)).map(String))].toSorted(byText),
       )
       for (const { id, shard } of found) assert(gone.has(`${shard} ${String(id)}`))
     }),

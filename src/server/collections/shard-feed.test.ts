@@ -290,6 +290,10 @@ class World {
   feed(move: number | null = null): ShardFeed {
     const views: CollectionViews = {
       ...this.#views,
+      append: (...record) => {
+        this.applied += 1
+        this.#views.append(...record)
+      },
       apply: (id, batches) => {
         this.applied += batches.length
         this.#views.apply(id, batches)
