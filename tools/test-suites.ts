@@ -119,7 +119,7 @@ const SMOKE_TESTS = ['test/integration/half-closed-client.test.ts', 'test/integr
 const RELEASE_TESTS = [
   /^test\/integration\/(cli-|users-|client-|milvus-(examples|rbac|rest|snapshots|tools))/,
   /^test\/integration\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
-  /^test\/integration\/(inherited-snapshots|large-commands|limits|limits-under-load|open-files|overload|point-in-time)\./,
+  /^test\/integration\/(inherited-snapshots|large-commands|limits|limits-under-load|migration-replay|open-files|overload|point-in-time)\./,
   /^sim\/(snapshots\/|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
 ]
 

@@ -79,8 +79,21 @@ export class Migrations implements LibraryWorkload {
     const { collections } = await this.#user.db
     await assert.rejects(collections.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED)))
     await assert.doesNotReject(table.delete([0]), 'an aborted rebuild left the collection frozen')
+    await this.#dieInRebuild()
+    await this.#user.retry(() => table.delete([1]))
     await this.#user.close()
     return this.#steps
+  }
+
+  /** No repeated step aborts this rebuild, so only its lease ends it. */
+  async #dieInRebuild(): Promise<void> {
+    const application = new Application(this.#world, 'rebuilder')
+    const { collections } = await application.db
+    await new Promise((resolve, reject) => {
+      const stall = (): Promise<never> => new Promise(resolve)
+      application.retry(() => collections.rebuild(NAME, OPTIONS, stall)).catch(reject)
+    })
+    application.kill()
   }
 
   async #migrate(name: string): Promise<void> {

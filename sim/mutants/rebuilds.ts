@@ -45,7 +45,7 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
   ]),
   bug('backfill-restarts', 'a step that runs again resumes its backfill', [
     'src/library/migrations/backfill.ts',
-    "context.step.nextKey('backfill', handle.name)",
-    'context.transport.env.uniqueId()',
+    '{entry.number}',
+    '{transport.env.uniqueId()}',
   ]),
 ]

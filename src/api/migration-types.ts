@@ -11,6 +11,11 @@ export type RebuildOptions = {
    * a call without a key is skipped if the collection's latest rebuild had the same options and the same code in `transform`.
    */
   readonly key?: string | undefined
+  /**
+   * What the rebuild may lose, such as `['field fax', 'unique email', 'shardBy']`. It refuses any other loss, and names it. Without
+   * this option, a loss is a warning.
+   */
+  readonly allowLoss?: readonly string[] | undefined
   /** Called after each batch. */
   readonly onProgress?: ((progress: RowProgress) => void) | undefined
   /** Abandons the rebuild, unless it has switched. */
@@ -39,6 +44,8 @@ export type MigrationStep = {
     change: (row: RowOfHandle<C>) => Partial<RowOfHandle<C>> | null | Promise<Partial<RowOfHandle<C>> | null>,
     options?: { readonly where?: Where<RowOfHandle<C>> },
   ) => Promise<void>
+  /** Calls `run`, unless it has finished in an earlier run of this step. Use it for writes that must not be repeated. */
+  readonly once: (name: string, run: () => unknown) => Promise<void>
 }
 
 /** `waiting`: another process holds the migration lock. A `running` step reports the rows of its rebuilds and backfills. */
@@ -49,6 +56,8 @@ export type MigrationProgress = {
 
 export type MigrateOptions = {
   readonly onProgress?: ((progress: MigrationProgress) => void) | undefined
+  /** For development: the name of a completed step to run again, on all rows. Nothing is undone first. */
+  readonly redo?: string | undefined
   /** Stops the wait, or the running rebuild or backfill. */
   readonly signal?: AbortSignal | undefined
 }

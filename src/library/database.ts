@@ -26,6 +26,7 @@ const TEMPORARY = ':memory:'
 type Handle = { readonly onLog: (entry: LogEntry) => void }
 
 type OpenNode = {
+  readonly id: string
   readonly directory: string
   readonly options: Readonly<Record<string, string>>
   readonly transport: NodeThread | SharedTransport
@@ -84,7 +85,7 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
         fields: { error: { message } },
       })
     const [endpoints] = await Promise.all([node.started, isTemporary && removeAbandonedDirectories(warn)])
-    return createDatabase(transport, endpoints, policy)
+    return createDatabase(transport, endpoints, policy, nodeOptions.shared ? undefined : node.id)
   } catch (error) {
     await stop(node)
     throw explain(error)
@@ -114,6 +115,7 @@ function start(directory: string, options: NodeOptions, Shared: typeof SharedTra
   const transport = shared ?? (isTemporary ? takeThread(createThread, onLog) : createThread())
   const started = transport instanceof NodeThread ? transport.call('start', options) : transport.open()
   const node = {
+    id: transport.env.uniqueId(),
     directory,
     options: comparable(options),
     transport,

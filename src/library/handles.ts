@@ -9,6 +9,8 @@ import type { HandlePolicy } from './handle-policy.ts'
 import { readHealth } from './health.ts'
 import { createKeys } from './keys.ts'
 import { createMigrate } from './migrations/migrate.ts'
+import { recordSteps } from './migrations/recorded-calls.ts'
+import { awaitedByStep } from './migrations/running-step.ts'
 import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
 import { ReadBatches } from './read-batches.ts'
@@ -19,11 +21,17 @@ import { createTransactions } from './transactions/transactions.ts'
 import type { Transport } from './transport.ts'
 import { guardOptions } from './unknown-options.ts'
 
-export function createDatabase(node: Transport, endpoints: Endpoints, policy: HandlePolicy): Database {
+/** `nodeId` identifies one start of an embedded node that is not shared. */
+export function createDatabase(
+  node: Transport,
+  endpoints: Endpoints,
+  policy: HandlePolicy,
+  nodeId?: string,
+): Database {
   const ordered = orderCommits(node)
   const reads = new ReadBatches(ordered, node)
   const transport = Object.assign(
-    batchAdds({ ...ordered, call: reads.call as Transport['call'], close: reads.close }),
+    recordSteps(batchAdds({ ...ordered, call: reads.call as Transport['call'], close: reads.close })),
     { policy },
   )
   const closing = new AbortController()
@@ -37,6 +45,7 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
   // Handlers use the database until their workers have stopped.
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
+  const transact = createTransactions(transport, keys, reads)
   const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(
@@ -51,14 +60,14 @@ export function createDatabase(node: Transport, endpoints: Endpoints, policy: Ha
     collections: createCollections(transport),
     snapshots: traced('snapshots', guardOptions(policy, 'snapshots', createSnapshots(transport))),
     ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe' | 'transaction'>>('db', {
-      transaction: createTransactions(transport, keys, reads),
+      transaction: ((...args: Parameters<typeof transact>) => awaitedByStep(transact(...args))) as never,
       health: (options = {}) => readHealth(transport, options),
       backup: (options = {}) => transport.call('backup', options),
       publish: (channel, message) => keys.command('publish', channel, message) as Promise<number>,
       subscribe: (channels, options = {}) => subscribe(transport, closing.signal, channels, options),
     }),
     migrate: (steps, options) =>
-      trace('db.migrate', undefined, () => createMigrate(transport, db)(steps, options)),
+      trace('db.migrate', undefined, () => createMigrate(transport, db, nodeId)(steps, options)),
     close,
     [Symbol.asyncDispose]: close,
   })

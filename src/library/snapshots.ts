@@ -7,6 +7,7 @@ import { delay } from '../client/client-env.ts'
 import { abortable } from './abortable.ts'
 import { createCollections } from './collections.ts'
 import type { HandleTransport } from './handle-policy.ts'
+import { awaitedByStep } from './migrations/running-step.ts'
 
 const POLL_MS = 25
 
@@ -29,7 +30,9 @@ export function createSnapshots(thread: HandleTransport): Snapshots {
       checkOptions('restore()', options, ['onProgress'])
       const { onProgress = () => undefined } = options
       if (typeof onProgress !== 'function') throw invalidArgument('onProgress must be a function')
-      await waitForJob(thread, await thread.call('snapshots.startRestore', from, target), onProgress)
+      await awaitedByStep(
+        waitForJob(thread, await thread.call('snapshots.startRestore', from, target), onProgress),
+      )
       const collection = createCollections(thread).get<R>(target)
       await collection.load()
       return collection

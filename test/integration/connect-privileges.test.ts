@@ -88,6 +88,7 @@ test('restricted users', async (t) => {
     await t.test('a reader keeps its access through the documented schema change', (inner) =>
       checkSchemaChange(inner, fixture, node),
     )
+    await t.test('a migration runs once with the grants that its guide lists', () => checkMigration(fixture))
   } finally {
     admin.disconnect()
     await root.close()
@@ -267,6 +268,25 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
   assert.equal(await rows.count(), 0)
   await insertAnd((tx) => tx.keys.increment('app:sent'))
   assert.equal(await rows.count(), 1)
+}
+
+async function checkMigration({ root, user }: Fixture): Promise<void> {
+  const prices = await root.collections.create('prices', { schema: { price: 'integer' } })
+  await prices.insert([{ id: 1, price: 5 }])
+  const grants = ['prices', 'holdfast_migrations'].map(
+    (name): GrantSpec => ['CollectionReadWrite', 'default', name],
+  )
+  await using db = await connect(
+    await user('deployer', '-@all', [...grants, ['CreateCollection', 'default', '*']]),
+  )
+  const migrate = () =>
+    db.migrate([
+      { name: 'cents', run: ({ backfill }) => backfill(prices, ({ price }) => ({ price: price * 100 })) },
+    ])
+  assert.deepEqual([await migrate(), await migrate()], [['cents'], []])
+  assert.deepEqual(await prices.get([1]), [{ id: 1, price: 500 }])
+  assert(await isDenied(db.atomic().deleteRows(prices, [1]).set('key', 1).commit()))
+  assert(await isDenied(db.atomic().deleteRows('theirs', [1]).commit()))
 }
 
 async function checkChanges(t: TestContext, { admin, user }: Fixture): Promise<void> {

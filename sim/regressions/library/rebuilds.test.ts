@@ -127,23 +127,24 @@ test('concurrent rebuilds take turns, and a repeated key is skipped', () =>
     assert.deepEqual(await values(), [4, 8])
   }))
 
-test('a process that stalls in a backfill loses the lock, and changes no row again', (t) =>
-  withTable(async ({ db, other, table, values }) => {
-    const steps: Migration[] = [{ name: 'double', run: ({ backfill }) => backfill(table, double) }]
-    const [stalled, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
-    t.mock.method(Journal.prototype, 'renew', async () => true)
-    intercept(t, [Journal.prototype, 'position'], (proceed) =>
-      proceed().then((position) => {
-        stalled.resolve()
-        return resumed.promise.then(() => position)
-      }),
-    )
-    const first = db.migrate(steps)
-    await stalled.promise
-    assert.deepEqual(await other.migrate(steps), ['double'])
-    resumed.resolve()
-    assert.deepEqual([await first, await values()], [[], [2, 4]])
-  }))
+for (const method of ['position', 'advance'])
+  test(`a process that stalls in a backfill loses the lock, and changes no row again: ${method}`, (t) =>
+    withTable(async ({ db, other, table, values }) => {
+      const steps: Migration[] = [{ name: 'double', run: ({ backfill }) => backfill(table, double) }]
+      const [stalled, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+      t.mock.method(Journal.prototype, 'renew', async () => true)
+      intercept(t, [Journal.prototype, method], (proceed) =>
+        proceed().then((position) => {
+          stalled.resolve()
+          return resumed.promise.then(() => position)
+        }),
+      )
+      const first = db.migrate(steps)
+      await stalled.promise
+      assert.deepEqual(await other.migrate(steps), ['double'])
+      resumed.resolve()
+      assert.deepEqual([await first, await values()], [[], [2, 4]])
+    }))
 
 test('a job uses no attempt on a write that a rebuild refuses', () =>
   withTable(async ({ db, table, values, wait }) => {

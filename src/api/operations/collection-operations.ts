@@ -28,6 +28,7 @@ import {
   schemaOf,
 } from './collection-schema.ts'
 import { addOptionalVector, applySettings } from './collection-settings.ts'
+import { fieldsOf } from './error-fields.ts'
 import { mismatchError, reconcileFields } from './reconcile-fields.ts'
 import {
   createScalarIndex,
@@ -44,8 +45,8 @@ import type { ServiceClient } from './service-client.ts'
 import { createUnique, hasUnique, parseUnique } from './unique-constraints.ts'
 
 export type CollectionOperations = {
-  /** Resolves with warnings. A node before release 0.7 returns none. */
-  create(name: string, options: CreateOptions): Promise<string[] | undefined>
+  /** Resolves with warnings. A node before release 0.7 returns none. `restores`: it also creates the indexes that were dropped. */
+  create(name: string, options: CreateOptions, restores?: boolean): Promise<string[] | undefined>
   list(): Promise<string[]>
   load(name: string): Promise<void>
   release(name: string): Promise<void>
@@ -69,7 +70,7 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       caller.run('ReleaseCollection', name, async (call, target) => {
         await call.catalog.change({ kind: 'release', ...nameOf(call, target), partitions: null })
       }),
-    async create(name, options) {
+    async create(name, options, restores) {
       const definition = parseDefinition(options)
       const existing = await ensureCollection(caller, name, definition)
       requireDefinition(name, existing, definition)
@@ -77,11 +78,11 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       requireVector(name, found, definition)
       if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
       const warnings = await reconcileFields(caller, name, found, definition)
-      warnings.push(...(await ensureIndexes(caller, name, definition.indexes, false)))
+      warnings.push(...(await ensureIndexes(caller, name, definition.indexes, false, restores === true)))
       await applySettings(caller, name, found, definition)
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
-      return [...warnings, ...(await ensureIndexes(caller, name, definition.unique, true))]
+      return [...warnings, ...(await ensureIndexes(caller, name, definition.unique, true, restores === true))]
     },
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>
@@ -194,6 +195,7 @@ async function ensureIndexes(
   name: string,
   wanted: Definition['indexes'],
   isUnique: boolean,
+  restores: boolean,
 ): Promise<string[]> {
   if (wanted.length === 0) return []
   const collection = await caller.describe(name)
@@ -201,9 +203,18 @@ async function ensureIndexes(
     (fields) =>
       !namesDroppedField(collection, fields) && !(isUnique ? hasUnique : hasIndex)(collection, fields),
   )
-  const removed = missing.filter((fields) => isRemoved(collection, tombstoneOf(collection, fields, isUnique)))
-  for (const fields of missing)
-    if (!removed.includes(fields)) await (isUnique ? addConstraint : createIndex)(caller, name, fields)
+  const removed: unknown[] = []
+  for (const fields of missing) {
+    const wasRemoved = isRemoved(collection, tombstoneOf(collection, fields, isUnique))
+    if (wasRemoved && !restores) removed.push(fields)
+    else
+      await (isUnique ? addConstraint : createIndex)(caller, name, fields).catch((error: unknown) => {
+        // A step whose options merely predate the drop must still succeed.
+        if (!wasRemoved || !['uniqueViolation', 'permissionDenied'].includes(fieldsOf(error).code))
+          throw error
+        removed.push(fields)
+      })
+  }
   const [kind, option, flag] = isUnique
     ? ['unique constraint', 'unique', ', { unique: true }']
     : ['index', 'indexes', '']

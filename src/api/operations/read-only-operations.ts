@@ -133,7 +133,11 @@ function requireCovered(
     shardValues: typeof token.shardValue === 'string' ? [token.shardValue] : null,
   }
   const error = crossShardError([opened, { collection, shardValues }])
-  if (error !== null) throw error
+  if (error === null) return
+  if (first.temporary === undefined) throw error
+  throw storageError('transactionExpired', {
+    message: `collection '${token.name}' was rebuilt during the read-only transaction`,
+  })
 }
 
 async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {

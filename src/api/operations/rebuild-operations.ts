@@ -13,14 +13,16 @@ import { fenceRevision, REBUILD_ENDED } from '../../collections/catalog/change-r
 import { type Collection, collectionWithId, fieldWithId } from '../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { GRAPH_PARAMETERS } from '../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
+import { metricOf } from '../../collections/catalog/index-types.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
-import { DataType, type Field, fieldNamed, type Schema } from '../../collections/schema.ts'
+import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../collections/schema.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { parseRanges } from '../../collections/shard/given-keys.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import { FenceLevel } from '../../collections/shard/write-fence.ts'
-import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
+import { declaredSchema, idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import {
   type Action,
@@ -44,7 +46,7 @@ import {
 } from './collection-schema.ts'
 import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
 import type { ServiceClient } from './service-client.ts'
-import { parseUnique } from './unique-constraints.ts'
+import { hasUnique, parseUnique } from './unique-constraints.ts'
 
 export type RebuildPlan = {
   readonly source: string
@@ -55,6 +57,8 @@ export type RebuildPlan = {
   readonly dateFields: readonly string[]
   readonly hasExpiry: boolean
   readonly shardBy: string | undefined
+  /** What the source has and the new definition lacks. A node before release 0.8 omits it. */
+  readonly losses?: readonly string[]
 }
 
 export type RebuildOperations = {
@@ -79,6 +83,9 @@ export type RebuildOperations = {
 /** `source` is the collection that has the name. `staging` is null unless the caller's rebuild of it is in progress. */
 type Found = { readonly call: Call; readonly source: Collection; readonly staging: Collection | null }
 type Step = Extract<CollectionsChange, { readonly kind: 'rebuild' }>['step']
+
+/** Covers deleted keys that were not consecutive. */
+const SPARSE_KEYS_GAP = 1_000_000
 
 export function rebuildOperations(caller: ServiceClient): RebuildOperations {
   const run = <Result>(
@@ -189,8 +196,50 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
     dateFields: current.schema.fields.flatMap((field) =>
       field.type === DataType.timestamptz ? field.name : [],
     ),
+    losses: lossesOf(current, { schema, properties }, definition),
     hasExpiry: expiryFieldOf({ schema, properties }) !== null,
   }
+}
+
+function lossesOf(
+  source: Collection,
+  target: Pick<Collection, 'schema' | 'properties'>,
+  definition: Definition,
+): string[] {
+  const { schema, properties } = target
+  const fields = declaredSchema(source.schema).fields.filter(
+    ({ isDynamic, bm25 }) => !isDynamic && bm25 === undefined,
+  )
+  const vector = fields.find(({ name, type }) => name === 'vector' && isVector(type))
+  const { parameters } = source.indexes.find(({ field }) => field === vector?.id) ?? {}
+  const keepsVector = vector !== undefined && parameters !== undefined && definition.dimension !== undefined
+  const settings = {
+    id: idFieldOf(source.schema).isAutoId && definition.id !== 'auto',
+    shardBy: shardKeyOf(source.schema) !== null && definition.shardBy === undefined,
+    hashTag: HASH_TAG_PROPERTY in source.properties && !(HASH_TAG_PROPERTY in properties),
+    expiryField: expiryFieldOf(source) !== null && expiryFieldOf(target) === null,
+    analyzer:
+      fields.some(({ analyzerParams }) => analyzerParams !== undefined) && definition.analyzer === undefined,
+    dimension: vector !== undefined && definition.dimension === undefined,
+    metric: keepsVector && metricOf(vector, parameters) !== definition.metric,
+    vectorIndex:
+      keepsVector &&
+      GRAPH_PARAMETERS.some((key) => key in parameters && definition.vectorIndex?.[key] === undefined),
+  }
+  return [
+    ...fields.flatMap(({ name, defaultValue }) => {
+      const kept = fieldNamed(schema, name)
+      if (kept === null && definition.columns !== null) return `field ${name}`
+      return defaultValue !== null && (kept?.defaultValue ?? null) === null ? `default ${name}` : []
+    }),
+    ...indexedPaths(source).flatMap((path) => {
+      const isUnique = fits(() => parseUnique(source.schema, path)) && hasUnique(source, path)
+      return fits(() => (isUnique ? parseUnique : parseIndex)(schema, path))
+        ? []
+        : `${isUnique ? 'unique' : 'index'} ${path}`
+    }),
+    ...Object.entries(settings).flatMap(([option, isLost]) => (isLost ? option : [])),
+  ]
 }
 
 /** A constraint without the new shard key is never weakened silently: the options must declare its replacement. */
@@ -255,7 +304,23 @@ async function keyFloorOf(found: Found): Promise<{ keyFloor: number; coversKeys:
   )
   const ends = records.flat().flatMap((record) => parseRanges(record).map(([, last]) => last + 1))
   const generable = ends.filter((end) => end <= AUTO_ID_MIN_LIMIT)
-  return { keyFloor: Math.max(floorOf(source), ...generable), coversKeys: generable.length === ends.length }
+  const keyFloor = Math.max(floorOf(source), ...generable) + (await deletedKeysGap(found))
+  return { keyFloor: Math.min(keyFloor, AUTO_ID_MIN_LIMIT), coversKeys: generable.length === ends.length }
+}
+
+/** A collection without generated keys does not record its deleted keys, but its shards count the rows ever written. */
+async function deletedKeysGap(found: Found): Promise<number> {
+  const [{ call, source }, staging] = [found, requireStaging(found)]
+  if (idFieldOf(source.schema).isAutoId || !idFieldOf(staging.schema).isAutoId) return 0
+  const written = async (collection: Collection): Promise<number> =>
+    (await askShards(call, collection, [ShardStep.head], false)).reduce(
+      (sum, head) => sum + (parseHeadReply(head)?.rows ?? 0),
+      0,
+    )
+  const [before, copied] = await Promise.all([written(source), written(staging)])
+  // An earlier rebuild has reset the count.
+  const mayHaveDeleted = before > copied || (before > 0 && source.rebuildKeys !== undefined)
+  return mayHaveDeleted ? before + SPARSE_KEYS_GAP : 0
 }
 
 function askShards(

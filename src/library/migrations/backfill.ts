@@ -10,6 +10,7 @@ import type { MigrationStep } from '../../api/migration-types.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { unpackRows } from '../../api/packed-rows.ts'
 import type { Where } from '../../api/where-types.ts'
+import { toWideJson } from '../../base/wide-json.ts'
 import {
   BUCKET_JOURNAL,
   bucketOf,
@@ -19,9 +20,11 @@ import {
 } from '../../collections/sharding.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
+import { entryOf } from './function-calls.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position } from './journal.ts'
-import { historyOf, scopedKey } from './recorded-calls.ts'
-import { keepPrecision, mapRows, type RunningStep } from './running-step.ts'
+import { historyOf } from './recorded-calls.ts'
+import { currentStep, keepPrecision, mapRows, outsideStep, type RunningStep } from './running-step.ts'
+import { DESTRUCTIVE, digestOf, type Entry, isInDoubt } from './step-record.ts'
 
 type Context = {
   readonly transport: HandleTransport
@@ -46,49 +49,108 @@ const BATCH_BYTES = 256 * 1024
 const CALLBACKS_MS = 50
 
 export function createBackfill(context: Context): MigrationStep['backfill'] {
-  return async (collection, change, options = {}) => {
-    checkOptions('backfill()', options, ['where'])
-    const handle =
-      typeof collection === 'string'
-        ? context.db.collections.get(collection as string)
-        : (collection as Request['handle'] | null)
-    if (typeof handle?.name !== 'string' || typeof change !== 'function')
-      throw invalidArgument('backfill() takes a collection and a function')
-    const conditions = 'where' in options ? [options.where as Where] : []
-    const key = context.step.nextKey('backfill', handle.name)
-    const history = await historyOf(context.transport, handle.name)
-    const request = {
-      handle,
-      change: change as Request['change'],
-      conditions,
-      renamed: [],
-      hasNamedPartitions: false,
-      ...history,
-    }
-    await new Backfill(context, request, scopedKey(key, history)).run()
+  return (collection, change, options = {}) => {
+    const step = currentStep() ?? context.step
+    if (step.calls.hasEnded)
+      context.transport.policy.warnOnce(
+        `the step '${step.name}' started a backfill after it had ended; await every call of a step`,
+      )
+    return step.calls.require(
+      outsideStep(() => backfill({ ...context, step }, collection, change as Request['change'], options)),
+    )
   }
+}
+
+async function backfill(
+  context: Context,
+  collection: unknown,
+  change: Request['change'],
+  options: object,
+): Promise<void> {
+  const { db, journal, step, transport } = context
+  const { record } = step
+  checkOptions('backfill()', options, ['where'])
+  const handle =
+    typeof collection === 'string' ? db.collections.get(collection) : (collection as Request['handle'] | null)
+  if (typeof handle?.name !== 'string' || typeof change !== 'function')
+    throw invalidArgument('backfill() takes a collection and a function')
+  const { name } = handle
+  const conditions = 'where' in options ? [options.where as Where] : []
+  const filter = toWideJson(conditions)
+  // A finished backfill continues with the rows that were added since, but only with its filter and the fields that it has read.
+  const isSuperseded = (entry: Entry): boolean =>
+    !entry.digest.endsWith(digestOf(filter)) ||
+    record
+      .after(entry)
+      .some(
+        (later) =>
+          later.name === name &&
+          record.unclaimed.has(later) &&
+          (DESTRUCTIVE.includes(later.call) || later.token !== undefined),
+      )
+  const entry = await entryOf(step, {
+    call: 'backfill',
+    name,
+    code: String(change),
+    options: filter,
+    differsFrom: (earlier, isSameCode) => setsOtherFields(db, handle, change, earlier, isSameCode),
+  })
+  if (entry.isDone && record.isDisplaced(entry)) return
+  const history = await historyOf(transport, name)
+  // The position does not cover a collection that has been created again.
+  const key = `backfill ${name} ${entry.number} ${step.scope} ${history?.createdMs ?? 0}`
+  const position = await journal.position(key)
+  // Release 0.7 wrote no entries, so the calls that followed its backfill are unknown.
+  const isSealed = position.isDone && (entry.isSealed === true || entry.target === null)
+  await record.save(entry, { target: history?.createdMs ?? 0, isSealed })
+  const request = { handle, change, conditions, renamed: [], hasNamedPartitions: false, ...history }
+  if (!isSealed && !(position.isDone && isSuperseded(entry)))
+    await new Backfill(context, request, key, entry).run({ ...position, isDone: false })
+  await record.save(entry, { isDone: true })
+  // A backfill that selects the rows without its value cannot mistake a row in the new format for an old one.
+  if (!entry.sample?.fields.some((field) => (conditions[0] as Row | undefined)?.[field] === null))
+    step.rows.unsealed.add(entry)
+}
+
+/** Calls the function for the entry's sample row. Equal code is suspect only if it does not name its fields, as in a loop over them. */
+async function setsOtherFields(
+  db: MigratedDatabase,
+  handle: Request['handle'],
+  change: Request['change'],
+  { sample }: Entry,
+  isSameCode: boolean,
+): Promise<boolean> {
+  if (!sample?.fields.length || (isSameCode && sample.fields.some((field) => String(change).includes(field))))
+    return false
+  const table = 'get' in handle ? (handle as Collection) : db.collections.get(handle.name)
+  // The row has been converted since, so an error is no evidence.
+  const [outcome] = await Promise.allSettled([table.get([sample.key]).then(([row]) => row && change(row))])
+  const fields = outcome.status === 'fulfilled' ? Object.keys(outcome.value ?? {}) : []
+  return fields.length > 0 && !fields.some((field) => sample.fields.includes(field))
 }
 
 class Backfill {
   readonly #context: Context
   readonly #request: Request
   readonly #key: string
+  readonly #entry: Entry
   /** Its rows are as they are stored, so a write of one keeps the fields that the application's handle lacks. */
   readonly #untyped: Collection
   #batchRows = FIRST_BATCH_ROWS
 
-  constructor(context: Context, request: Request, key: string) {
+  constructor(context: Context, request: Request, key: string, entry: Entry) {
+    this.#entry = entry
     this.#context = context
     this.#request = request
     this.#key = key
     this.#untyped = context.db.collections.get(request.handle.name)
   }
 
-  async run(): Promise<void> {
+  async run(from: Position): Promise<void> {
     const { journal, step, transport } = this.#context
     const { name } = this.#untyped
-    let position = await journal.position(this.#key)
-    if (position.isDone) return
+    let position = from
+    const hadProgress = this.#entry.sample !== undefined
     await journal.requireOrder(this.#key, this.#request.shardBy, position)
     const { shardBy } = this.#request
     if (shardBy !== undefined) await journal.createBuckets()
@@ -103,7 +165,14 @@ class Backfill {
         if (hasCode(error, 'crossGroup') && position.journal === undefined)
           position = await journal.relocate(this.#key, await transport.call('hashTagOf', name))
         else if (limit > 1 && isTooLarge(error)) this.#batchRows = Math.ceil(limit / 4)
-        else throw error
+        else {
+          // A backfill that has changed no row does not restrict the edits of its step.
+          if (!hadProgress && position.rows === 0 && !isInDoubt(error))
+            await Promise.allSettled([
+              step.record.save(this.#entry, { sample: undefined, supersedes: undefined }),
+            ])
+          throw explainOutsideWrite(error)
+        }
       }
       step.report({ collection: name, rows: position.rows, total: Math.max(total, position.rows) })
     }
@@ -126,7 +195,7 @@ class Backfill {
     }
     const commit = async (tx: Transaction): Promise<Position> => {
       const stored = await journal.current(this.#key, from, tx)
-      if (stored.rows !== from.rows || stored.isDone || stored.journal !== from.journal) return stored
+      if (stored.rows !== from.rows || stored.journal !== from.journal) return stored
       if (ids.length > 0) await this.#update(tx, found)
       await journal.advance(this.#key, to, tx)
       return to
@@ -188,6 +257,16 @@ class Backfill {
     const changed = originals.flatMap((row, at) =>
       changes[at] === null ? [] : [withChanges(row, changes[at], renamed, shardBy)],
     )
+    const at = Math.max(
+      0,
+      changes.findIndex((one) => one !== null),
+    )
+    const { sample, supersedes = step.rows.supersededBy('backfill', handle.name) } = this.#entry
+    if (sample === undefined || (sample.fields.length === 0 && changed.length > 0))
+      await step.record.save(this.#entry, {
+        supersedes,
+        sample: { key: keyOf(originals[at] ?? (found[0] as Row)), fields: Object.keys(changes[at] ?? {}) },
+      })
     const growth = Math.min(
       tx.attempt > 1 ? 0.5 : 2,
       CALLBACKS_MS / spentMs,
@@ -226,6 +305,14 @@ function withChanges(stored: Row, changes: unknown, renamed: Request['renamed'],
     if (value !== undefined) row[name] = keepPrecision(value, stored[name])
   }
   return row
+}
+
+/** A strict handle tells a transaction's callback to use `tx`, which the function of a backfill does not receive. */
+function explainOutsideWrite(error: unknown): unknown {
+  if (!hasCode(error, 'parameterInvalid') || !error.message.includes('use tx')) return error
+  return invalidArgument(
+    'the function of a backfill may run again for a row, so it cannot write; return the new values, and make other writes in a loop over scan()',
+  )
 }
 
 function isTooLarge(error: unknown): boolean {

@@ -1,8 +1,9 @@
 /**
- * The collection in which a database records its migrations: the completed steps and schema changes, the position of each backfill, and a lock.
+ * The collection in which a database records its migrations: the completed steps, the calls of unfinished ones, the position of each backfill, and a lock.
  * The lock needs no synchronized clocks: its holder counts up, and another process takes it once the count has stalled.
  */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database, Id, Transaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { increment } from '../../api/increment.ts'
@@ -11,6 +12,7 @@ import { MIGRATION_JOURNAL } from '../../base/ids.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import type { ClientEnv } from '../../client/client-env.ts'
 import { BUCKET_JOURNAL, bucketOf } from '../../collections/sharding.ts'
+import { digestOf, type Entry, StepRecord } from './step-record.ts'
 
 export type MigratedDatabase = Pick<Database, 'collections' | 'transaction'>
 /** `after` is the last key that a backfill has passed, and `rows` the number of rows up to it. */
@@ -21,25 +23,31 @@ export type Position = {
   /** The collection that holds the later positions, after `relocate`. */
   readonly journal?: string
 }
+type JournalRow = { readonly id: string; readonly value: string; readonly count: number }
 
 const OPTIONS = { id: 'string', schema: { value: 'string', count: 'integer' } } as const
 const LOCK = 'lock'
 const START: Position = { after: null, rows: 0, isDone: false }
 const LOCK_TIMEOUT_MS = 15_000
 
+export class LockLost extends Error {}
+
 export class Journal {
   readonly #db: MigratedDatabase
   readonly #env: ClientEnv
   readonly #rows: TypedCollection<typeof OPTIONS>
   readonly #owner: string
+  readonly #nodeId: string | undefined
   /** The state of another process's lock, and when this process first saw it. */
   #seen = { state: '', sinceMs: 0 }
 
-  constructor(db: MigratedDatabase, env: ClientEnv) {
+  /** `nodeId` identifies one start of an embedded node that is not shared. */
+  constructor(db: MigratedDatabase, env: ClientEnv, nodeId?: string) {
     this.#db = db
     this.#env = env
     this.#rows = db.collections.get(MIGRATION_JOURNAL, OPTIONS)
-    this.#owner = env.uniqueId()
+    this.#nodeId = nodeId
+    this.#owner = nodeId === undefined ? env.uniqueId() : `${env.uniqueId()}@${nodeId}`
   }
 
   async create(): Promise<void> {
@@ -58,8 +66,11 @@ export class Journal {
       return (await this.#rows.insert([{ id: LOCK, value, count: 0 }], { onConflict: 'ignore' })).length === 1
     const [state, nowMs] = [`${held.value} ${held.count}`, this.#env.clock.monotonicMs()]
     if (state !== this.#seen.state) this.#seen = { state, sinceMs: nowMs }
+    // A holder that used an earlier start of this embedded node has ended with it.
+    const [, nodeId = this.#nodeId] = held.value.split('@')
+    const isDead = this.#nodeId !== undefined && nodeId !== this.#nodeId
     return (
-      nowMs - this.#seen.sinceMs >= LOCK_TIMEOUT_MS &&
+      (isDead || nowMs - this.#seen.sinceMs >= LOCK_TIMEOUT_MS) &&
       (await this.#rows.update({ where: held }, { value })) === 1
     )
   }
@@ -75,23 +86,61 @@ export class Journal {
     await this.#rows.delete({ where: { id: LOCK, value: this.#owner } })
   }
 
-  /** Records the step. False if another process has taken the lock. */
-  complete(name: string): Promise<boolean> {
+  /** Records the step, and deletes its entries. False if another process has taken the lock. */
+  complete(name: string, { entries }: StepRecord): Promise<boolean> {
     const row = { id: `step ${name}`, value: new Date(this.#env.clock.wallMs()).toISOString(), count: 0 }
+    return this.#writeLocked(
+      [row],
+      entries.map((entry) => rowOf(name, entry).id),
+    )
+  }
+
+  /** Makes a completed step pending, under a scope that has no progress. */
+  async reopen(name: string): Promise<void> {
+    const row = { id: `scope ${name}`, value: `${name} ${this.#env.uniqueId()}`, count: 0 }
+    if ((await this.pending([{ name }])).length === 0) await this.#writeLocked([row], [`step ${name}`])
+  }
+
+  async scopeOf(name: string): Promise<string> {
+    return (await this.#rows.get([`scope ${name}`]))[0]?.value ?? name
+  }
+
+  /** The record stores nothing once `hasEnded` returns true. */
+  async recordOf(name: string, hasEnded: () => boolean): Promise<StepRecord> {
+    const [prefix, entries] = [`call ${digestOf(name)}`, [] as Entry[]]
+    for await (const { value } of this.#rows.scan({ where: { id: { gt: prefix, lt: `${prefix}!` } } }))
+      entries.push(fromWideJson(value) as Entry)
+    const toRow = (entry: Entry): JournalRow => rowOf(name, entry)
+    const write = async (saved: readonly Entry[], erased: readonly Entry[]): Promise<void> => {
+      if (
+        !hasEnded() &&
+        !(await this.#writeLocked(
+          saved.map(toRow),
+          erased.map((entry) => toRow(entry).id),
+        ))
+      )
+        throw new LockLost(`another process has taken over the step '${name}'`)
+    }
+    // Bound, because these calls belong neither to the step nor to a transaction whose callback causes them.
+    const store = {
+      write: AsyncLocalStorage.bind(write),
+      overwrite: AsyncLocalStorage.bind((entry: Entry) => this.#rows.upsert([toRow(entry)])),
+      has: AsyncLocalStorage.bind(async (id: string) => (await this.#rows.get([id])).length > 0),
+      add: AsyncLocalStorage.bind(
+        async (id: string) => void (await this.#rows.upsert([{ id, value: '', count: 0 }])),
+      ),
+    }
+    return new StepRecord(store, entries)
+  }
+
+  #writeLocked(saved: readonly JournalRow[], deleted: readonly string[]): Promise<boolean> {
     return this.#db.transaction(async (tx) => {
       const rows = tx.collection(this.#rows)
-      if ((await rows.get([LOCK]))[0]?.value !== this.#owner) return false
-      await rows.upsert([row])
+      if ((await rows.get([LOCK], { fields: ['value'] }))[0]?.value !== this.#owner) return false
+      if (saved.length > 0) await rows.upsert(saved)
+      if (deleted.length > 0) await rows.delete(deleted)
       return true
     })
-  }
-
-  async has(key: string): Promise<boolean> {
-    return (await this.#rows.get([key])).length > 0
-  }
-
-  async add(key: string): Promise<void> {
-    await this.#rows.upsert([{ id: key, value: '', count: 0 }])
   }
 
   async position(key: string): Promise<Position> {
@@ -146,6 +195,10 @@ export class Journal {
     )
     return this.position(key)
   }
+}
+
+function rowOf(step: string, entry: Entry): JournalRow {
+  return { id: `call ${digestOf(step)} ${entry.index}`, value: toWideJson(entry), count: 0 }
 }
 
 /** The ID of the row that holds a backfill's position in one bucket, and is itself stored in that bucket. */

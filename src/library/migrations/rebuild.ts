@@ -5,7 +5,6 @@
  * Failure model: any error aborts the rebuild, which makes the original writable again. If this process dies, its lease expires.
  */
 
-import { createHash } from 'node:crypto'
 import type { Collection, Collections, Id, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -21,10 +20,33 @@ import { showValue } from '../../collections/values/bad-value.ts'
 import { signalOf } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
-import { keepPrecision, mapRows, POLL_MS, runningStep, whileRenewing } from './running-step.ts'
+import { entryOf } from './function-calls.ts'
+import {
+  currentStep,
+  keepPrecision,
+  mapRows,
+  outsideStep,
+  POLL_MS,
+  type RunningStep,
+  whileRenewing,
+} from './running-step.ts'
+import { digestOf } from './step-record.ts'
 
 type Transform = (row: Row) => unknown
+type Request = {
+  readonly transport: HandleTransport
+  readonly get: (name: string, options: CreateOptions) => Collection
+  readonly name: string
+  readonly options: CreateOptions
+  readonly transform: Transform | undefined
+  readonly settings: RebuildOptions
+  readonly token: string
+}
 type Copy = {
+  /** Reports something that the copy lacks. Throws if `allowLoss` does not list it. */
+  readonly lose: (...losses: string[]) => void
+  /** The fields that the new definition lacks and `allowLoss` lists. */
+  readonly omitted: readonly string[]
   readonly transport: HandleTransport
   readonly plan: RebuildPlan
   readonly target: Collection
@@ -35,81 +57,135 @@ type Copy = {
 }
 
 const TOKEN_CHARS = 16
+/** Rows without a schema can have any number of different keys. */
+const LOSSES_MAX = 1_024
 /** Bounds the time for which a batch occupies the event loops of the application and the node. */
 const BATCH_ROWS_MAX = 2_048
 const BATCH_BYTES = 2 * 1024 * 1024
 
-export function createRebuild(
-  transport: HandleTransport,
-  get: (name: string, options: CreateOptions) => Collection,
-): Collections['rebuild'] {
-  const rebuild = async (
+export function createRebuild(transport: HandleTransport, get: Request['get']): Collections['rebuild'] {
+  const call = async (
     name: string,
     options: CreateOptions,
     transform?: Transform,
     settings: RebuildOptions = {},
   ): Promise<Collection> => {
-    checkOptions('rebuild()', settings, ['key', 'onProgress', 'signal'])
-    const { onProgress } = settings
+    checkOptions('rebuild()', settings, ['key', 'onProgress', 'signal', 'allowLoss'])
+    const { onProgress, allowLoss = [] } = settings
+    const key = settings.key ?? undefined
     if (![transform, onProgress].every((given) => given === undefined || typeof given === 'function'))
       throw invalidArgument('the transform and onProgress of rebuild() must be functions')
-    const step = runningStep.getStore()
-    const named = settings.key ?? step?.nextKey('rebuild', name)
-    if (named !== undefined && typeof named !== 'string') throw invalidArgument('key must be a string')
-    const key = digestOf(named ?? toWideJson([options, String(transform)]))
-    const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
-    const [handle, token] = [get(name, options), transport.env.uniqueId().slice(0, TOKEN_CHARS)]
-    const plan = await afterOtherRebuilds(transport, signal, () =>
-      transport.call('rebuild.begin', name, token, options, key, named !== undefined),
-    )
-    if (plan === null) {
-      if (named === undefined)
-        transport.policy.warnOnce(
-          `the rebuild of '${name}' was skipped, because it repeats the latest one; pass a new key to run it again`,
-        )
-      return handle
-    }
-    const { source, staging } = plan
-    await underLease(transport, plan, token, async () => {
-      const { indexes = [], unique = [] } = options
-      await transport.call('create', staging, {
-        ...options,
-        indexes: [...plan.indexes, ...indexes],
-        unique: [...plan.unique, ...unique],
-      })
-      // This read waits for the source's view while writes still continue.
-      const total = await transport.call('count', source, {})
-      const report = (rows: number): void => {
-        const progress: RowProgress = { collection: source, rows, total: Math.max(rows, total) }
-        onProgress?.(progress)
-        step?.report(progress)
-      }
-      const sequence = await transport.call('rebuild.freeze', source, token)
-      const copied = await copyRows({
-        transport,
-        plan,
-        options,
-        target: get(staging, options),
-        transform,
-        signal,
-        report,
-      })
-      const stored = await transport.call('count', staging, {})
-      if (stored !== copied && !plan.hasExpiry)
-        throw new HoldfastError({
-          code: 'rebuildAborted',
-          message: `the copy of '${source}' has ${stored} of ${copied} rows`,
-        })
-      signal.throwIfAborted()
-      await transport.call('rebuild.switch', source, token, key, sequence)
-    })
+    if (key !== undefined && typeof key !== 'string') throw invalidArgument('key must be a string')
+    if (!Array.isArray(allowLoss) || allowLoss.some((loss) => typeof loss !== 'string'))
+      throw invalidArgument("allowLoss must be an array of strings, for example ['field fax']")
+    const [handle, token, step] = [
+      get(name, options),
+      transport.env.uniqueId().slice(0, TOKEN_CHARS),
+      currentStep(),
+    ]
+    const request = { transport, get, name, options, transform, settings, token }
+    await (step === undefined ? rebuild(request, key) : outsideStep(() => rebuildInStep(request, key, step)))
     return handle
   }
-  return rebuild as Collections['rebuild']
+  return ((...args: Parameters<typeof call>) =>
+    currentStep()?.calls.require(call(...args)) ?? call(...args)) as Collections['rebuild']
 }
 
-function digestOf(text: string): string {
-  return createHash('sha256').update(text).digest('hex').slice(0, TOKEN_CHARS)
+async function rebuildInStep(request: Request, key: string | undefined, step: RunningStep): Promise<void> {
+  const [{ name, options, transform, token }, { record, block }, call] = [request, step, 'rebuild' as const]
+  const entry =
+    key === undefined
+      ? await entryOf(step, {
+          call,
+          name,
+          code: String(transform ?? 'no transform'),
+          options: toWideJson([options]),
+        })
+      : (record.claim((one) => one.call === call && one.name === name && one.digest === key) ??
+        record.append({ call, name, digest: key, block, target: null }))
+  if (entry.isDone && record.isDisplaced(entry)) return
+  await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(call, name) })
+  await rebuild(request, key ?? `rebuild ${name} ${entry.number} ${step.scope}`, step)
+  await record.save(entry, { isDone: true })
+}
+
+async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<void> {
+  const { transport, get, name, options, transform, settings, token } = request
+  const { onProgress, allowLoss } = settings
+  const key = digestOf(named ?? toWideJson([options, String(transform)]))
+  const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
+  const plan = await afterOtherRebuilds(transport, signal, () =>
+    transport.call('rebuild.begin', name, token, options, key, named !== undefined),
+  )
+  if (plan === null) {
+    if (named === undefined)
+      transport.policy.warnOnce(
+        `the rebuild of '${name}' was skipped, because it repeats the latest one; pass a new key to run it again`,
+      )
+    return
+  }
+  const { source, staging } = plan
+  const lost = new Set<string>()
+  const lose: Copy['lose'] = (...losses) => {
+    if (allowLoss !== undefined) requireAllowed(plan, losses, allowLoss)
+    else for (const loss of losses) if (lost.size < LOSSES_MAX) lost.add(loss)
+  }
+  await underLease(transport, plan, token, async () => {
+    lose(...(plan.losses ?? []))
+    const { indexes = [], unique = [] } = options
+    await transport.call('create', staging, {
+      ...options,
+      indexes: [...plan.indexes, ...indexes],
+      unique: [...plan.unique, ...unique],
+    })
+    // This read waits for the source's view while writes still continue.
+    const total = await transport.call('count', source, {})
+    const report = (rows: number): void => {
+      const progress: RowProgress = { collection: source, rows, total: Math.max(rows, total) }
+      onProgress?.(progress)
+      step?.report(progress)
+    }
+    const sequence = await transport.call('rebuild.freeze', source, token)
+    const copied = await copyRows({
+      transport,
+      plan,
+      options,
+      target: get(staging, options),
+      transform,
+      signal,
+      report,
+      lose,
+      omitted: (allowLoss ?? [])
+        .filter((loss) => plan.losses?.includes(loss))
+        .flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? []),
+    })
+    const stored = await transport.call('count', staging, {})
+    if (stored !== copied && !plan.hasExpiry)
+      throw new HoldfastError({
+        code: 'rebuildAborted',
+        message: `the copy of '${source}' has ${stored} of ${copied} rows`,
+      })
+    signal.throwIfAborted()
+    if (lost.size > 0)
+      transport.policy.warnOnce(`the rebuild of '${source}' loses ${JSON.stringify([...lost])}`, {
+        hint: 'With the option allowLoss, a rebuild refuses every loss that it does not list.',
+      })
+    await transport.call('rebuild.switch', source, token, key, sequence)
+  })
+}
+
+function requireAllowed(
+  { source, losses: known }: RebuildPlan,
+  losses: readonly string[],
+  allowed: readonly string[],
+): void {
+  if (known === undefined)
+    throw new HoldfastError({ code: 'unimplemented', message: 'allowLoss requires nodes of release 0.8' })
+  const refused = losses.filter((loss) => !allowed.includes(loss))
+  if (refused.length > 0)
+    throw invalidArgument(
+      `the rebuild of '${source}' would lose ${JSON.stringify(refused)}; declare each in the options, or list it in allowLoss`,
+    )
 }
 
 /** Repeats `call` until no rebuild is in its way. One whose caller has died ends with its lease. */
@@ -167,6 +243,7 @@ async function copyRows(copy: Copy): Promise<number> {
   const read = async (cursor: Page['next']): Promise<Page> => {
     const page: Page<ResultRows> = await transport.call('scan', plan.source, {}, cursor, true)
     const rows = await transformRows(copy, unpackRows(page.rows))
+    for (const name of copy.omitted) for (const row of rows) Reflect.deleteProperty(row, name)
     // The transform may enlarge the rows, so their new size bounds the next batch too.
     const fitting = Math.min(BATCH_ROWS_MAX, Math.ceil((BATCH_BYTES * rows.length) / sizeOf(rows)))
     return { rows, next: page.next && { ...page.next, limit: Math.min(page.next.limit, fitting) } }
@@ -189,7 +266,7 @@ async function copyRows(copy: Copy): Promise<number> {
 }
 
 async function transformRows(
-  { transport, plan, options, transform, signal }: Copy,
+  { transport, plan, options, transform, signal, lose }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
   if (transform === undefined) return rows
@@ -214,6 +291,8 @@ async function transformRows(
       )
     for (const name of declared)
       if (row[name] === undefined && Object.hasOwn(stored, name)) row[name] = stored[name]
+    // Without a schema, only the rows show which fields exist.
+    for (const name in stored) if (row[name] === undefined) lose(`field ${name}`)
     for (const name of plan.dateFields) if (name in row) row[name] = keepPrecision(row[name], stored[name])
     return row
   })

@@ -2,19 +2,43 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { RowProgress } from '../../api/migration-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
+import type { PendingCalls } from './pending-calls.ts'
+import type { StepRows } from './row-calls.ts'
+import type { StepRecord } from './step-record.ts'
 
 export type RunningStep = {
-  /** Names the step's next call of this kind. It is the same in every run of the step. */
-  readonly nextKey: (kind: string, subject: string) => string
-  readonly isRecorded: (key: string) => Promise<boolean>
-  readonly record: (key: string) => Promise<void>
-  /** A timer or a worker that the step has started still has its context. */
-  hasEnded: boolean
+  readonly name: string
+  /** Ends the keys of the step's progress: its name, and after `redo` a random suffix. */
+  readonly scope: string
+  /** The code of its `run`. */
+  readonly source: string
+  /** The path of the enclosing `once` blocks. */
+  readonly block: string
+  readonly blocks: Set<string>
+  readonly record: StepRecord
+  readonly rows: StepRows
+  readonly calls: PendingCalls
   readonly signal: AbortSignal
   readonly report: (progress: RowProgress) => void
 }
 
-export const runningStep: AsyncLocalStorage<RunningStep> = new AsyncLocalStorage()
+export const runningStep: AsyncLocalStorage<RunningStep | undefined> = new AsyncLocalStorage()
+
+/** A timer that a step has started keeps its context after the step has ended. */
+export function currentStep(): RunningStep | undefined {
+  const step = runningStep.getStore()
+  return step?.calls.hasEnded === false ? step : undefined
+}
+
+/** Runs work whose calls are not the step's own. */
+export function outsideStep<Result>(work: () => Result): Result {
+  return runningStep.getStore() === undefined ? work() : runningStep.run(undefined, work)
+}
+
+/** Makes the current step, if any, wait for a call that consists of several operations. */
+export function awaitedByStep<Result>(call: Promise<Result>): Promise<Result> {
+  return currentStep()?.calls.track(call) ?? call
+}
 
 /** How often a process that waits for a lease checks it. */
 export const POLL_MS = 250

@@ -20,6 +20,7 @@ import { abortable, signalOf } from '../abortable.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
+import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
 import { queueControlsMissing } from '../reply-error.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
@@ -65,13 +66,17 @@ export function createQueues(transport: BatchingTransport & HandleTransport, nod
         ),
         name,
         add: async (data, options) =>
-          decodeReply(await transport.addJob(addCommand(name, data, options).map(encodeArgument))) as string,
+          decodeReply(
+            await awaitedByStep(transport.addJob(addCommand(name, data, options).map(encodeArgument))),
+          ) as string,
       },
       name,
     ),
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
-      const worker = new JobWorker(node, name, handler, options, { isolation, policy: transport.policy })
+      const worker = outsideStep(
+        () => new JobWorker(node, name, handler, options, { isolation, policy: transport.policy }),
+      )
       workers.add(worker)
       void worker.stopped.then(() => workers.delete(worker))
       return worker

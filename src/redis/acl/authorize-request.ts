@@ -33,6 +33,8 @@ function plainCommandsOf(request: DataRequest): readonly (readonly ByteString[])
   if (request.kind === 'command')
     return [WATCH_STEPS.has(request.info.name) ? request.args.with(0, 'watch') : request.args]
   const watches = request.watches.map(({ key }) => ['watch', key])
+  // A commit of rows alone needs only their grants.
+  if (request.watches.length + request.commands.length === 0) return []
   return [...watches, ['multi'], ...request.commands.map(({ args }) => args), ['exec']]
 }
 

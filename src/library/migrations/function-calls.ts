@@ -1,0 +1,83 @@
+/**
+ * Finds the entry of a backfill or rebuild in a repeated step. A function has no stable identity, because its author may correct
+ * it and a bundler may rewrite it. Changed code therefore continues the next entry, unless there is evidence against that.
+ */
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { RunningStep } from './running-step.ts'
+import { digestOf, type Entry, hasProgress } from './step-record.ts'
+
+type FunctionCall = {
+  readonly call: 'backfill' | 'rebuild'
+  readonly name: string
+  readonly code: string
+  /** The filter or the options. */
+  readonly options: string
+  /** Whether the function sets other fields than the entry's function did. */
+  readonly differsFrom?: (entry: Entry, isSameCode: boolean) => Promise<boolean>
+}
+
+const SHAPES_MAX = 16
+
+/** Claims or appends the entry before its first `await`, so that concurrent calls keep their order. */
+export async function entryOf(
+  step: RunningStep,
+  { call, name, code, options, differsFrom }: FunctionCall,
+): Promise<Entry> {
+  const { record, block } = step
+  const codeDigest = `${code.length} ${digestOf(code)} `
+  const [digest, shape] = [codeDigest + digestOf(options), digestOf(shapeOf(code) + options)]
+  const identity = { block, digest, shapes: [shape] }
+  const peers = record.entries.filter(
+    (one) => one.call === call && one.name === name && one.number !== undefined,
+  )
+  const claim = (matches: (entry: Entry) => boolean): Entry | undefined =>
+    record.claim((one) => peers.includes(one) && matches(one))
+  const hasSameCode = (one: Entry): boolean => one.digest.startsWith(codeDigest)
+  const entry = claim((one) => one.digest === digest) ?? claim((one) => one.block === block)
+  const hasShape = (one?: Entry): boolean => one?.shapes?.includes(shape) === true
+  const isOwnEntry = (one: Entry): boolean =>
+    hasShape(one) && one.block === block && hasProgress(one) && record.claimants.get(one) !== shape
+  if (!hasShape(entry) && peers.some(isOwnEntry)) throw changedStep(step, call, name)
+  const number = 1 + Math.max(0, ...peers.map((one) => one.number ?? 0))
+  const claimed = entry ?? record.append({ call, name, number, target: null, ...identity })
+  record.claimants.set(claimed, shape)
+  if (entry === undefined || !hasProgress(entry)) return Object.assign(claimed, identity)
+  const twins = peers.filter((one) => one.digest === entry.digest).length
+  const isElsewhere =
+    !hasSameCode(entry) && occurrences(step.source, entry) - occurrences(code, entry) >= twins
+  if (isElsewhere || (await differsFrom?.(entry, hasSameCode(entry)))) throw changedStep(step, call, name)
+  return entry.isDone
+    ? entry
+    : Object.assign(entry, { digest, shapes: [...new Set(entry.shapes).add(shape)].slice(-SHAPES_MAX) })
+}
+
+/** The property names, numbers and arithmetic operators of the code, which a minifier keeps. */
+function shapeOf(code: string): string {
+  const tokens =
+    code
+      .replaceAll(/\/\/.*|\/\*[^]*?\*\//g, '')
+      .match(/\b\d[\w.]*|(?<=[^.]\.)\w+|(?<=[{,]\s*)\w+(?=\s*:)|[-+*/%]/g) ?? []
+  return [
+    ...new Set(
+      tokens.map((token) => (/^\d/.test(token) ? String(Number(token.replaceAll('_', ''))) : token)),
+    ),
+  ]
+    .sort()
+    .join()
+}
+
+/** How often `source` contains the code of the entry's function. The journal does not store code, which may hold secrets. */
+function occurrences(source: string, { digest }: Entry): number {
+  const [length, wanted] = digest.split(' ')
+  return [...source.matchAll(/\(|\b\w|\$/g)].filter(
+    ({ index }) => digestOf(source.slice(index, index + Number(length))) === wanted,
+  ).length
+}
+
+function changedStep(step: RunningStep, call: string, name: string): HoldfastError {
+  return new HoldfastError({
+    code: 'parameterInvalid',
+    message: `the step '${step.name}' has already applied a ${call} of '${name}', and now has another ${call} in its place`,
+    hint: `Restore the order of the calls, and put the new ${call} after them. To run it first, wrap it in the step's once(name, run).`,
+  })
+}

@@ -1,0 +1,288 @@
+/** A migration step for every operation of the library. The type checker requires an entry for a new operation. */
+import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
+import type { Operations } from '../../src/api/operations/table.ts'
+import { type Collection, type Database, increment, type MigrationStep, type Row } from '../../src/index.ts'
+
+export const TABLE = { id: 'auto', schema: { price: 'integer', note: 'string?', until: 'date?' } } as const
+const TEXT_PRICES = { schema: { price: 'string' } } as const
+
+/** The tables `a` and `b` exist and have rows, and `table` is `a`. The name `c` is free. */
+export type Scene = MigrationStep &
+  Database &
+  Readonly<Record<'a' | 'b' | 'c', string>> & { readonly db: Database; readonly table: Collection }
+export type Sample = {
+  readonly run: (scene: Scene) => Promise<unknown>
+  /** Runs before the migration. */
+  readonly prepare?: (scene: Scene) => Promise<unknown>
+  /** The call and its entry are separate writes, so a process that dies between them repeats the call. */
+  readonly repeatsIfUnrecorded?: true
+}
+
+const cents = ({ price }: Row): Row => ({ price: Number(price) * 100 })
+const step = (run: Sample['run'], prepare?: Sample['run']): Sample => ({ run, ...(prepare && { prepare }) })
+/** A write that is not idempotent, as the guide says to make it. */
+const once = (run: Sample['run']): Sample => ({
+  run: (scene) => scene.once('write', () => run(scene)),
+  repeatsIfUnrecorded: true,
+})
+/** The call's table no longer has its name when the step runs again. */
+const thenRename = (run: Sample['run'], prepare?: Sample['run']): Sample =>
+  step((scene) => run(scene).then(() => scene.collections.rename(scene.a, scene.c)), prepare)
+const thenBackfill = (run: Sample['run']): Sample =>
+  step((scene) => run(scene).then(() => scene.backfill(scene.a, cents)))
+const snapshot: Sample['run'] = ({ snapshots, a }) => snapshots.create(a, 's')
+const searchable: Sample['run'] = ({ collections, a }) =>
+  collections.rebuild(a, { ...TABLE, dimension: 2 }, () => ({ vector: [1, 2] }))
+
+async function copy(from: Collection, to: Collection, convert = cents): Promise<void> {
+  for await (const row of from.scan()) await to.upsert([{ id: row['id'], ...convert(row) }])
+  assert.equal(await to.count(), await from.count())
+}
+
+const raise: Sample['run'] = ({ db, a }) =>
+  db.transaction((tx) => tx.collection(a).update([1], { price: increment(1) }))
+const transact = [once(raise)]
+const report = [step(({ db, a }) => db.transaction((tx) => tx.collection(a).count(), { readOnly: true }))]
+const rebuild = [thenRename(({ collections, a }) => collections.rebuild(a, TABLE, cents))]
+const dropIndex = [
+  thenRename(
+    ({ table }) => table.dropIndex('price'),
+    ({ table }) => table.createIndex('price'),
+  ),
+]
+const restore = [
+  step(
+    async ({ snapshots, backfill, a, c }) =>
+      backfill(await snapshots.restore({ collection: a, snapshot: 's' }, c), cents),
+    snapshot,
+  ),
+]
+const NOT_IN_DATABASE = 'only the CLI and the dashboard send it'
+
+/** A text gives the reason why an operation needs no step of its own. */
+export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sample[] | string } = {
+  command: [
+    step(({ keys, a }) => keys.set(a, 1)),
+    once(({ keys, a }) => keys.increment(a)),
+    once(({ queues, a }) => queues.get(`${a}_jobs`).add(1)),
+  ],
+  unorderedCommand: 'it carries the reads of a contended transaction',
+  transaction: [once(({ keys, a }) => keys.transaction([['incr', a]]))],
+  wait: 'it only delays the next attempt of a blocking command',
+  commandKeys: [
+    once(({ db, a }) =>
+      db.transaction((tx) => {
+        tx.command('set', a, 'other')
+        return tx.keys.get('other')
+      }),
+    ),
+  ],
+  revision: [step(({ keys, a }) => keys.revision(a))],
+  commit: [
+    once(({ db, a }) =>
+      db
+        .atomic()
+        .insertRows(a, [{ price: 9 }])
+        .command('incr', a)
+        .commit(),
+    ),
+  ],
+  preview: transact,
+  transact: [
+    ...transact,
+    thenRename(({ backfill, a }) => backfill(a, cents).then(() => backfill(a, cents))),
+    step(
+      ({ backfill, a }) => backfill(a, cents),
+      ({ collections, a }) => collections.rebuild(a, { ...TABLE, shardBy: 'id' }),
+    ),
+  ],
+  transactGroup: [
+    once((scene) =>
+      raise(scene).then(() =>
+        Promise.all(
+          [1, 2, 3, 4].map(() =>
+            scene.transaction((tx) => tx.collection(scene.a).update([1], { price: increment(1) })),
+          ),
+        ),
+      ),
+    ),
+  ],
+  openRead: report,
+  readAt: report,
+  closeRead: report,
+
+  create: [
+    step(async ({ collections, a, c }) => {
+      await collections.create(c, TEXT_PRICES)
+      await collections.get(c).delete({ where: { id: { gt: 0 } } })
+      await copy(collections.get(a, TABLE) as never, collections.get(c), ({ price }) => ({
+        price: `${Number(price)}.00`,
+      }))
+      await collections.drop(a)
+      await collections.rename(c, a)
+    }),
+  ],
+  list: [
+    step(async ({ collections, table, a, b }) => {
+      if ((await collections.list()).includes(b)) {
+        await table.update([1], { note: 'before' })
+        await collections.drop(a)
+        await collections.rename(b, a)
+      }
+      await table.update([1], { note: 'after' })
+    }),
+  ],
+  load: [thenRename(({ table }) => table.load())],
+  release: [thenRename(({ table }) => table.release().then(() => table.load()))],
+  drop: [
+    step(({ collections, a, b }) => collections.drop(a).then(() => collections.rename(b, a))),
+    thenBackfill(async ({ collections, a }) => {
+      await collections.drop(a)
+      await (await collections.create(a, TABLE)).insert([{ price: 9 }])
+    }),
+    step(async ({ collections, table, a, c }) => {
+      await collections.create(c, TABLE)
+      await copy(table, collections.get(c))
+      await collections.drop(a)
+      await collections.create(a, TABLE)
+      await copy(collections.get(c), table)
+      await collections.drop(c)
+    }),
+    step(async ({ collections, table, b, c }) => {
+      await collections.create(c, TABLE)
+      await copy(table, collections.get(c))
+      await copy(collections.get(c), collections.get(b))
+      await collections.drop(c)
+    }),
+  ],
+  createIndex: [thenRename(({ table }) => table.createIndex('price'))],
+  createUnique: [thenRename(({ table }) => table.createIndex('price', { unique: true }))],
+  listIndexes: [thenRename(({ table }) => table.listIndexes())],
+  dropIndex,
+  retireIndex: dropIndex,
+
+  addField: [thenRename(({ collections, a }) => collections.addField(a, 'seats', 'integer', { default: 5 }))],
+  dropField: [
+    step(async ({ collections, table, a }) => {
+      for await (const { id, price } of table.scan())
+        await table.update([id as number], { note: String(price) })
+      await collections.dropField(a, 'price')
+    }),
+  ],
+  renameField: [thenRename(({ collections, a }) => collections.renameField(a, 'note', 'remark'))],
+  alterField: [thenRename(({ collections, a }) => collections.alterField(a, 'note', { default: 'none' }))],
+  setExpiry: [thenRename(({ collections, a }) => collections.setExpiry(a, 'until'))],
+  fieldHistory: [step(({ backfill, a }) => backfill(a, cents))],
+
+  rename: [
+    step(({ collections, a, c }) => collections.rename(a, c)),
+    step(({ collections, a, c }) => collections.rename(a, c, { keepAlias: true })),
+    step(async ({ collections, a, b, c }) => {
+      await collections.rename(a, c)
+      await collections.rename(b, a)
+      await collections.rename(c, b)
+    }),
+    step(async ({ collections, table, a, c }) => {
+      await collections.rename(a, c)
+      await collections.create(a, TABLE)
+      await copy(collections.get(c), table)
+      await collections.drop(c)
+    }),
+  ],
+  setAlias: [
+    thenRename(({ collections, a }) => collections.setAlias(`${a}_alias`, a)),
+    step(
+      async ({ collections, a, b, c }) => {
+        await copy(collections.get(c), collections.get(b))
+        await collections.setAlias(c, b)
+        await collections.drop(a)
+      },
+      ({ collections, a, c }) => collections.setAlias(c, a),
+    ),
+  ],
+  dropAlias: [
+    thenRename(
+      ({ collections, c }) => collections.dropAlias(c),
+      ({ collections, a, c }) => collections.setAlias(c, a),
+    ),
+  ],
+  aliases: [step(({ collections }) => collections.aliases())],
+
+  write: [
+    once(({ table }) => table.insert([{ price: 9 }])),
+    thenBackfill(({ table }) => table.upsert([{ id: 3, price: 9 }])),
+  ],
+  update: [thenBackfill(({ table }) => table.update([1], { price: 9 }))],
+  delete: [thenBackfill(({ table }) => table.delete({ where: { price: { gt: 5 } } }))],
+  change: [
+    once(({ table }) => table.update([1], { price: increment(1) })),
+    step(({ backfill, table }) =>
+      backfill(table, cents).then(() => table.upsert([{ id: 3, price: 900 }], { returning: true })),
+    ),
+  ],
+  get: [thenRename(({ table }) => table.get([1]))],
+  readBatch: [thenRename(({ table }) => Promise.all([table.get([1]), table.get([2])]))],
+  query: [thenRename(({ table }) => table.query({ limit: 1 }))],
+  page: [thenRename(({ table }) => table.page({ limit: 1 }))],
+  scan: [thenRename(({ table }) => Readable.from(table.scan()).toArray())],
+  count: [
+    step(async ({ collections, table, a }) => {
+      assert.equal(await table.count(), 2)
+      await collections.drop(a)
+    }),
+  ],
+  aggregate: [thenRename(({ table }) => table.aggregate({ sum: 'price' }))],
+  countBy: [thenRename(({ table }) => table.countBy('price'))],
+  search: [thenRename(({ table }) => table.search([1, 2]), searchable)],
+  hybridSearch: [thenRename(({ table }) => table.hybridSearch([[1, 2]]), searchable)],
+  explain: [thenRename(({ table }) => table.explain({ filter: 'id > 0' }))],
+
+  hashTagOf: 'a backfill reads it only in a cluster with several groups, which the simulator covers',
+  'rebuild.begin': [step(({ collections, a }) => collections.rebuild(a, TABLE, cents, { key: 'cents' }))],
+  'rebuild.freeze': rebuild,
+  'rebuild.switch': rebuild,
+  'rebuild.renew': 'a timer sends it, and it only extends a lease',
+  'rebuild.abort': [
+    step(({ collections, a }) => assert.rejects(collections.rebuild(a, TABLE, () => ({ price: 0.5 })))),
+  ],
+
+  'browse.keys': NOT_IN_DATABASE,
+  'browse.value': NOT_IN_DATABASE,
+  'browse.databases': NOT_IN_DATABASE,
+  'browse.describe': NOT_IN_DATABASE,
+  'browse.rows': NOT_IN_DATABASE,
+  'browse.search': NOT_IN_DATABASE,
+
+  health: [step(({ db }) => db.health())],
+  backup: [{ run: ({ db }) => db.backup(), repeatsIfUnrecorded: true }],
+
+  'snapshots.create': [
+    thenRename(async ({ snapshots, a }) => assert.equal((await snapshots.create(a, 's')).name, 's')),
+  ],
+  'snapshots.list': [thenRename(({ snapshots, a }) => snapshots.list(a))],
+  'snapshots.describe': [thenRename(({ snapshots, a }) => snapshots.describe(a, 's'), snapshot)],
+  'snapshots.drop': [thenRename(({ snapshots, a }) => snapshots.drop(a, 's'), snapshot)],
+  'snapshots.pin': [
+    { ...step(({ snapshots, a }) => snapshots.pin(a, 's'), snapshot), repeatsIfUnrecorded: true },
+  ],
+  'snapshots.unpin': [
+    {
+      ...step(async ({ snapshots, a }) => snapshots.unpin(await snapshots.pin(a, 's')), snapshot),
+      repeatsIfUnrecorded: true,
+    },
+  ],
+  'snapshots.startRestore': restore,
+  'snapshots.job': restore,
+  'snapshots.jobs': [step(({ snapshots }) => snapshots.jobs())],
+  'snapshots.cancel': [
+    step(async ({ snapshots, collections, a, c }) => {
+      // The job may complete first.
+      await Promise.allSettled([
+        snapshots.cancel(await snapshots.startRestore({ collection: a, snapshot: 's' }, c)),
+      ])
+      await collections.drop(c)
+    }, snapshot),
+  ],
+  'snapshots.collectGarbage': [step(({ snapshots }) => snapshots.collectGarbage())],
+}
