@@ -29,7 +29,12 @@ export type FieldStep =
   | { readonly kind: 'apply'; readonly serial: number; readonly id: number; readonly isPartial: boolean }
   | { readonly kind: 'get'; readonly id: number }
   | { readonly kind: 'dump' }
-  | { readonly kind: 'count' | 'default'; readonly field: number; readonly value: Cell }
+  | {
+      readonly kind: 'count' | 'default'
+      readonly field: number
+      readonly value: Cell
+      readonly keepNulls?: boolean
+    }
   | { readonly kind: 'drop' | 'optional' | 'declare' | 'check' | 'publish'; readonly field: number }
 
 export function fieldModel(initial: FieldTable): Model<FieldTable, FieldStep, unknown> {
@@ -91,7 +96,8 @@ function changeField(
       return changed({ isDropped: true, nulls: 'accepted', fallback: null }, () => null)
     case 'default':
       if (field.fallback !== undefined) return changed({ fallback: step.value })
-      return step.value === null ? state : changed({ fallback: step.value }, (cell) => cell ?? step.value)
+      if (step.value === null) return state
+      return changed({ fallback: step.value }, (cell) => (step.keepNulls ? cell : (cell ?? step.value)))
     case 'declare':
       return field.nulls === 'accepted' ? changed({ nulls: 'pending' }) : null
     case 'check': {

@@ -113,8 +113,9 @@ export class FieldRounds {
     }
     if (kind === 'default') {
       const value = random.pick([null, ...VALUES])
-      await collections.alterField(this.#name, name, { default: value })
-      return [[{ kind, field, value }]]
+      const keepNulls = value === VALUES[0]
+      await collections.alterField(this.#name, name, { default: value, keepNulls })
+      return [[{ kind, field, value, keepNulls }]]
     }
     const optional = this.#state.fields[field]?.nulls === 'refused'
     const isAccepted =

@@ -21,6 +21,13 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     'segment.changeSchema(schema, [])',
   ),
   bug(
+    'fields-kept-nulls-filled',
+    'a default with keepNulls changes no existing row',
+    'src/collections/catalog/change-fields.ts',
+    '!keepsNulls && ',
+    '',
+  ),
+  bug(
     'fields-required-unvalidated',
     'a field becomes required only if no row has a null',
     'src/server/collections/service/alter-fields.ts',

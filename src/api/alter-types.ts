@@ -35,7 +35,7 @@ export interface SchemaChanges {
   renameField(name: string, from: string, to: string): Promise<void>
   /**
    * Sets a field's default, or removes it with null, and then makes the field optional or required. Existing rows without a value
-   * read the field's first default.
+   * read the field's first default, unless it is set with `keepNulls`.
    *
    * @example
    * await db.collections.alterField('notes', 'tags', { default: [], optional: false })
@@ -44,10 +44,10 @@ export interface SchemaChanges {
   alterField(
     name: string,
     field: string,
-    changes: { readonly optional?: boolean; readonly default?: unknown },
+    changes: { readonly optional?: boolean; readonly default?: unknown; readonly keepNulls?: boolean },
   ): Promise<void>
   /**
-   * Makes each row expire at the time in a date field. Null turns expiry off.
+   * Makes each row expire at the time in a date field. Null turns expiry off. Rows that have already expired stay deleted.
    *
    * @example
    * await db.collections.setExpiry('sessions', 'expiresAt')

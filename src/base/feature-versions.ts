@@ -124,4 +124,8 @@ export const FEATURE_VERSIONS = {
   consistentCuts: 8,
   /** The digests of the statement executor, read guards without their predicates, and batches of reads. */
   executor: 8,
+  /** Lookups of the expired rows of a released collection. */
+  expiredLookup: 8,
+  /** A first default that leaves existing nulls unchanged. */
+  keptNulls: 8,
 } as const

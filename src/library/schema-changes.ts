@@ -15,8 +15,10 @@ export function isPermanent(options: unknown): boolean {
 
 export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
   return {
-    addField: async (name, field, type, options = {}) =>
-      transport.call('addField', name, field, type, toPlainData(options, 'a default')),
+    async addField(name, field, type, options = {}) {
+      const warning = await transport.call('addField', name, field, type, toPlainData(options, 'a default'))
+      if (typeof warning === 'string') transport.policy.warnOnce(warning)
+    },
     async dropField(name, field) {
       const existed = (await transport.call('dropField', name, field)) as boolean | undefined
       if (existed === false)
@@ -27,6 +29,18 @@ export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
     renameField: (name, from, to) => transport.call('renameField', name, from, to),
     alterField: async (name, field, changes) =>
       transport.call('alterField', name, field, toPlainData(changes, 'a default')),
-    setExpiry: (name, field) => transport.call('setExpiry', name, field),
+    async setExpiry(name, field, extra?: unknown) {
+      if (field !== null) refuseLifetime(field, extra)
+      await transport.call('setExpiry', name, field)
+    },
   }
+}
+
+/** Every handle refuses what may be a lifetime, such as `{ expireAfterSeconds: 3600 }`: ignoring it would delete live rows. */
+function refuseLifetime(field: string, extra: unknown): void {
+  const { signal: _signal, ...options } = isPlainObject(extra) ? extra : { signal: null, extra }
+  if (Object.values(options).some(Boolean))
+    throw invalidArgument(
+      `setExpiry() takes no lifetime or options: each row would expire at the time in '${field}'. Store the expiry time in a date field, and name that field`,
+    )
 }

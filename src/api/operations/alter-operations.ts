@@ -4,7 +4,7 @@
  */
 
 import { type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
-import { EXPIRY_FIELD_PROPERTY } from '../../collections/catalog/row-life.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../collections/catalog/row-life.ts'
 import { nearNames } from '../../collections/filter/filter-error.ts'
 import { checkFieldName } from '../../collections/request/schema-rules.ts'
 import {
@@ -28,10 +28,11 @@ import {
   type Action,
   type Call,
   describedCollection,
-  nameOf,
+  newestVersion,
   type OfCollection,
 } from '../../server/collections/service/call.ts'
 import { addField, checkSchemaProperties } from '../../server/collections/service/define-collections.ts'
+import { changeExpiry } from '../../server/collections/service/end-expiry.ts'
 import type { SchemaChanges } from '../alter-types.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { declaredType, parseSchema, type SchemaField } from '../field-types.ts'
@@ -49,7 +50,9 @@ export type FieldHistory = {
   readonly shardBy?: string | undefined
 }
 
-export type AlterOperations = Omit<SchemaChanges, 'dropField'> & {
+export type AlterOperations = Omit<SchemaChanges, 'addField' | 'dropField'> & {
+  /** Resolves with a warning if the field exists and differs. */
+  addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
   /** Resolves with false if the collection never had the field. */
   dropField(name: string, field: string): Promise<boolean>
   fieldHistory(name: string): Promise<FieldHistory>
@@ -75,9 +78,12 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         altering('ChangeField', (call, found) => renameField(call, found, checked(from), checked(to))),
       ),
     alterField(name, field, changes) {
-      checkOptions('alterField()', changes, ['optional', 'default'])
-      if (changes.optional !== undefined && typeof changes.optional !== 'boolean')
-        throw invalidArgument('optional must be a boolean')
+      checkOptions('alterField()', changes, ['optional', 'default', 'keepNulls'])
+      for (const flag of ['optional', 'keepNulls'] as const)
+        if (changes[flag] !== undefined && typeof changes[flag] !== 'boolean')
+          throw invalidArgument(`${flag} must be a boolean`)
+      if (changes.keepNulls === true && changes.default === undefined)
+        throw invalidArgument('keepNulls requires a default')
       return caller.run(
         'AlterCollectionField',
         name,
@@ -88,8 +94,8 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
       caller.run(
         'AlterCollection',
         name,
-        authorized('Delete', (call, target) =>
-          setExpiry(call, target, field === null ? null : checked(field)),
+        authorized('Delete', async (call, target) =>
+          setExpiry(call, await describedCollection(call, target), field === null ? null : checked(field)),
         ),
       ),
     async fieldHistory(name) {
@@ -135,7 +141,7 @@ function resolve({ name: collection, schema }: Collection, name: string): Field 
 }
 
 /** Has no effect if the collection has the field with the same type. */
-export function addColumn(caller: ServiceClient, name: string, field: Field): Promise<void> {
+export function addColumn(caller: ServiceClient, name: string, field: Field): Promise<string | undefined> {
   return caller.run('AddCollectionField', name, async (call, target) => {
     const refusal = (reason: string): Error =>
       invalidArgument(`cannot add field '${field.name}' to '${name}': ${reason}`)
@@ -145,7 +151,7 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
       throw refusal(
         `it is a former name of field '${found.name}'; choose another, or declare both in collections.rebuild()`,
       )
-    if (found !== null && hasSameType(found, field)) return
+    if (found !== null && hasSameType(found, field)) return ignoredChanges(name, found, field)
     if (found !== null)
       throw refusal(`it exists as '${declaredType(found)}'; collections.rebuild() changes a type`)
     if (dynamicFieldOf(schema) !== null)
@@ -153,7 +159,17 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
     if (!isOptional(field))
       throw refusal('existing rows have no value, so it must be optional or have a default')
     await addField(call, target, withStringLimit(field, call.clusterVersion()))
+    return undefined
   })
+}
+
+function ignoredChanges(name: string, found: Field, { defaultValue, isNullable }: Field): string | undefined {
+  const changes = [
+    ...(defaultValue === null || defaultValue === found.defaultValue ? [] : ['default: value']),
+    ...(isNullable === found.isNullable ? [] : [`optional: ${isNullable}`]),
+  ].join(', ')
+  if (changes === '') return undefined
+  return `addField() did not change the existing field '${found.name}'; call collections.alterField('${name}', '${found.name}', { ${changes} })`
 }
 
 export function hasSameType(left: Field, right: Field): boolean {
@@ -173,6 +189,7 @@ async function dropField(call: Call, collection: Collection, name: string): Prom
     throw invalidArgument(
       `'${name}' is a former name of field '${field.name}', whose values dropField() would erase`,
     )
+  if (field !== null && field === expiryFieldOf(collection)) await setExpiry(call, collection, null)
   if (field !== null) await alterSchema(call, collection, { kind: 'drop', field: field.id })
   await requestErasure(call, collection)
   return true
@@ -201,6 +218,7 @@ async function alterField(
           kind: 'default',
           field: field.id,
           value: encodeDefault(field, changes.default),
+          ...(changes.keepNulls === true && { keepsNulls: true }),
         })
   if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
   if (changes.optional === false)
@@ -208,19 +226,16 @@ async function alterField(
 }
 
 /** An empty property records that expiry was turned off, so that `create()` does not restore it. */
-async function setExpiry(call: Call, target: OfCollection, name: string | null): Promise<void> {
-  const collection = await describedCollection(call, target)
+async function setExpiry(call: Call, collection: Collection, name: string | null): Promise<void> {
   const field = name === null ? null : resolve(collection, name)
   if (name !== null && field === null) return
   if (field !== null && field.type !== DataType.timestamptz)
     throw invalidArgument(`rows expire by a date field, but '${name}' is '${declaredType(field)}'`)
   const set = { [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
   checkSchemaProperties(call, collection.schema, set)
-  await call.catalog.change({
-    kind: 'alterCollection',
-    ...nameOf(call, target),
-    set,
-    remove: [],
-    description: null,
+  await changeExpiry(call, collection, { ...collection.properties, ...set }, () => {
+    const { database, name: current } = newestVersion(call, collection)
+    const target = { database, collection: current }
+    return call.catalog.change({ kind: 'alterCollection', ...target, set, remove: [], description: null })
   })
 }

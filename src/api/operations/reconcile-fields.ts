@@ -3,6 +3,7 @@
  * migration has caused is a warning, so that the previous deployment of an application still starts, and undoes nothing.
  */
 
+import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../collections/catalog/row-life.ts'
 import {
@@ -16,6 +17,8 @@ import {
 } from '../../collections/schema.ts'
 import { declaredSchema } from '../../collections/sharding.ts'
 import { isOptional } from '../../collections/values/spread-column.ts'
+import { countNulls } from '../../server/collections/service/alter-fields.ts'
+import { callerRights, describedCollection } from '../../server/collections/service/call.ts'
 import { declaredType } from '../field-types.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { addColumn, alterOperations, hasSameType } from './alter-operations.ts'
@@ -51,12 +54,35 @@ export async function reconcileFields(
         compare(name, current, field, declared)
       })
     else if (existing !== null && lacksDefault(existing, field))
-      await alterOperations(caller).alterField(name, field.name, { default: defaults[field.name] })
+      warnings.push(...(await addDefault(caller, name, existing, defaults[field.name])))
   }
   return [
     ...warnings,
     ...undeclaredFields(name, schema, definition),
     ...(await reconcileExpiry(caller, name, found, definition)),
+  ]
+}
+
+/** Resolves with a warning if the default replaces nulls. It has no count if the caller cannot query the rows now. */
+async function addDefault(
+  caller: ServiceClient,
+  name: string,
+  field: Field,
+  value: unknown,
+): Promise<string[]> {
+  const count = await caller.run('DescribeCollection', name, async (call, target) => {
+    if (!field.isNullable) return 0
+    const found = await describedCollection(call, target)
+    if (found.loaded === null || !callerRights(call).allows('Query', found.database, found.name)) return null
+    return countNulls(call, found, field).catch((error: unknown) => {
+      if (error instanceof StorageError) return null
+      throw error
+    })
+  })
+  await alterOperations(caller).alterField(name, field.name, { default: value })
+  if (count === 0) return []
+  return [
+    `the new default of field '${field.name}' of collection '${name}' replaced null in ${count === null ? 'any existing row' : `${count} of the rows`}; to keep nulls, call collections.alterField('${name}', '${field.name}', { default: value, keepNulls: true }) before create()`,
   ]
 }
 

@@ -97,7 +97,7 @@ function changeField(collection: Collection, field: Field, change: FieldChange):
     case 'rename':
       return renameField(collection, field, change.to)
     case 'default':
-      return setDefault(collection, field, change.value)
+      return setDefault(collection, field, change.value, change.keepsNulls)
     case 'optional':
       if (acceptsNull(field)) return collection
       return withField(collection, { ...settled, ...history, isNullable: true, hasChangedNullability: true })
@@ -128,11 +128,17 @@ function historyOf(
   }
 }
 
-function setDefault(collection: Collection, field: Field, value: ScalarValue | null): Collection | string {
+function setDefault(
+  collection: Collection,
+  field: Field,
+  value: ScalarValue | null,
+  keepsNulls = false,
+): Collection | string {
   if (value === field.defaultValue) return collection
-  const fillsNulls = field.isNullable && field.defaultValue === null && field.backfill === undefined
+  const fillsNulls =
+    !keepsNulls && field.isNullable && field.defaultValue === null && field.backfill === undefined
   if (fillsNulls && constraintsOf(collection).unique.some(({ fields }) => fields.includes(field.id)))
-    return 'a default could give existing rows equal values in a unique constraint; make the field required first'
+    return 'a default could give existing rows equal values in a unique constraint; make the field required first, or set keepNulls'
   const backfill = fillsNulls
     ? { value, revision: nextRevision(collection) }
     : withDefault(field.defaultValue).backfill

@@ -45,7 +45,7 @@ export type RemovedIndex = { readonly isUnique: boolean; readonly columns: reado
 export type FieldChange = { readonly field: number } & (
   | { readonly kind: 'drop' | 'optional' | 'require' }
   | { readonly kind: 'rename'; readonly to: string }
-  | { readonly kind: 'default'; readonly value: ScalarValue | null }
+  | { readonly kind: 'default'; readonly value: ScalarValue | null; readonly keepsNulls?: true }
   /** Ends the `require` that set `requiredSince` to `since`. */
   | { readonly kind: 'validate' | 'abandon'; readonly since: number }
 )

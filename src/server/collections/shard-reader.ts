@@ -237,7 +237,9 @@ export class ShardReader {
     const { lifeSeconds, expiryField, schema } = feed.definition
     if ((request.schemaRevision ?? 0) > (schema.revision ?? 0)) return null
     const asked =
-      expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
+      expiryField === undefined || request.expiredBy !== undefined
+        ? request
+        : { ...request, expiry: { field: expiryField.id, nowMs } }
     const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)
     if (reply.plan !== undefined && request.explain === undefined) {
       // Remove the plan, which a gateway before release 0.5 could not decode.

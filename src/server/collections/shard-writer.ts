@@ -132,6 +132,6 @@ function encodedBytes(writes: readonly ShardWrite[]): number {
   return batches.reduce((sum, batch) => sum + ('rows' in batch ? rowsBytes(batch.rows) : 0), 0)
 }
 
-function isFinal(outcome: GuardedOutcome): outcome is ShardResult {
+export function isFinal(outcome: GuardedOutcome): outcome is ShardResult {
   return outcome.kind !== 'conflict' && outcome.kind !== 'reserved' && outcome.kind !== 'outdated'
 }

@@ -5,7 +5,12 @@
  * Failure model: null means that this node cannot read the shard now. A failed engine read rejects.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+  fieldWithId,
+} from '../../collections/catalog/collections.ts'
 import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
 import {
   decodeStoredBatch,
@@ -115,7 +120,9 @@ export class StoredCounts {
     end: number,
   ): Promise<ViewReply | null> {
     const { views, clock } = this.#sources
-    const expiryField = expiryFieldOf(collection)
+    const { expiredBy } = question
+    const expiryField =
+      expiredBy === undefined ? expiryFieldOf(collection) : fieldWithId(collection, expiredBy)
     const fields = [primaryKeyOf(collection.schema), ...(expiryField === null ? [] : [expiryField])]
     const kept = [SECONDS_FIELD, REVISION_FIELD, ...fields.map(({ id }) => id)]
     const prefix = shardPrefix(shard)
@@ -135,7 +142,8 @@ export class StoredCounts {
         isMore = !page.isLast
       }
       const nowMs = clock.wallMs()
-      const expiry = expiryField === null ? {} : { expiry: { field: expiryField.id, nowMs } }
+      const expiry =
+        expiryField === null || expiredBy !== undefined ? {} : { expiry: { field: expiryField.id, nowMs } }
       const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
       return await views.ask(
         TEMPORARY_VIEW,

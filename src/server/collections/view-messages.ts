@@ -84,6 +84,8 @@ export type ViewRequest = RowsQuestion & {
   readonly expiry?: Expiry
   /** Only this node serves the read, and it declines after a few steps. */
   readonly isBrief?: true
+  /** Includes expired rows, and lets an `isStored` expression refer to this field. Nodes before release 0.8 ignore it. */
+  readonly expiredBy?: number
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
   /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */

@@ -102,7 +102,8 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   dropIndex: 1,
   alterIndex: 1,
   constrain: FEATURE_VERSIONS.transactions,
-  changeSchema: FEATURE_VERSIONS.schemaChanges,
+  changeSchema: ({ change }) =>
+    'keepsNulls' in change ? FEATURE_VERSIONS.keptNulls : FEATURE_VERSIONS.schemaChanges,
   load: 1,
   release: 1,
   allocateRowIds: 1,

@@ -22,13 +22,14 @@ import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
+import type { RowChoice } from '../view-messages.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 2_000
 /** A shard in which no row expires within one of these times is not visited for that long, unless it changes. */
 const HORIZONS_MS = [3_600_000, 60_000, 0]
-const BATCH_ROWS = 16_384
+export const EXPIRY_BATCH_ROWS = 16_384
 const REACH_MS = 1_000
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
 
@@ -98,7 +99,7 @@ export class FieldExpiry {
     const plan = async (): Promise<ShardWrite> => {
       const unchangedSince = await reader.nextSequence(feed.shard)
       const isCurrent = await feed.reached(unchangedSince, REACH_MS)
-      const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, BATCH_ROWS) : NO_ROWS
+      const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, EXPIRY_BATCH_ROWS) : NO_ROWS
       count = rows.count
       return {
         shard: feed.shard,
@@ -106,17 +107,21 @@ export class FieldExpiry {
         guards: { keyField, unchangedSince, ...(revision > 0 && { constraintRevision: revision }) },
       }
     }
-    for (let isMore = true; isMore; isMore = count === BATCH_ROWS) {
+    for (let isMore = true; isMore; isMore = count === EXPIRY_BATCH_ROWS) {
       const write = await plan()
       if (count > 0) await writer.apply([write], () => {}, plan)
     }
   }
 
-  async #expiredKeys(feed: ShardFeed, { name }: Field, nowMs: number, limit: number): Promise<Rows> {
+  async #expiredKeys(feed: ShardFeed, field: Field, nowMs: number, limit: number): Promise<Rows> {
     if (this.#isStopped || !feed.isLoaded) return NO_ROWS
-    const values = new Map([['now', Math.floor(nowMs) * 1_000]])
-    const choice = { expression: `${name} <= {now}`, values, partitions: null }
+    const choice = expiredChoice(field, nowMs)
     const reply = await this.#sources.views.ask(feed.shard, { kind: 'query', choice, fields: [], limit }, 0)
     return reply.kind === 'rows' ? reply.rows : NO_ROWS
   }
+}
+
+export function expiredChoice({ name }: Field, nowMs: number): RowChoice {
+  const values = new Map([['now', Math.floor(nowMs) * 1_000]])
+  return { expression: `${name} <= {now}`, values, partitions: null }
 }

@@ -22,6 +22,7 @@ import {
   requireVersion3,
 } from '../service/call.ts'
 import { checkSchemaProperties, fieldAddition } from '../service/define-collections.ts'
+import { changeExpiry } from '../service/end-expiry.ts'
 import { change, type Method } from './method.ts'
 import { refuseUniqueChange, withUniqueProperty } from './unique-index.ts'
 
@@ -40,9 +41,8 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
   checkSchemaProperties(call, schema, set)
   const described = withUniqueProperty(collection)
   refuseUniqueChange(described, withProperties(described, set, request.delete_keys))
-  if (
-    withProperties(properties, set, request.delete_keys)[HASH_TAG_PROPERTY] !== properties[HASH_TAG_PROPERTY]
-  )
+  const altered = withProperties(properties, set, request.delete_keys)
+  if (altered[HASH_TAG_PROPERTY] !== properties[HASH_TAG_PROPERTY])
     throw new RequestError(
       'parameterInvalid',
       `${HASH_TAG_PROPERTY} is fixed when a collection is created; copy the rows into a new collection to change it`,
@@ -58,14 +58,16 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
       )
     await change(call, { ...fieldAddition(call, makeDynamicField(0)), ...name })
   }
-  return change(call, {
-    kind: 'alterCollection',
-    ...name,
-    set,
-    remove: request.delete_keys,
-    description,
-    ...consistency,
-  })
+  return changeExpiry(call, collection, altered, () =>
+    change(call, {
+      kind: 'alterCollection',
+      ...name,
+      set,
+      remove: request.delete_keys,
+      description,
+      ...consistency,
+    }),
+  )
 }
 
 /** Validates and decodes the properties of a collection or a database. */

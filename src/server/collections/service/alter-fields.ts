@@ -99,7 +99,7 @@ export async function requireField(call: Call, found: Collection, field: Field):
     throw refusal('a concurrent call has changed it; try again')
 }
 
-async function countNulls(call: Call, collection: Collection, { name }: Field): Promise<number> {
+export async function countNulls(call: Call, collection: Collection, { name }: Field): Promise<number> {
   const filter = everyRow(tableOf(collection), `${name} is null`)
   const stores = shardNumbers(collection).map(
     (number) => new GatewayStore(attemptOn(call, collection, number)),

@@ -101,7 +101,7 @@ export class GatewayStore implements RowStore {
 
   /** In a collection that is not loaded, the filter and the result have only the primary key. */
   rowsMatching({ filter, fields, limit, orderBy }: RowQuery): Promise<Rows> {
-    return this.#askForRows({
+    return this.askForRows({
       kind: 'query',
       choice: toChoice(filter),
       limit,
@@ -125,7 +125,7 @@ export class GatewayStore implements RowStore {
     const { table } = this
     const found = new Map<Key, RowVersion | null>(keys.map((key) => [key, null]))
     const parts = table.isLoaded
-      ? [await this.#askForRows({ kind: 'keys', keys: toColumn(table.key, keys as Key[]), fields })]
+      ? [await this.askForRows({ kind: 'keys', keys: toColumn(table.key, keys as Key[]), fields })]
       : await this.rowsListed(table.key, keys)
     for (const rows of parts) {
       const block = toBlock(rows)
@@ -142,7 +142,7 @@ export class GatewayStore implements RowStore {
     return found
   }
 
-  async #askForRows(request: RowsRequest): Promise<Rows> {
+  async askForRows(request: RowsRequest): Promise<Rows> {
     const reply = await this.#ask(request)
     assert(reply.kind === 'rows')
     requireFields(reply.rows, request.fields)

@@ -1,0 +1,175 @@
+/** A change of expiry revives no row and deletes no live one, and a default replaces no null silently. */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import type { Collections } from '../../../src/api/api.ts'
+import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
+import { FieldExpiry } from '../../../src/server/collections/compaction/field-expiry.ts'
+import type { SimCluster } from '../../cluster/sim-cluster.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const SCENARIO = { seed: 'expiry', nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } }
+const EXPIRING = {
+  schema: { email: 'string', until: 'date?', other: 'date?' },
+  unique: ['email'],
+  expiryField: 'until',
+} as const
+const PAST = new Date(0)
+
+function alter({ nodes }: SimCluster, change: object): Promise<unknown> {
+  const { milvus } = nodes[0]?.running ?? assert.fail('the node is not running')
+  return milvus.execute('AlterCollection', {
+    db_name: '',
+    collection_name: 'rows',
+    properties: [],
+    delete_keys: [],
+    ...change,
+  })
+}
+
+async function idsIn(collections: Collections): Promise<unknown[]> {
+  return (await collections.get('rows').query({ limit: 99, orderBy: { id: 'asc' } })).map(({ id }) => id)
+}
+
+/** Wraps the next change of the catalog. */
+function aroundChange(
+  { mock }: TestContext,
+  wrap: <Result>(change: () => Promise<Result>) => Promise<Result>,
+): void {
+  mock.method(CollectionCatalog.prototype, 'change').mock.mockImplementationOnce(async function (
+    this: CollectionCatalog,
+    ...args
+  ) {
+    await Promise.resolve()
+    return wrap(() => this.change(...args))
+  })
+}
+
+const ENDS: Record<string, (collections: Collections, cluster: SimCluster) => Promise<unknown>> = {
+  'setExpiry(null)': (collections) => collections.setExpiry('rows', null),
+  'another expiry field': (collections) => collections.setExpiry('rows', 'other'),
+  'dropField()': (collections) => collections.dropField('rows', 'until'),
+  'the removal of ttl_field': (_, cluster) => alter(cluster, { delete_keys: ['ttl_field'] }),
+}
+
+for (const [name, end] of Object.entries(ENDS))
+  for (const kind of ['loaded', 'released', 'sharded'])
+    test(`${name} revives no row of a ${kind} table`, ({ mock }) => {
+      mock.method(FieldExpiry.prototype, 'start', () => {})
+      return runConnected(SCENARIO, async ({ connect, cluster }) => {
+        const { collections } = await connect()
+        await collections.create('rows', { ...EXPIRING, ...(kind === 'sharded' && { shardBy: 'email' }) })
+        const rows = collections.get('rows')
+        await rows.insert([{ id: 1, email: 'a', until: PAST }])
+        await rows.insert([
+          { id: 2, email: 'a' },
+          { id: 3, email: 'b', until: new Date('2999-01-01') },
+        ])
+        if (kind === 'released') await rows.release()
+        await end(collections, cluster)
+        await rows.load()
+        assert.deepEqual(await idsIn(collections), [2, 3])
+      })
+    })
+
+test('a longer TTL revives no row of a released table', () =>
+  runConnected(SCENARIO, async ({ connect, cluster, wait }) => {
+    const { collections } = await connect()
+    const rows = await collections.create('rows', {})
+    const setTtl = (value: string) =>
+      alter(cluster, { properties: [{ key: 'collection.ttl.seconds', value }] })
+    await setTtl('3')
+    await rows.release()
+    await rows.upsert([{ id: 1 }])
+    await wait(5_000)
+    await rows.upsert([{ id: 2 }])
+    await setTtl('1000')
+    await rows.load()
+    assert.deepEqual(await idsIn(collections), [2])
+  }))
+
+test('the expired rows are deleted before the catalog changes', (t) => {
+  t.mock.method(FieldExpiry.prototype, 'start', () => {})
+  return runConnected(SCENARIO, async ({ connect }) => {
+    const [db, { collections }] = [await connect(), await connect()]
+    const rows = await collections.create('rows', { ...EXPIRING, unique: [] })
+    await rows.insert(Array.from({ length: 40_000 }, (_, id) => ({ id, email: '', until: PAST })))
+    const counts: number[] = []
+    aroundChange(t, (change) => change().finally(async () => counts.push(await rows.count())))
+    await db.collections.setExpiry('rows', null)
+    assert.deepEqual(counts, [0])
+  })
+})
+
+test('a row that expires during the change is deleted, and one that is written after it is kept', (t) => {
+  t.mock.method(FieldExpiry.prototype, 'start', () => {})
+  return runConnected(SCENARIO, async ({ connect, wait }) => {
+    const [db, { collections }] = [await connect(), await connect()]
+    const rows = await collections.create('rows', EXPIRING)
+    const [seconds] = (await db.keys.command('EVAL', "return redis.call('TIME')", 0)) as string[]
+    await rows.insert([{ id: 1, email: 'a', until: new Date(Number(seconds) * 1_000 + 1_500) }])
+    aroundChange(t, async (change) => {
+      await wait(1_600)
+      await rows.insert([{ id: 2, email: 'a' }])
+      const result = await change()
+      await collections.setExpiry('rows', null)
+      await rows.insert([{ id: 3, email: 'b', until: PAST }])
+      return result
+    })
+    await db.collections.setExpiry('rows', null)
+    assert.deepEqual(await idsIn(collections), [2, 3])
+  })
+})
+
+test('setExpiry() refuses a lifetime', () =>
+  runConnected(SCENARIO, async ({ connect }) => {
+    const { collections } = await connect()
+    const rows = await collections.create('rows', { schema: { createdAt: 'date' } })
+    await rows.insert([{ id: 1, createdAt: PAST }])
+    const untyped = collections as { setExpiry(...args: unknown[]): Promise<void> }
+    for (const lifetime of [{ expireAfterSeconds: 3_600 }, 3_600, '1h'])
+      await assert.rejects(untyped.setExpiry('rows', 'createdAt', lifetime), { code: 'parameterInvalid' })
+    assert.equal(await rows.count(), 1)
+    for (const harmless of [{ expireAfterSeconds: 0 }, { signal: new AbortController().signal }, {}, null])
+      await untyped.setExpiry('rows', 'createdAt', harmless)
+    assert.equal(await rows.count(), 0)
+  }))
+
+test('create() warns of the nulls that a new default replaces, and addField() of what it ignores', () =>
+  runConnected(SCENARIO, async ({ connect }) => {
+    const warnings: string[] = []
+    const { collections } = await connect(undefined, { onLog: ({ message }) => warnings.push(message) })
+    const logged = (): string => warnings.splice(0).join('\n')
+    const schema = { seats: 'integer?', full: 'integer?', late: 'integer?' } as const
+    const rows = await collections.create('rows', { schema })
+    await rows.insert([1, 2, 3].map((id) => ({ id, full: 1, seats: id === 1 ? 9 : null })))
+    await collections.create('rows', { schema, defaults: { seats: 5, full: 5 } })
+    assert.match(logged(), /^.*'seats'.* in 2 of the rows.*keepNulls: true.*$/)
+    await rows.release()
+    await collections.create('rows', { schema, defaults: { seats: 5, late: 5 } })
+    assert.match(logged(), /^.*'late'.* in any existing row.*$/)
+
+    await collections.addField('rows', 'seats', 'integer?', { default: 5 })
+    assert.equal(logged(), '')
+    await collections.addField('rows', 'seats', 'integer?', { default: 6 })
+    assert.match(logged(), /'seats'.*alterField.*default: value/)
+    await collections.addField('rows', 'seats', 'integer', { default: 5 })
+    assert.match(logged(), /'seats'.*alterField.*optional: false/)
+  }))
+
+test('a default with keepNulls applies only to new rows', () =>
+  runConnected(SCENARIO, async ({ connect }) => {
+    const { collections } = await connect()
+    const options = { schema: { seats: 'integer?' }, unique: ['seats'] } as const
+    const rows = await collections.create('rows', options)
+    await rows.insert([{ id: 1 }])
+    await rows.insert([{ id: 2 }, { id: 3, seats: 9 }])
+    await collections.alterField('rows', 'seats', { default: 5, keepNulls: true })
+    await collections.create('rows', { ...options, defaults: { seats: 5 } })
+    await rows.insert([{ id: 4 }])
+    await collections.alterField('rows', 'seats', { default: 6 })
+    const seats = async () => (await rows.get([1, 2, 3, 4])).map((row) => row.seats)
+    assert.deepEqual(await seats(), [null, null, 9, 5])
+    await rows.release()
+    await rows.load()
+    assert.deepEqual(await seats(), [null, null, 9, 5])
+  }))

@@ -1,0 +1,151 @@
+/**
+ * Reads hide an expired row only while its expiry rule is in the catalog. A change that ends a rule therefore deletes those rows
+ * (docs/internals/design/schema-changes.md).
+ *
+ * Failure model: a call that fails before the change has deleted only expired rows. One that fails after it keeps the rows that
+ * expired while the change was committed.
+ */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { consecutiveRows, gatherRows } from '../../../collections/gather-rows.ts'
+import { deletionsOf, encodeRecordBatch } from '../../../collections/record-batch.ts'
+import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
+import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { EXPIRY_BATCH_ROWS, expiredChoice } from '../compaction/field-expiry.ts'
+import type { RetryGuards } from '../conflict-loop.ts'
+import { isFinal } from '../shard-writer.ts'
+import { GatewayStore } from '../statements/gateway-store.ts'
+import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
+import { shardNumbers } from '../statements/shard-routing.ts'
+import type { ShardWrite } from '../write-batcher.ts'
+import { type Call, newestVersion } from './call.ts'
+
+/** Each lookup in a released shard reads all its records, so it returns more rows. */
+const RELEASED_BATCH_ROWS = 16 * EXPIRY_BATCH_ROWS
+const LATE_PROPOSALS_MAX = 256
+/** A gateway that stalls for longer must not extend a rule that another call may have ended meanwhile. */
+const CHANGE_MS_MAX = 10_000
+
+/** Runs `change`, which gives the collection these `properties`. */
+export async function changeExpiry<Result>(
+  call: Call,
+  collection: Collection,
+  properties: Properties,
+  change: () => Promise<Result>,
+): Promise<Result> {
+  const field = expiryFieldOf(collection)
+  const canRead = collection.loaded !== null || call.clusterVersion() >= FEATURE_VERSIONS.expiredLookup
+  const endsField = field !== null && field !== expiryFieldOf({ ...collection, properties }) && canRead
+  const sweep = (): Promise<(ShardAttempt | null)[]> =>
+    Promise.all(
+      endsField
+        ? shardNumbers(collection).map((number) => deleteExpired(call, collection, number, field))
+        : [],
+    )
+  // The first pass may take long. The second leaves only the rows that expire during the change.
+  await sweep()
+  const attempts = (await sweep()).filter((attempt) => attempt !== null)
+  const [before, startMs] = [newestVersion(call, collection), call.clock.wallMs()]
+  await deleteAged(call, before, properties, startMs)
+  const result = await change()
+  const endMs = Math.min(newestVersion(call, collection).updatedMs, startMs + CHANGE_MS_MAX)
+  if (endsField) await Promise.all(attempts.map((attempt) => deleteLate(attempt, field, endMs)))
+  await deleteAged(call, before, properties, endMs)
+  return result
+}
+
+/** Deletes the rows that have outlived `collection.ttl.seconds`, if `properties` change it. */
+async function deleteAged(
+  call: Call,
+  collection: Collection,
+  properties: Properties,
+  nowMs: number,
+): Promise<void> {
+  const lifeSeconds = lifeSecondsOf(collection.properties)
+  if (lifeSeconds === null || lifeSeconds === lifeSecondsOf(properties)) return
+  const batch = encodeRecordBatch({ kind: 'expiry', beforeSeconds: expiredBefore(lifeSeconds, nowMs) })
+  const shards = shardNumbers(collection).map((number) => shardId({ collection: collection.id, number }))
+  await Promise.all(shards.map((shard) => call.router.ask(shard, [ShardStep.write, '0', batch], true)))
+}
+
+/** Returns the attempt of its last read. Null if another call has ended the rule, or if a rebuild has frozen the shard. */
+async function deleteExpired(
+  call: Call,
+  collection: Collection,
+  number: number,
+  field: Field,
+): Promise<ShardAttempt | null> {
+  const nowMs = call.clock.wallMs()
+  for (;;) {
+    const batch = await call.writer.conflicts.run<{ attempt: ShardAttempt; rows: Rows } | null>(
+      async (guards) => {
+        const attempt = attemptOn(call, collection, number)
+        // Read the catalog after the sequence, so every row below the sequence was subject to the rule.
+        await attempt.begin()
+        await call.catalog.read()
+        const current = newestVersion(call, collection)
+        if (expiryFieldOf(current)?.id !== field.id || current.stagingId !== undefined)
+          return { result: null }
+        const rows = await expiredRows(attempt, field, nowMs)
+        const outcome = rows.count === 0 ? null : await call.writer.propose(deletionOf(attempt, rows, guards))
+        return outcome === null || isFinal(outcome)
+          ? { result: { attempt, rows } }
+          : { refusal: outcome.kind, shard: attempt.shard }
+      },
+    )
+    if (batch === null || batch.rows.count < EXPIRY_BATCH_ROWS) return batch?.attempt ?? null
+  }
+}
+
+/** A row that was written since `attempt` began may be newer than the change, so it must stay. Bisection isolates its conflict. */
+async function deleteLate(attempt: ShardAttempt, field: Field, endMs: number): Promise<void> {
+  const { writer } = attempt.call
+  const parts = [await expiredRows(attempt, field, endMs, Number.MAX_SAFE_INTEGER)]
+  for (const [at, rows] of parts.entries()) {
+    if (rows.count === 0 || at === LATE_PROPOSALS_MAX) return
+    const hasConflict = await writer.conflicts.run<boolean>(async (guards) => {
+      const { kind } = await writer.propose(deletionOf(attempt, rows, guards))
+      return kind === 'reserved' ? { refusal: kind, shard: attempt.shard } : { result: kind === 'conflict' }
+    })
+    const [all, half] = [consecutiveRows(0, rows.count), rows.count >> 1]
+    if (hasConflict && half > 0)
+      parts.push(gatherRows(rows, all.subarray(0, half)), gatherRows(rows, all.subarray(half)))
+  }
+}
+
+function expiredRows(
+  attempt: ShardAttempt,
+  field: Field,
+  nowMs: number,
+  limit = attempt.collection.loaded === null ? RELEASED_BATCH_ROWS : EXPIRY_BATCH_ROWS,
+): Promise<Rows> {
+  const query = {
+    kind: 'query',
+    choice: expiredChoice(field, nowMs),
+    fields: [],
+    limit,
+    expiredBy: field.id,
+  } as const
+  return new GatewayStore(attempt).askForRows(
+    attempt.collection.loaded === null ? { ...query, isStored: true } : query,
+  )
+}
+
+function deletionOf(
+  { shard, sequence, collection }: ShardAttempt,
+  rows: Rows,
+  more: RetryGuards,
+): ShardWrite {
+  const { revision } = constraintsOf(collection)
+  const guards = { ...more, keyField: primaryKeyOf(collection.schema).id, unchangedSince: sequence as number }
+  return {
+    shard,
+    batches: deletionsOf(rows),
+    guards: { ...guards, ...(revision > 0 && { constraintRevision: revision }) },
+  }
+}
