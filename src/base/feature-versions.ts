@@ -128,4 +128,6 @@ export const FEATURE_VERSIONS = {
   expiredLookup: 8,
   /** A first default that leaves existing nulls unchanged. */
   keptNulls: 8,
+  /** A new collection with the schema history of an exported one. */
+  copiedHistory: 8,
 } as const

@@ -94,6 +94,8 @@ export type Schema = {
 }
 
 export const FIRST_FIELD_ID = 100
+/** The maximum number of fields per collection, excluding the dynamic field. */
+export const FIELDS_MAX = 64
 /** The maximum dimension of a dense vector. The limit for a binary vector is eight times higher. */
 export const DIMENSION_MAX = 32_768
 /** The maximum size of a string, a JSON value or a byte string. */

@@ -12,6 +12,8 @@ import type { KeyValue } from './messages.ts'
 export const SHARD_BY_PROPERTY = 'holdfast.shard_by'
 /** Makes DescribeCollection return a sharded table as it was declared. */
 export const DECLARED_HEADER = 'holdfast-declared'
+/** Makes DescribeCollection add the properties that only a copy needs. */
+export const COPY_HEADER = 'holdfast-copy'
 /** Restricts a Query to the shard with this number. */
 export const SHARD_HEADER = 'holdfast-shard'
 

@@ -94,7 +94,11 @@ test('the expired rows are deleted before the catalog changes', (t) => {
     const rows = await collections.create('rows', { ...EXPIRING, unique: [] })
     await rows.insert(Array.from({ length: 40_000 }, (_, id) => ({ id, email: '', until: PAST })))
     const counts: number[] = []
-    aroundChange(t, (change) => change().finally(async () => counts.push(await rows.count())))
+    aroundChange(t, async (change) => {
+      const result = await change()
+      counts.push(await rows.count())
+      return result
+    })
     await db.collections.setExpiry('rows', null)
     assert.deepEqual(counts, [0])
   })
@@ -172,4 +176,15 @@ test('a default with keepNulls applies only to new rows', () =>
     await rows.release()
     await rows.load()
     assert.deepEqual(await seats(), [null, null, 9, 5])
+  }))
+
+test('cluster version 7 refuses keepNulls, and revives no row of a loaded table', () =>
+  runConnected({ ...SCENARIO, node: { ...SCENARIO.node, holdClusterVersion: 7 } }, async ({ connect }) => {
+    const { collections } = await connect()
+    await (await collections.create('rows', EXPIRING)).insert([{ id: 1, email: 'a', until: PAST }])
+    await assert.rejects(collections.alterField('rows', 'other', { default: PAST, keepNulls: true }), {
+      code: 'clusterVersionTooLow',
+    })
+    await collections.setExpiry('rows', null)
+    assert.deepEqual(await idsIn(collections), [])
   }))

@@ -62,7 +62,13 @@ export async function exportCollection(
     const output = checkOutput(expandHome(flags.to, context.environment), flags, reporter.warn)
     node = await openNode(flags, context, 'milvus', false)
     connection = connectMilvus(node.target, flags.database)
-    const { id: _id, partitions: _partitions, ...definition } = await readDefinition(connection, collection)
+    const {
+      id: _id,
+      createdMs: _createdMs,
+      partitions = [],
+      ...definition
+    } = await readDefinition(connection, collection)
+    if (partitions.length > 1) reporter.warn('the partition of each row is not exported')
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
     const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(

@@ -83,7 +83,9 @@ export async function exportSqlite(
         }
       }
     })
-    reporter.warn('keys and jobs are not exported; to keep them, run holdfast backup create')
+    reporter.warn(
+      'keys and jobs are not exported, nor are users, grants and snapshots; to keep them, run holdfast backup create',
+    )
     context.write(`exported ${sources.length} ${sources.length === 1 ? 'table' : 'tables'} to ${given}\n`)
     return EXIT_OK
   } catch (thrown) {
@@ -121,9 +123,19 @@ async function listSources(
   for (const collection of new Set(
     table.length > 0 ? table : all.filter((name) => !isStagingName(name)).sort(),
   )) {
-    const { id: _id, partitions = [], ...definition } = await readDefinition(connection, collection)
+    const {
+      id: _id,
+      createdMs,
+      partitions = [],
+      ...definition
+    } = await readDefinition(connection, collection)
     if (partitions.length > 1) warn(`${collection}: the partition of each row is not exported`)
-    sources.push({ collection, definition, fields: writableFields(definition.schema).map(fromMilvusField) })
+    sources.push({
+      collection,
+      createdMs,
+      definition,
+      fields: writableFields(definition.schema).map(fromMilvusField),
+    })
   }
   const { db_names } = await connection.call<{ db_names: string[] }>('ListDatabases', {})
   for (const other of db_names)

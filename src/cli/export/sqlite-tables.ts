@@ -15,6 +15,7 @@ import { columnValues, doubleText, floatText, type Value } from './column-values
 /** `fields` are the writable ones. */
 export type ExportSource = {
   readonly collection: string
+  readonly createdMs: number
   readonly definition: Definition
   readonly fields: readonly Field[]
 }
@@ -40,7 +41,7 @@ export class SqliteTables {
   }
 
   /** Creates a table, and returns its name and the function that fills it. */
-  add({ collection, definition, fields }: ExportSource): {
+  add({ collection, createdMs, definition, fields }: ExportSource): {
     readonly table: string
     readonly insert: (rows: Rows) => void
   } {
@@ -55,7 +56,7 @@ export class SqliteTables {
     const id = columns[fields.findIndex(({ isPrimaryKey }) => isPrimaryKey)] as string
     if (shardKey !== undefined) declared.push(`  PRIMARY KEY (${quoteName(shardKey)}, ${quoteName(id)})`)
     this.#file.exec(`CREATE TABLE ${quoteName(table)} (\n${declared.join(',\n')}\n)`)
-    const exported: ExportedTable = { collection, columns, definition }
+    const exported: ExportedTable = { collection, createdMs, columns, definition }
     this.#file.prepare(`INSERT INTO ${EXPORT_TABLE} VALUES (?, ?)`).run(table, JSON.stringify(exported))
     const properties = Object.fromEntries((definition.properties ?? []).map(({ key, value }) => [key, value]))
     const indexes = [

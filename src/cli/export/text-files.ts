@@ -11,15 +11,17 @@ import type { CsvOptions, RowEncoder } from './row-encoder.ts'
 /** Spreadsheets skip white space before the character that starts a formula, and some accept its full-width form. */
 const FORMULA = /^[\t\r]|^\s*[=+\-@＝＋－＠]/
 
-/** A null field is omitted, so that `null` in a JSON field is that JSON value. */
+/** A null field is omitted, so that `null` in a JSON field is that JSON value. Any other field with a default spells out its null. */
 export function createJsonLinesEncoder({ fields }: Schema): RowEncoder {
   return {
     encode(rows) {
       const columns = fields.map((field) => {
         const name = JSON.stringify(field.name)
-        const isAbsent = (value: Value): boolean => value === null || (field.isDynamic && value === '{}')
+        const omitsNull = field.defaultValue === null || field.type === DataType.json
+        const isAbsent = (value: Value): boolean =>
+          (value === null && omitsNull) || (field.isDynamic && value === '{}')
         return columnValues(field, rows).map((value) =>
-          isAbsent(value) ? [] : `${name}:${jsonText(field, value)}`,
+          isAbsent(value) ? [] : `${name}:${value === null ? 'null' : jsonText(field, value)}`,
         )
       })
       const lineOf = (_: unknown, row: number): string =>

@@ -108,7 +108,7 @@ export function connectMilvus({ address, tls, ...login }: NodeTarget, database: 
   return new MilvusConnection({ address, tls, token: milvusTokenOf(login), database })
 }
 
-function isTemporary(error: unknown): boolean {
+export function isTemporary(error: unknown): boolean {
   if (error instanceof MilvusRefusal) return error.status.retriable || UNCERTAIN_WRITE.test(error.message)
   if (!(error instanceof StorageError) || error.name !== 'connectionFailed') return false
   return !PERMANENT_CODES.has((error.cause as { readonly code?: number } | undefined)?.code)

@@ -99,7 +99,11 @@ async function openCollection(
   collection_name: string,
   warn: Reporter['warn'],
 ): Promise<Source> {
-  const { id, ...definition } = await readDefinition(connection, collection_name).catch((cause: unknown) => {
+  const {
+    id,
+    createdMs: _createdMs,
+    ...definition
+  } = await readDefinition(connection, collection_name).catch((cause: unknown) => {
     throw storageError('requestRefused', {
       message: `cannot describe ${collection_name} on the source: ${(cause as Error).message}`,
       hint: 'Check --from, --source-collection and the credentials in MILVUS_TOKEN.',

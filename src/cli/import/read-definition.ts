@@ -1,7 +1,9 @@
 /** Reads everything that defines a collection from a Milvus API, to create its copy. */
 
+import type { SchemaHistory } from '../../collections/catalog/collections.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
-import { DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
+import { HISTORY_PROPERTY } from '../../collections/catalog/schema-history.ts'
+import { COPY_HEADER, DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
@@ -11,13 +13,10 @@ const INDEX_NOT_FOUND = 700
 export async function readDefinition(
   connection: MilvusConnection,
   collection_name: string,
-): Promise<Definition & { readonly id: string }> {
-  const described = await connection.call<Required<Definition> & { collectionID: string }>(
-    'DescribeCollection',
-    { collection_name },
-    'milvus',
-    { [DECLARED_HEADER]: 'true' },
-  )
+): Promise<Definition & { readonly id: string; readonly createdMs: number }> {
+  const described = await connection.call<
+    Required<Definition> & { collectionID: string; created_utc_timestamp: string }
+  >('DescribeCollection', { collection_name }, 'milvus', { [DECLARED_HEADER]: 'true', [COPY_HEADER]: 'true' })
   const { schema, shards_num, consistency_level, num_partitions, properties, collectionID } = described
   const fields = schema.fields.filter(({ is_dynamic }) => !is_dynamic)
   const { partition_names } = await connection.call<{ partition_names: string[] }>('ShowPartitions', {
@@ -30,12 +29,17 @@ export async function readDefinition(
       params: [{ key: 'index_type', value: UNIQUE_PROPERTY }],
     }),
   )
+  const history = properties.find(({ key }) => key === HISTORY_PROPERTY)?.value
+  const aliases = described.aliases.filter((alias) => alias !== collection_name)
   return {
     id: collectionID,
+    createdMs: Number(described.created_utc_timestamp),
     schema: { ...schema, fields },
     shards_num,
     consistency_level,
-    properties: properties.filter(({ key }) => key !== UNIQUE_PROPERTY),
+    properties: properties.filter(({ key }) => key !== UNIQUE_PROPERTY && key !== HISTORY_PROPERTY),
+    ...(history !== undefined && { history: JSON.parse(history) as SchemaHistory }),
+    ...(aliases.length > 0 && { aliases }),
     indexes: [...(await readIndexes(connection, collection_name)), ...unique],
     ...(fields.some(({ is_partition_key }) => is_partition_key)
       ? { num_partitions }

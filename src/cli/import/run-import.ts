@@ -39,6 +39,7 @@ import {
   finishStaging,
   hasCollection,
   listStaging,
+  lostAlias,
   raiseKeyFloor,
 } from './staging.ts'
 import { type Destination, deleteGeneratedRows, writeBatches } from './write-batches.ts'
@@ -168,6 +169,7 @@ async function define(
   )
   const lines = showSchema(definition, flags.collection).map((line) => `  ${line}`)
   reporter.warn([`the schema of ${flags.collection}:`, ...lines].join('\n'))
+  for (const alias of definition.aliases ?? []) reporter.warn(lostAlias(alias, flags.collection))
   const ttl = definition.properties?.find(({ key }) => key === LIFE_PROPERTY)?.value
   if (Number(ttl) > 0)
     reporter.warn(

@@ -1,5 +1,6 @@
 /** The interface of an import source: files, a collection of a Milvus server, or a table of a SQL database. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import type { SchemaHistory } from '../../collections/catalog/collections.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 
 export const BATCH_BYTES = 2 * 1024 * 1024
@@ -20,6 +21,8 @@ export type Definition = {
   readonly num_partitions?: string
   readonly properties?: readonly KeyValue[]
   readonly partitions?: readonly string[]
+  readonly aliases?: readonly string[]
+  readonly history?: SchemaHistory
 }
 
 export type Target = {

@@ -2,7 +2,9 @@
 
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { showText } from '../../base/show-bytes.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
+import { HISTORY_PROPERTY } from '../../collections/catalog/schema-history.ts'
 import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { shardByOf } from '../../milvus/sharded-tables.ts'
@@ -34,7 +36,14 @@ export async function listStaging(connection: MilvusConnection, collection: stri
 export async function createStaging(
   connection: MilvusConnection,
   collection: string,
-  { indexes: _, partitions = [], properties: given = [], ...definition }: Definition,
+  {
+    indexes: _,
+    aliases: _aliases,
+    history,
+    partitions = [],
+    properties: given = [],
+    ...definition
+  }: Definition,
   { warn }: Reporter,
   tag = '',
 ): Promise<string> {
@@ -44,6 +53,7 @@ export async function createStaging(
   const unique = given.find(({ key }) => key === UNIQUE_PROPERTY)
   if (unique) warn(`the unique constraints on ${unique.value} are not restored; add them with createIndex()`)
   const properties = given.filter((property) => property !== unique)
+  if (history !== undefined) properties.push({ key: HISTORY_PROPERTY, value: JSON.stringify(history) })
   const create = (fields: typeof schema.fields): Promise<unknown> =>
     connection.call('CreateCollection', {
       ...definition,
@@ -59,6 +69,7 @@ export async function createStaging(
     warn(`strings are limited to ${SHORT_STRING_BYTES_MAX} bytes, because the cluster is not upgraded`)
   })
   if (shardByOf({ properties }) !== undefined) await requireSharded(connection, collection_name)
+  if (history !== undefined) await reportIgnoredHistory(connection, collection_name, warn)
   try {
     for (const partition_name of partitions)
       await connection.retry('CreatePartition', { collection_name, partition_name })
@@ -75,6 +86,26 @@ async function requireSharded(connection: MilvusConnection, collection_name: str
     return
   await connection.retry('DropCollection', { collection_name })
   throw invalidInput('the node does not support sharded tables', 'Upgrade the cluster.')
+}
+
+/** A cluster below version 8 only stores the property. */
+async function reportIgnoredHistory(
+  connection: MilvusConnection,
+  collection_name: string,
+  warn: Reporter['warn'],
+): Promise<void> {
+  const { properties = [] } = await connection.retry<Definition>('DescribeCollection', { collection_name })
+  if (!properties.some(({ key }) => key === HISTORY_PROPERTY)) return
+  await connection.retry('AlterCollection', { collection_name, delete_keys: [HISTORY_PROPERTY] })
+  warn(
+    'not copied: former field names and the record of schema changes, rebuilds and unfinished migration steps, which need cluster version 8',
+  )
+}
+
+export function lostAlias(alias: string, collection: string): string {
+  return showText(
+    `not copied: the alias ${alias}; to add it, call collections.setAlias('${alias}', '${collection}')`,
+  )
 }
 
 function withShortStrings({ key, value }: KeyValue): KeyValue {

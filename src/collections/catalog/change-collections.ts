@@ -5,7 +5,7 @@
 
 import { serialOf } from '../../base/buckets.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import { DataType, FIRST_FIELD_ID, type Field, fieldNamed, withDefault } from '../schema.ts'
+import { DataType, FIELDS_MAX, FIRST_FIELD_ID, type Field, fieldNamed, withDefault } from '../schema.ts'
 import { refuseAnotherCollection } from './catalog-limits.ts'
 import { type CollectionsChange, type Outcome, put, type Refusal, refuse, withProperties } from './change.ts'
 import { changeSchema } from './change-fields.ts'
@@ -23,10 +23,9 @@ import {
 import { changeConstraints } from './constraints.ts'
 import { allocateCollectionId } from './hash-tag.ts'
 import { refuseLife } from './row-life.ts'
+import { withSchemaHistory } from './schema-history.ts'
 
 const DATABASES_MAX = 64
-/** The maximum number of fields per collection, excluding the dynamic field. */
-export const FIELDS_MAX = 64
 
 export function changeCollections(
   collections: Collections,
@@ -228,7 +227,10 @@ function createCollection(
     collections: {
       ...collections,
       nextId: serialOf(id) + 1 + partitions.length,
-      collections: [...collections.collections, created],
+      collections: [
+        ...collections.collections,
+        change.history ? withSchemaHistory(created, change.history) : created,
+      ],
     },
   }
 }

@@ -3,7 +3,14 @@
  * identified by their client-visible names.
  */
 import type { Field } from '../schema.ts'
-import type { Collection, Collections, ConstraintChange, Properties, SchemaChange } from './collections.ts'
+import type {
+  Collection,
+  Collections,
+  ConstraintChange,
+  Properties,
+  SchemaChange,
+  SchemaHistory,
+} from './collections.ts'
 
 type OfCollection = { readonly database: string; readonly collection: string }
 
@@ -21,6 +28,7 @@ export type Creation = OfCollection & {
   readonly partitionCount: number
   /** The slot that the collection's shard must have (hash-tag.ts). */
   readonly slot?: number
+  readonly history?: SchemaHistory
   readonly request: string
 }
 

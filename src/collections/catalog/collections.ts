@@ -52,6 +52,15 @@ export type FieldChange = { readonly field: number } & (
 
 export type SchemaChange = FieldChange | { readonly kind: 'removeIndex'; readonly index: RemovedIndex }
 
+/** See schema-history.ts. */
+export type SchemaHistory = Partial<Pick<Collection, 'removedIndexes' | 'rebuildKeys' | 'createdMs'>> & {
+  readonly fields?: readonly (Pick<Field, 'name' | 'formerNames'> & {
+    readonly hasChangedNullability?: boolean
+    readonly hadDefault?: boolean
+  })[]
+  readonly dropped?: readonly string[]
+}
+
 export type Collection = {
   /** Never reused, so that the shard ids of different collections cannot collide. */
   readonly id: number

@@ -4,13 +4,13 @@
  * Failure model: a violation is a `RequestError` that says what to change.
  */
 
-import { FIELDS_MAX } from '../catalog/change-collections.ts'
 import {
   ANALYZER_REVISION_MAX,
   type AnalyzerRevision,
   DataType,
   DYNAMIC_FIELD_NAME,
   FIELD_NAME,
+  FIELDS_MAX,
   type Field,
   isVector,
   SHORT_STRING_BYTES_MAX,

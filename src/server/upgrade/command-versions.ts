@@ -80,8 +80,12 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   createDatabase: 1,
   dropDatabase: 1,
   alterDatabase: 1,
-  createCollection: ({ fields, slot }) =>
-    Math.max(fieldsVersion(fields), slot === undefined ? 1 : FEATURE_VERSIONS.hashTags),
+  createCollection: ({ fields, slot, history }) =>
+    Math.max(
+      history === undefined ? 1 : FEATURE_VERSIONS.copiedHistory,
+      fieldsVersion(fields),
+      slot === undefined ? 1 : FEATURE_VERSIONS.hashTags,
+    ),
   dropCollection: 1,
   renameCollection: ({ keepsAlias, receipt }) =>
     keepsAlias === undefined && receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges,

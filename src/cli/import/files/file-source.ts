@@ -87,7 +87,10 @@ export async function openFiles(
   const partitions = partition === undefined ? [] : [partition]
   return {
     identity: JSON.stringify([paths.map((path) => resolve(path)), partition]),
-    version: JSON.stringify([files.map(({ path, ...rest }) => [resolve(path), rest]), settings]),
+    version: JSON.stringify([
+      files.map(({ path, exportedFields: _fields, ...rest }) => [resolve(path), rest]),
+      settings,
+    ]),
     requiresNewCollection: false,
     define: async (onProgress, isOlderCluster = false) => {
       if (manifest?.definition !== undefined && !isReshaped)
@@ -147,7 +150,7 @@ async function openInput(
   { options, target, notify }: Reading,
 ): Promise<{ reader: FileReader; rules: MappingRules }> {
   await verifyChecksum(file)
-  const { isExport = false, escapesFormulas = false } = file
+  const { isExport = false, exportedFields, escapesFormulas = false } = file
   const fields = writableFields(target.schema)
   const isFieldName = (column: string): boolean => {
     const name = renameColumn(column, [], options)
@@ -162,6 +165,7 @@ async function openInput(
   const rules = {
     ...(await mappingRules(target, options, reader)),
     isExport,
+    exportedFields,
     escapesFormulas,
     notify,
   }

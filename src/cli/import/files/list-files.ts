@@ -24,6 +24,7 @@ export type InputFile = {
   /** From the manifest of an export. */
   readonly sha256?: string
   readonly isExport?: true
+  readonly exportedFields?: readonly string[]
   readonly escapesFormulas?: true
 }
 
@@ -41,6 +42,7 @@ const MANIFEST_MEMBERS = {
         fields: listOf(objectWith({ name: isString, type_params: listOf(objectWith({ key: isString })) })),
       }),
       indexes: listOf(objectWith({ field_name: isString })),
+      aliases: optional(listOf(isString)),
       partitions: optional(listOf(isString)),
     }),
   ),
@@ -64,7 +66,9 @@ export async function listFiles(paths: readonly string[]): Promise<Inputs> {
       // dialect.
       const isUnchanged = !isDirectory && found?.files[0]?.sha256 === (found && (await checksumOf(file)))
       const origin = {
-        ...(isUnchanged ? { isExport: true as const } : {}),
+        ...(isUnchanged && found
+          ? { isExport: true as const, exportedFields: found.fields.map(({ name }) => name) }
+          : {}),
         ...(found?.escapesFormulas === true ? { escapesFormulas: true as const } : {}),
       }
       files.set(resolve(file), { path: file, sizeBytes: size, modifiedMs: mtimeMs, ...checksum, ...origin })

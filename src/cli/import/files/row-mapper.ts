@@ -30,6 +30,8 @@ type Slot = number | string | null
 export type MappingRules = NamingOptions &
   Pick<Conversion, 'isExport' | 'escapesFormulas' | 'notify'> & {
     readonly fields: readonly Field[]
+    /** A row of an export omits these only if they are null, so they get no default. */
+    readonly exportedFields?: readonly string[] | undefined
     /** Fields that the collection fills itself, and why. */
     readonly computed: ReadonlyMap<string, string>
   }
@@ -55,7 +57,10 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
   const { fields } = rules
   const conversion = { ...rules, reader }
   const dynamicAt = fields.findIndex(({ isDynamic }) => isDynamic)
-  const defaults = fields.map(defaultOf)
+  const exported = new Set(rules.exportedFields?.map((column) => renameColumn(column, [], rules)))
+  const defaults = fields.map((field) =>
+    field.isNullable && exported.has(field.name) ? undefined : defaultOf(field),
+  )
   const assignSlots = createSlotAssigner(rules, reader)
   let known: readonly string[] | null = null
   let slots: readonly Slot[] = []

@@ -7,6 +7,7 @@
  */
 import { hash, randomUUID } from 'node:crypto'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { MIGRATION_JOURNAL } from '../../../base/ids.ts'
 import { showText } from '../../../base/show-bytes.ts'
 import { checkName } from '../../../collections/request/schema-rules.ts'
 import { writableFields } from '../../../milvus/json/column-builder.ts'
@@ -15,9 +16,10 @@ import type { CommandContext } from '../../command-context.ts'
 import { type Reporter, rowsText } from '../../progress-bar.ts'
 import { type Checkpoint, removeCheckpoint, startCheckpoint } from '../checkpoint.ts'
 import type { NamingOptions } from '../files/column-names.ts'
+import { isTemporary } from '../milvus-connection.ts'
 import { discard, type ImportFlags, type Opened, open, type Run, runCommand, write } from '../run-import.ts'
 import { invalidInput, type Source } from '../source.ts'
-import { createStaging, finishStaging, hasCollection, listStaging } from '../staging.ts'
+import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } from '../staging.ts'
 import { locateRefusal } from '../write-batches.ts'
 import { showDeclarations } from './declarations.ts'
 import { planTable, type TablePlan } from './plan-table.ts'
@@ -30,7 +32,7 @@ export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
 const TAG_DIGITS = 4
 
 type TableRun = Run & { readonly plan: TablePlan }
-type Staged = { readonly run: Run; readonly opened: Opened; readonly done: Checkpoint }
+type Staged = { readonly run: TableRun; readonly opened: Opened; readonly done: Checkpoint }
 
 export function importDatabase(
   openDatabase: () => Promise<SqlDatabase>,
@@ -111,7 +113,17 @@ async function planTables(
     plans.push(plan)
   }
   if (chosen.length === 0) for (const note of database.notes) reporter.warn(showText(note))
-  return plans
+  return plans.some(({ collection }) => collection === MIGRATION_JOURNAL)
+    ? plans.map(withCreationTime)
+    : plans
+}
+
+/** The journal identifies a table by its creation time. With a new one, an unfinished step would repeat its backfills. */
+function withCreationTime(plan: TablePlan): TablePlan {
+  const { definition, table } = plan
+  const createdMs = table.exported?.createdMs
+  if (createdMs === undefined) return plan
+  return { ...plan, definition: { ...definition, history: { ...definition.history, createdMs } } }
 }
 
 /** Validates every row as a node would. */
@@ -140,7 +152,7 @@ async function checkRows(
 }
 
 /** The collections of a run that was killed between its renames, or null if no table exists. Throws if another one has a table's name. */
-async function findInterrupted(runs: readonly Run[]): Promise<Staged[] | null> {
+async function findInterrupted(runs: readonly TableRun[]): Promise<Staged[] | null> {
   const existing: Run[] = []
   for (const run of runs) if (await hasCollection(run.connection, run.flags.collection)) existing.push(run)
   const [first] = existing
@@ -220,5 +232,20 @@ async function publish(staged: readonly Staged[]): Promise<void> {
       })
     run.reporter.warn(`imported ${rowsText(done.rows)}`)
   }
+  for (const { run } of staged) await createAliases(run)
   for (const { opened } of staged) await removeCheckpoint(opened.checkpointPath)
+}
+
+/** Takes no name that is in use, and gives no alias to a copy under another name. */
+async function createAliases({ connection, plan: { table, collection }, reporter }: TableRun): Promise<void> {
+  for (const alias of table.exported?.definition.aliases ?? []) {
+    if (collection !== table.exported?.collection) reporter.warn(lostAlias(alias, collection))
+    else
+      await connection
+        .retry('CreateAlias', { collection_name: collection, alias })
+        .catch((error: unknown) => {
+          if (!(error instanceof StorageError) || isTemporary(error)) throw error
+          reporter.warn(`${lostAlias(alias, collection)} (${error.message})`)
+        })
+  }
 }

@@ -39,6 +39,8 @@ export type SqlIndex = {
 
 /** The record that `holdfast export sqlite` keeps of a collection. `columns` has one name for each writable field. */
 export type ExportedTable = {
+  /** Absent before release 0.8. */
+  readonly createdMs?: number
   readonly collection: string
   readonly columns: readonly string[]
   readonly definition: Definition

@@ -22,6 +22,7 @@ import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../.
 import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
 import {
   asDeclared,
+  COPY_HEADER,
   DECLARED_HEADER,
   SHARD_BY_PROPERTY,
   withShardKey,
@@ -49,6 +50,7 @@ import {
   DYNAMIC_FIELD_PROPERTY,
   decodeProperties,
 } from './collection-settings.ts'
+import { extractHistory, withCopiedState } from './copied-state.ts'
 import { loadedShare } from './load-methods.ts'
 import { change, type Method, OK, schemaTimestamp } from './method.ts'
 import { defineWithUnique, withUniqueProperty } from './unique-index.ts'
@@ -69,7 +71,7 @@ export const createCollection: Method<
     ...request.properties,
   ])
   await defineWithUnique(call, request, {
-    properties: stored,
+    ...extractHistory(call, stored),
     schema: (properties) =>
       withShardKey(
         decodeSchema({
@@ -108,7 +110,8 @@ export const describeCollection: Method<OfCollection & { readonly collectionID: 
   const byId = collectionWithId(collections, Number(request.collectionID)) ?? undefined
   const found =
     request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
-  return describe(collections, call.metadata(DECLARED_HEADER) === 'true' ? asDeclared(found) : found)
+  const shown = call.metadata(COPY_HEADER) === 'true' ? await withCopiedState(call, found) : found
+  return describe(collections, call.metadata(DECLARED_HEADER) === 'true' ? asDeclared(shown) : shown)
 }
 
 export const batchDescribeCollection: Method<

@@ -9,6 +9,7 @@ import {
   type Collections,
   type Database,
   type Properties,
+  type SchemaHistory,
   SHARDS_MAX,
 } from '../../../collections/catalog/collections.ts'
 import { HASH_TAG_PROPERTY, isHashTag, placementOf } from '../../../collections/catalog/hash-tag.ts'
@@ -50,6 +51,7 @@ export type NewCollection = {
   /** Builds the schema from the final properties, which include the time zone of the database. */
   readonly schema: (properties: Properties) => Schema
   readonly description?: string
+  readonly history?: SchemaHistory
   readonly shardCount?: number
   readonly partitionCount?: number
   readonly consistencyLevel?: number
@@ -91,6 +93,7 @@ export async function creationOf(call: Call, target: OfCollection, wanted: NewCo
     consistencyLevel: wanted.consistencyLevel ?? ConsistencyLevel.strong,
     properties,
     partitionCount: countOf('partitions', wanted.partitionCount ?? 0, PARTITIONS_BY_KEY, PARTITIONS_MAX),
+    ...(wanted.history && { history: wanted.history }),
     request: wanted.requestId ?? randomRequestId(call),
   }
 }

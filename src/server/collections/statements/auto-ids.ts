@@ -232,3 +232,13 @@ function changeOnce(
     change(newestVersion(call, collection)),
   )
 }
+
+/** A floor above every key that the collection has generated or been given, including those of deleted rows. */
+export async function usedKeysEnd(call: Call, collection: Collection): Promise<number> {
+  const given = await Promise.all(
+    shardNumbers(collection).map((number) => givenRanges(attemptOn(call, collection, number))),
+  )
+  const ends = given.flat().flatMap(([, last]) => (last < AUTO_ID_MIN_LIMIT ? last + 1 : []))
+  const { nextRowId } = await call.catalog.read()
+  return Math.min(AUTO_ID_MIN_LIMIT, Math.max(nextRowId, floorOf(collection), ...ends))
+}

@@ -1,0 +1,81 @@
+/**
+ * What a collection records of its schema changes, so that earlier deployments keep working and undo nothing. An export carries it
+ * by field name, because a copy has other field IDs (docs/internals/formats/collections.md, "Export"). Pure.
+ */
+
+import {
+  isBoolean,
+  isCount,
+  isString,
+  listOf,
+  matching,
+  objectWith,
+  optional,
+} from '../../base/json-shape.ts'
+import { makeDynamicField } from '../request/schema-rules.ts'
+import { FIELD_NAME, type Field, fieldNamed, isDropped, namesOf, withDefault } from '../schema.ts'
+import { inheritHistory } from './change-fields.ts'
+import type { Collection, SchemaHistory } from './collections.ts'
+
+/** Carries the history as JSON in DescribeCollection and CreateCollection. */
+export const HISTORY_PROPERTY = 'holdfast.history'
+
+const areNames = optional(listOf(matching(FIELD_NAME)))
+const hasHistoryShape = objectWith({
+  fields: optional(listOf(objectWith({ name: isString, formerNames: areNames }))),
+  dropped: areNames,
+  removedIndexes: optional(listOf(objectWith({ isUnique: isBoolean, columns: listOf(listOf(isString)) }))),
+  rebuildKeys: optional(listOf(isString)),
+  createdMs: optional(isCount),
+})
+
+export function isSchemaHistory(value: unknown): value is SchemaHistory {
+  if (!hasHistoryShape(value)) return false
+  const { fields = [], dropped = [] } = value as SchemaHistory
+  const names = [...fields.flatMap(({ formerNames = [] }) => formerNames), ...dropped]
+  return new Set(names).size === names.length
+}
+
+/** Null if the schema has never changed. */
+export function schemaHistoryOf({
+  schema,
+  removedIndexes = [],
+  rebuildKeys = [],
+}: Collection): SchemaHistory | null {
+  if (schema.revision === undefined && removedIndexes.length === 0) return null
+  const fields = schema.fields.map(({ name, formerNames = [], hasChangedNullability = false, backfill }) => ({
+    name,
+    formerNames,
+    hasChangedNullability,
+    hadDefault: backfill !== undefined,
+  }))
+  const dropped = [...new Set(schema.dropped?.flatMap(namesOf))].filter((name) => isDropped(schema, name))
+  return { fields, dropped, removedIndexes, rebuildKeys }
+}
+
+/** Gives a new collection the history of its original. Names that the new schema uses for other fields are skipped. */
+export function withSchemaHistory(created: Collection, history: SchemaHistory): Collection {
+  const { removedIndexes = [], rebuildKeys = [], createdMs = created.createdMs } = history
+  const fields = created.schema.fields.map((field): Field => {
+    const {
+      formerNames = [],
+      hasChangedNullability,
+      hadDefault,
+    } = history.fields?.find(({ name }) => name === field.name) ?? {}
+    return {
+      ...field,
+      formerNames: formerNames.filter((name) => fieldNamed(created.schema, name) === null),
+      ...(hasChangedNullability === true && { hasChangedNullability }),
+      ...(hadDefault === true && withDefault(null)),
+    }
+  })
+  // The copy has no values of a dropped field, so its type does not matter.
+  const dropped = (history.dropped ?? []).map((name) => ({
+    ...makeDynamicField(0),
+    name,
+    isDynamic: false,
+    isNullable: true,
+  }))
+  const original = { ...created, schema: { fields, dropped }, removedIndexes }
+  return { ...inheritHistory(original, created), rebuildKeys, createdMs }
+}

@@ -1,0 +1,43 @@
+/** Carries a collection's schema history and key floor over the Milvus protocol, as properties, for export and import. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection, Properties, SchemaHistory } from '../../../collections/catalog/collections.ts'
+import {
+  HISTORY_PROPERTY,
+  isSchemaHistory,
+  schemaHistoryOf,
+} from '../../../collections/catalog/schema-history.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { idFieldOf } from '../../../collections/sharding.ts'
+import { type Call, callerRights } from '../service/call.ts'
+import { AUTO_ID_MIN_PROPERTY, usedKeysEnd } from '../statements/auto-ids.ts'
+
+/** The key floor may reveal the highest key, so it needs `Query`. */
+export async function withCopiedState(call: Call, collection: Collection): Promise<Collection> {
+  const { schema, database, name } = collection
+  const [history, properties] = [schemaHistoryOf(collection), { ...collection.properties }]
+  if (history !== null) properties[HISTORY_PROPERTY] = JSON.stringify(history)
+  if (idFieldOf(schema).isAutoId && callerRights(call).allows('Query', database, name))
+    properties[AUTO_ID_MIN_PROPERTY] = String(await usedKeysEnd(call, collection))
+  return { ...collection, properties }
+}
+
+/** Below cluster version 8 the property is only stored, as by earlier releases, which shows an importer that it had no effect. */
+export function extractHistory(
+  call: Call,
+  given: Properties,
+): { properties: Properties; history?: SchemaHistory } {
+  const { [HISTORY_PROPERTY]: text, ...properties } = given
+  if (text === undefined || call.clusterVersion() < FEATURE_VERSIONS.copiedHistory)
+    return { properties: given }
+  try {
+    const history: unknown = JSON.parse(text)
+    if (isSchemaHistory(history)) return { properties, history }
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error
+  }
+  throw new RequestError(
+    'parameterInvalid',
+    `the property ${HISTORY_PROPERTY} is not valid; export the collection again`,
+  )
+}
