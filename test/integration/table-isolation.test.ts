@@ -97,7 +97,10 @@ async function repliesOn(root: Database, call: RawCall, name: string): Promise<s
     const what = `${operation} ${inspect(args)}`
     const reply = await call(operation, args).catch(({ code, message }: HoldfastError) => ({ code, message }))
     assert.deepEqual(await read(), rows, `${what} changed the rows`)
-    if (!SERVED.includes(operation)) assert.equal((reply as HoldfastError)?.code, 'permissionDenied', what)
+    // A batch returns null for a read that it declines.
+    if (operation === 'readBatch') assert.deepEqual(new Set(reply as unknown[]), new Set([null]), what)
+    else if (!SERVED.includes(operation))
+      assert.equal((reply as HoldfastError)?.code, 'permissionDenied', what)
     if (operation !== 'hashTagOf' && operation !== 'revision')
       replies.push(
         inspect([operation, reply], { depth: null }).replaceAll(/filled|vacant|createdMs: \d+/g, ''),
