@@ -43,14 +43,12 @@ export function executeShardSteps(
     'a command must have at most one step per shard',
   )
   let refusal: ByteString | null = null
-  const replies: (ByteString | undefined)[] = []
-  for (const { shard, args } of steps) {
+  const replies = steps.map(({ shard, args }) => {
     const records = new RecordsOfShard(transaction, shard)
     const reply = execute(records, args, false)
     if (records.hasRefused) refusal ??= reply ?? null
-    // The first step looks up a new receipt, which is never in memory. Later steps continue, so that one fetch serves all.
-    if (replies.push(reply) === 1 && reply === undefined) return undefined
-  }
+    return reply
+  })
   return replies.every((reply) => reply !== undefined) ? { replies, refusal } : undefined
 }
 
