@@ -10,8 +10,8 @@ import { joinColumns } from './join-rows.ts'
 import { REVISION_FIELD } from './record-batch.ts'
 import type { DataType, Field, ScalarValue, Schema } from './schema.ts'
 import { BadValue } from './values/bad-value.ts'
+import { parseStoredJson } from './values/exact-json.ts'
 import { toScalar } from './values/scalar-values.ts'
-import { parseStoredJson } from './values/stored-values.ts'
 
 /** Every row that predates a default holds a copy of it in memory. */
 export const DEFAULT_BYTES_MAX = 256

@@ -13,7 +13,7 @@ export class Latches {
   /** Joins the queues of all names at once, so turns cannot deadlock. */
   acquire(names: readonly string[]): Turn {
     const ready = Promise.all(
-      this.#tails.size === 0 ? [] : new Set(names.map((name) => this.#tails.get(name))),
+      this.#tails.size === 0 ? [] : names.flatMap((name) => this.#tails.get(name) ?? []),
     )
     const { promise: ended, resolve } = Promise.withResolvers<void>()
     for (const name of names) this.#tails.set(name, ended)

@@ -33,13 +33,18 @@ async function isDenied(call: Promise<unknown>): Promise<boolean> {
 }
 
 /** The operations of the table that are not denied. */
+/** A batch leaves a denied read unanswered. */
+async function answersNothing(batch: Promise<unknown>): Promise<boolean> {
+  return ((await batch) as unknown[]).every((result) => result === null)
+}
+
 async function allowedOperations(url: string, key: string, collection: string): Promise<string[]> {
   const samples = sampleCalls(key, collection)
   assert.deepEqual(Object.keys(samples).sort(), Object.keys(OPERATIONS).sort())
   const allowed: string[] = []
   await withRawCalls(url, async (call) => {
     for (const [name, args] of Object.entries(samples))
-      if (!(await isDenied(call(name, args)))) allowed.push(name)
+      if (!(await (name === 'readBatch' ? answersNothing : isDenied)(call(name, args)))) allowed.push(name)
   })
   return allowed.sort()
 }

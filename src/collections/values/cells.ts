@@ -20,7 +20,8 @@ export type Key = number | bigint | string
 /** One field of consecutive rows. */
 export type Values = Column | Cell[]
 
-const { utf8Slice, utf8Write } = Buffer.prototype as Buffer
+/** Its methods accept any Uint8Array, which saves creating a Buffer for each value. */
+const bufferMethods = Buffer.prototype as Buffer
 const words = new Int32Array(2)
 const long = new BigInt64Array(words.buffer)
 const double = new Float64Array(words.buffer)
@@ -38,7 +39,7 @@ export function cellAt(field: Pick<Field, 'type'>, values: Values, row: number):
     case 'texts':
       return field.type === DataType.bytes || field.type === DataType.sparseFloatVector
         ? values.values.subarray(values.offsets[row], values.offsets[row + 1])
-        : utf8Slice.call(values.values, values.offsets[row], values.offsets[row + 1])
+        : bufferMethods.utf8Slice.call(values.values, values.offsets[row], values.offsets[row + 1])
     case 'lists':
       return cellsIn(field, values.items, values.offsets[row] as number, values.offsets[row + 1] as number)
     case 'vectors':
@@ -76,7 +77,7 @@ export function toColumn(field: ColumnType, cells: Values): Column {
       const values = pooledArray(Uint8Array, offsets[length] as number)
       for (let row = 0; row < length; row++) {
         const cell = cells[row] as string | Uint8Array | null
-        if (typeof cell === 'string') utf8Write.call(values, cell, offsets[row])
+        if (typeof cell === 'string') bufferMethods.utf8Write.call(values, cell, offsets[row])
         else if (cell !== null) values.set(cell, offsets[row])
       }
       return { kind, length, validity, offsets, values }

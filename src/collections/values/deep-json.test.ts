@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { stringifyExactJson } from './exact-json.ts'
-import { parseStoredJson } from './stored-values.ts'
+import { parseStoredJson, stringifyExactJson } from './exact-json.ts'
 
 const LEVELS = 10_000
 

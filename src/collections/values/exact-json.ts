@@ -60,3 +60,10 @@ export function narrow(value: bigint): number | bigint {
   const number = Number(value)
   return Number.isSafeInteger(number) ? number : value
 }
+
+/** A reviver is ten times slower, so only a text that may hold a large integer is parsed with one. */
+export function parseStoredJson(text: string): unknown {
+  if (text === '') return null
+  if (!/(?<![\d.])\d{16}/.test(text)) return JSON.parse(text)
+  return parseWithIntegers(text, (digits) => narrow(BigInt(digits)))
+}

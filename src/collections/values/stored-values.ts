@@ -6,8 +6,7 @@ import { type Column, hasValue, type Rows } from '../column.ts'
 import { pickMembers } from '../json-object.ts'
 import { DataType, type Field } from '../schema.ts'
 import { toColumn, type Values } from './cells.ts'
-import { parseWithIntegers } from './deep-json.ts'
-import { narrow } from './exact-json.ts'
+import { narrow, parseStoredJson } from './exact-json.ts'
 import { type RowBlock, slotOfField } from './row-block.ts'
 import { formatTimestamp } from './timestamps.ts'
 
@@ -113,13 +112,6 @@ function vectorReader(type: DataType, values: Uint8Array, width: number): (row: 
     for (let at = row * width; at < (row + 1) * width; at += 4) vector.push(view.getFloat32(at, true))
     return vector
   }
-}
-
-/** A reviver is ten times slower, so only a text that may hold a large integer is parsed with one. */
-export function parseStoredJson(text: string): unknown {
-  if (text === '') return null
-  if (!/(?<![\d.])\d{16}/.test(text)) return JSON.parse(text)
-  return parseWithIntegers(text, (digits) => narrow(BigInt(digits)))
 }
 
 function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {

@@ -33,26 +33,26 @@ export class TransactionCollections {
   open(handle: Named, run: Run, callback: CallbackRun): TransactionCollection<Collection> {
     const whole = this.#converterOf(nameOf(handle), declaredFields(handle))
     const bind =
-      (method: unknown): Method =>
+      (name: keyof Collection): Method =>
       (...args) => {
         const outer = this.#run
         this.#run = run
         try {
-          return callback.call(method as Method, args)
+          return callback.call(whole[name] as Method, args)
         } finally {
           this.#run = outer
         }
       }
     return {
       name: whole.name,
-      get: bind(whole.get),
-      getBy: bind(whole.getBy),
-      query: bind(whole.query),
-      count: bind(whole.count),
-      insert: bind(whole.insert),
-      upsert: bind(whole.upsert),
-      update: bind(whole.update),
-      delete: bind(whole.delete),
+      get: bind('get'),
+      getBy: bind('getBy'),
+      query: bind('query'),
+      count: bind('count'),
+      insert: bind('insert'),
+      upsert: bind('upsert'),
+      update: bind('update'),
+      delete: bind('delete'),
     } as TransactionCollection<Collection>
   }
 

@@ -8,7 +8,8 @@ import { findJson, type JsonPath, skipJson } from '../../../collections/filter/r
 import { consecutiveRows } from '../../../collections/gather-rows.ts'
 import { DataType, type Field, type ScalarValue } from '../../../collections/schema.ts'
 import type { Task } from '../../../collections/task.ts'
-import { parseStoredJson, storedValues } from '../../../collections/values/stored-values.ts'
+import { parseStoredJson } from '../../../collections/values/exact-json.ts'
+import { storedValues } from '../../../collections/values/stored-values.ts'
 import type { ShardRead } from '../../../collections/view/shard-read.ts'
 import type { ViewReply } from '../view-messages.ts'
 
