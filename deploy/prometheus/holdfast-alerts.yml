@@ -14,6 +14,19 @@ groups:
           description: Client requests are failing, or the node has disk, network or peer errors.
           action: Find the codes in `holdfast_errors_total` and run `holdfast explain CODE`. Background errors
             are in the log.
+      - alert: HoldfastNodeSaturated
+        expr: holdfast_slow_calls_per_minute > 70 or (holdfast_slow_calls_per_minute > 35 and ignoring
+          (alertname, alertstate, severity)
+          ALERTS{alertname="HoldfastNodeSaturated",alertstate="firing"})
+        for: 120s
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 70 row calls were slow or timed out in a minute
+          description: The node receives more work than it can finish, so clients wait or time out. Its log
+            and webhook name the costliest query.
+          action: Run `holdfast top` to see the costliest queries and their clients. Add an index, reduce the
+            load, or add CPU cores or nodes.
       - alert: HoldfastDataCorruption
         expr: holdfast_errors_per_hour{type="corruption"} > 0
         labels:

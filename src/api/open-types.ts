@@ -47,6 +47,8 @@ export type ConnectOptions = {
   readonly tls?: TlsOptions
   /** The numbered database of `keys`, as in SELECT. Default: 0. */
   readonly redisDatabase?: number
+  /** Names this client in `holdfast top`, the dashboard and CLIENT LIST: up to 64 printable ASCII characters, without spaces. */
+  readonly clientName?: string | undefined
   /** How long a call is retried, at most 540,000. Default: 15,000. */
   readonly deadlineMs?: number
   /**

@@ -7,7 +7,7 @@ import type { AccessState, Grant, PrivilegeGroup } from './model.ts'
 export type Protocol = 'redis' | 'milvus' | 'http' | 'eraft'
 
 /** `address` is the client's IP address without the port. Failed logins are limited per address. */
-export type Origin = { readonly protocol: Protocol; readonly address: string }
+export type Origin = { readonly protocol: Protocol; readonly address: string; readonly clientName?: string }
 
 /** An immutable snapshot. A change replaces the object, so a gateway may cache what it derives (`cachedPerPermissions`). */
 export type Permissions = {

@@ -28,9 +28,9 @@ export type TimedOperation = (typeof TIMED_OPERATIONS)[number]
 
 /**
  * `refused` is a client error that Redis would also return, such as a wrong type or a syntax error. `unknown`
- * is an unclassified failure or an unknown outcome.
+ * is an unclassified failure or an unknown outcome. `abandoned` is a row call that was cancelled, or whose client gave up.
  */
-export type OperationStatus = 'success' | ErrorType | 'refused' | 'unknown'
+export type OperationStatus = 'success' | ErrorType | 'refused' | 'abandoned' | 'unknown'
 
 export function statusOf(thrown: unknown): OperationStatus {
   const { name, type } = toStorageError(thrown)

@@ -12,7 +12,7 @@ import { addBackupCommand } from './commands/backup.ts'
 import { addBenchCommand } from './commands/bench.ts'
 import { addClusterCommand } from './commands/cluster.ts'
 import { addConfigCommand } from './commands/config-check.ts'
-import { addDataCommands } from './commands/data.ts'
+import { addDataCommands, addTopCommand } from './commands/data.ts'
 import { addDemoCommand } from './commands/demo.ts'
 import { addDiagnosticsCommands } from './commands/diagnostics.ts'
 import { addDoctorCommand } from './commands/doctor.ts'
@@ -79,6 +79,7 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   addDemoCommand(program, context, finish)
   addStatusCommand(program, context, finish)
   addDoctorCommand(program, context, finish)
+  addTopCommand(program, context, finish)
   addDiagnosticsCommands(program, context, finish)
   addResumeCommand(program, context, finish)
   addClusterCommand(program, context, finish)

@@ -1,6 +1,7 @@
 /** Entry point of the dashboard in the browser: the page frame, and the notice shown while the node is unreachable. */
 import { type ComponentChildren, h, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
+import { activityCard } from './activity-card.ts'
 import { balancingCard } from './balancing-card.ts'
 import { groupsCard, movesCard, nodesCard } from './cluster-cards.ts'
 import {
@@ -18,8 +19,18 @@ import { useLiveState } from './use-live-state.ts'
 import { useTheme } from './use-theme.ts'
 import { logo, themeButton } from './widgets.ts'
 
-const SECTIONS = ['Health', 'Nodes', 'Groups', 'Balancing', 'Queues', 'Collections', 'Snapshots', 'Backups']
-const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Snapshots', 'Backups']
+const SECTIONS = [
+  'Health',
+  'Nodes',
+  'Groups',
+  'Balancing',
+  'Queues',
+  'Collections',
+  'Activity',
+  'Snapshots',
+  'Backups',
+]
+const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Activity', 'Snapshots', 'Backups']
 
 function App(): ComponentChildren {
   const [isPaused, setPaused] = useState(false)
@@ -55,6 +66,7 @@ function App(): ComponentChildren {
           summary(state),
           alertList(state),
           cards(state, plots(history, theme, state.isEmbedded)),
+          activityCard(state),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
           backupsCard(state),
         ),

@@ -23,6 +23,7 @@ export type DashboardState = {
   readonly changes: readonly string[]
   readonly collections: Listing<CollectionView>
   readonly queues: readonly QueueView[]
+  readonly activity: ActivityView
   readonly snapshots: Listing<SnapshotView>
   readonly jobs: Listing<JobView>
   readonly backups: readonly BackupView[]
@@ -192,3 +193,23 @@ export type BackupView = {
   readonly storedBytes: number | null
   readonly detail: string
 }
+
+/** The row calls of all nodes: the oldest that are running, and the costliest of the last minute. */
+export type ActivityView = {
+  readonly running: readonly RunningCall[]
+  readonly queries: readonly QueryTotals[]
+  readonly buckets: readonly BucketLoad[]
+  /** The nodes that did not report. */
+  readonly missingNodes: readonly string[]
+}
+
+/** `node` is the gateway that received the calls. */
+type OfTable = { readonly node: string; readonly database: string; readonly table: string }
+/** `user` and `client` are empty if the reader may not see them. In totals, they are those of the slowest call. */
+export type QueryView = OfTable & Readonly<Record<'operation' | 'shape' | 'user' | 'client', string>>
+export type RunningCall = QueryView & { readonly id: string; readonly ageMs: number }
+export type BucketLoad = OfTable & Readonly<Record<'bucket' | 'calls' | 'totalMs', number>>
+type QueryCounter = 'calls' | 'rowsExamined' | 'rowsReturned' | 'conflicts' | 'abandoned' | 'slow'
+/** `index` has the fields of a missing index that would help. */
+export type QueryTotals = QueryView &
+  Readonly<Record<QueryCounter | 'totalMs' | 'maxMs', number>> & { readonly index: readonly string[] }

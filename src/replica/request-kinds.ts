@@ -23,6 +23,7 @@ export const RequestKind = {
   processes: 21,
   gateway: 40,
   report: 47,
+  activity: 48,
 } as const
 
 export const NoticeKind = {

@@ -7,8 +7,8 @@
  * the two threads.
  *
  *   request   a value (api/wire/value-codec.ts) of the type `Encoded`
- *   reply     f64 × 2: length of the rows, 1 for hits or 0 for rows; rows (collections/rows-codec.ts); f32 scores
- *             or, for a program: f64 × 2: -1, unused; a value
+ *   reply     f64 × 3: length of the rows, 1 for hits or 0 for rows, rows examined or -1; rows (collections/rows-codec.ts); f32 scores
+ *             or, for a program: f64 × 3: -1, two unused; a value
  */
 import { Buffer } from 'node:buffer'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
@@ -23,7 +23,7 @@ import type { RowChoice, ViewReply, ViewRequest } from '../server/collections/vi
 const SLOT_COUNT = 64
 const SLOT_BYTES = 64 * 1024
 const SLOT_NUMBERS = SLOT_BYTES / Float64Array.BYTES_PER_ELEMENT
-const HEADER_BYTES = 2 * Float64Array.BYTES_PER_ELEMENT
+const HEADER_BYTES = 3 * Float64Array.BYTES_PER_ELEMENT
 
 /** The codec has no maps, so a choice travels as a list. */
 type EncodedChoice = [
@@ -90,6 +90,7 @@ export class ReadSlots {
     if (HEADER_BYTES + length + (scores?.byteLength ?? 0) > SLOT_BYTES) return false
     this.#numbers[slot * SLOT_NUMBERS] = length
     this.#numbers[slot * SLOT_NUMBERS + 1] = Number(scores !== null)
+    this.#numbers[slot * SLOT_NUMBERS + 2] = reply.rowsExamined ?? -1
     const start = slot * SLOT_BYTES + HEADER_BYTES
     writeRows(reply.rows, this.#scratch.fill(0, 0, length), 0)
     this.#bytes.set(this.#scratch.subarray(0, length), start)
@@ -105,9 +106,14 @@ export class ReadSlots {
     const copy = pooledArray(Uint8Array, length)
     this.#bytes.copy(copy, 0, start, start + length)
     const rows = new EncodedRows(copy)
-    if (this.#numbers[slot * SLOT_NUMBERS + 1] === 0) return { kind: 'rows', rows }
-    const scores = pooledArray(Float32Array, rows.count)
-    scores.set(new Float32Array(this.buffer, start + length, rows.count))
-    return { kind: 'hits', counts: [rows.count], scores, rows }
+    let reply: ViewReply & { rowsExamined?: number } = { kind: 'rows', rows }
+    if (this.#numbers[slot * SLOT_NUMBERS + 1] === 1) {
+      const scores = pooledArray(Float32Array, rows.count)
+      scores.set(new Float32Array(this.buffer, start + length, rows.count))
+      reply = { kind: 'hits', counts: [rows.count], scores, rows }
+    }
+    const rowsExamined = this.#numbers[slot * SLOT_NUMBERS + 2] as number
+    if (rowsExamined >= 0) reply.rowsExamined = rowsExamined
+    return reply
   }
 }

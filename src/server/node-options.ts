@@ -8,7 +8,7 @@
 
 import type { Access } from '../auth/access.ts'
 import type { NodeId } from '../base/ids.ts'
-import type { DashboardState } from '../dashboard/state.ts'
+import type { ActivityView, DashboardState } from '../dashboard/state.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Disk } from '../env/disk.ts'
 import type { EngineStore } from '../env/engine.ts'
@@ -206,6 +206,11 @@ export interface RunningNode extends NodeStatusSource {
   readonly collections: CallDispatcher
   readonly snapshots: SnapshotApi
   readonly dashboard: { state(): Promise<DashboardState> }
+  /** Covers all nodes, and checks no privilege. */
+  readonly activity: {
+    collect(): Promise<ActivityView>
+    cancel(nodeId: string, id: number): Promise<boolean>
+  }
   /** Makes a backup at `url`, or at the scheduled destination if that is null. */
   backup(url: string | null, isFull: boolean): Promise<FinishedBackup>
   /** 0 until the node serves. */

@@ -18,6 +18,9 @@ import type { Transport } from '../replica/transport/transport.ts'
 import type { Identity } from '../storage/identity.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
 import { isPasswordMissing, missingPasswordMetric } from './access/missing-password.ts'
+import { Activity } from './activity/activity.ts'
+import { ClusterActivity } from './activity/cluster-activity.ts'
+import { SATURATION } from './alerts/alert-rules.ts'
 import type { LogSource } from './archive/log-source.ts'
 import type { BackupService } from './backup/backup-service.ts'
 import type { FinishedBackup } from './backup/backup-status.ts'
@@ -32,6 +35,7 @@ import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
 import { VoterWarmUp } from './control/voter-warm-up.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
+import { saturationAdvice } from './diagnosis/examine-load.ts'
 import { startPeerLocator } from './discovery/peer-locator.ts'
 import { serveProcesses } from './discovery/process-exchange.ts'
 import { StaleDirectory } from './discovery/stale-directory.ts'
@@ -46,7 +50,6 @@ import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-statu
 import { QueueMonitor } from './monitoring/queue-monitor.ts'
 import { Readiness } from './monitoring/readiness.ts'
 import { ReplicaMoveProgress } from './monitoring/replica-move-progress.ts'
-import { timeMilvusCalls } from './monitoring/time-milvus-calls.ts'
 import type { NodeEndpoints, NodeOptions, RunningNode } from './node-options.ts'
 import { type LocalSubscription, subscribeLocally } from './redis/pubsub/local-subscriber.ts'
 import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
@@ -94,6 +97,8 @@ export class NodeParts implements RunningNode {
   readonly collections: CallDispatcher
   readonly snapshots: SnapshotApi
   readonly dashboard: DashboardService
+  readonly activity: ClusterActivity
+  readonly #calls: Activity
   readonly #collections: CollectionService
   readonly #backups: BackupService | null
   readonly #frozen: FrozenStates
@@ -118,6 +123,7 @@ export class NodeParts implements RunningNode {
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
     this.#readiness = new Readiness(node)
     this.#commits = new CommitProgress(world.clock)
+    this.#calls = new Activity(world.clock, world.measurements)
     this.#monitor = new NodeMonitor(
       world,
       options,
@@ -129,6 +135,7 @@ export class NodeParts implements RunningNode {
         ...this.#queues.metrics(),
         missingPasswordMetric(isPasswordMissing(node.access, options)),
       ],
+      (alert) => (alert === SATURATION.alert ? saturationAdvice(this.activity.own().queries[0]) : null),
     )
     this.#frozen = wireFrozenStates(node)
     this.#backups = wireBackups(node, this.#frozen, () => this.#logSource)
@@ -151,11 +158,12 @@ export class NodeParts implements RunningNode {
     })
     node.configuration = this.#redis.facts.configuration
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
-    this.dashboard = new DashboardService(node, parts, this.#queues, () => this.status())
+    this.activity = new ClusterActivity(node, this.#calls, parts.catalog)
+    this.dashboard = new DashboardService(node, parts, this.#queues, this.activity, () => this.status())
     this.collections = createCallDispatcher(
       () => (this.isServing ? parts : null),
       node.access,
-      timeMilvusCalls(world.clock, world.measurements),
+      this.#calls,
       node.workingMemory,
     )
     this.milvus = createMilvusService(this.collections, node.access, parts.logger)
@@ -450,6 +458,7 @@ export class NodeParts implements RunningNode {
       commands: counters.commandsProcessed,
       errors: counters.errorReplies,
       refusedConnections: counters.connectionsRejected,
+      slowCallsPerMinute: this.#calls.slowCallsPerMinute(),
     }
   }
 

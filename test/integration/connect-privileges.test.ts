@@ -21,7 +21,7 @@ type Fixture = {
 }
 
 /** Listing operations need no privilege on a key or collection, and return only what the user may see. */
-const LISTINGS = ['aliases', 'browse.databases', 'browse.keys', 'commandKeys', 'health', 'list']
+const LISTINGS = ['activity', 'aliases', 'browse.databases', 'browse.keys', 'commandKeys', 'health', 'list']
 const ALL_COMMANDS = '+@all'
 const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'default', collection]]
 
@@ -106,6 +106,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
       assert(METHOD_PRIVILEGES.has(method), method)
   // `browse.keys` still needs the permission for SCAN.
   assert.deepEqual(await allowedOperations(await user('nobody', '-@all'), 'app:q', 'mine'), [
+    'activity',
     'aliases',
     'browse.databases',
     'commandKeys',

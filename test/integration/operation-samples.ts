@@ -128,6 +128,8 @@ function readSamples(key: string, collection: string) {
     'browse.keys': [{ pattern: `${key}*`, limit: 1 }],
     'browse.value': [key, { limit: 1 }],
     'browse.databases': [],
+    activity: [],
+    cancelRead: ['absent:1'],
     'browse.describe': [collection],
     'browse.rows': [collection, { filter: 'id > 0', after: '0', limit: 1 }],
     'browse.search': [collection, { like: '1', limit: 1 }],

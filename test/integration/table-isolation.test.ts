@@ -34,7 +34,7 @@ const OTHER_GRANTS: readonly GrantSpec[] = [
 const SERVED: readonly (keyof Operations)[] = [
   // These name no table.
   ...(['command', 'unorderedCommand', 'transaction', 'wait', 'commandKeys', 'revision', 'health'] as const),
-  ...(['browse.keys', 'browse.value', 'browse.databases', 'list', 'aliases'] as const),
+  ...(['browse.keys', 'browse.value', 'browse.databases', 'list', 'aliases', 'activity'] as const),
   // CreateCollection includes describing the tables of the database.
   ...(['create', 'listIndexes', 'fieldHistory', 'hashTagOf', 'browse.describe'] as const),
   // DropCollection and RenameCollection are grants on every table of the database. The table's alias prevents the drop.
@@ -101,7 +101,8 @@ async function repliesOn(root: Database, call: RawCall, name: string): Promise<s
     if (operation === 'readBatch') assert.deepEqual(new Set(reply as unknown[]), new Set([null]), what)
     else if (!SERVED.includes(operation))
       assert.equal((reply as HoldfastError)?.code, 'permissionDenied', what)
-    if (operation !== 'hashTagOf' && operation !== 'revision')
+    if (operation === 'activity') assert.doesNotMatch(JSON.stringify(reply), /filled|vacant/)
+    else if (operation !== 'hashTagOf' && operation !== 'revision')
       replies.push(
         inspect([operation, reply], { depth: null }).replaceAll(/filled|vacant|createdMs: \d+/g, ''),
       )

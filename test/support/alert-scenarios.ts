@@ -81,6 +81,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     good: 0,
     bad: 1,
   },
+  { alert: 'HoldfastNodeSaturated', metric: 'holdfast_slow_calls_per_minute', labels: {}, good: 0, bad: 600 },
   { alert: 'HoldfastPasswordMissing', metric: 'holdfast_password_missing', labels: {}, good: 0, bad: 1 },
   { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
   {

@@ -3,6 +3,7 @@
  * checks as the Redis and Milvus ports, so an operation that uses only these two cannot exceed the caller's privileges.
  */
 
+import type { ActivityView } from '../../dashboard/state.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { HealthProblem } from '../api.ts'
@@ -18,6 +19,8 @@ export type OperationContext = AuthenticatedCall & {
   readonly crossSlotCalls: RunningNode['crossSlotCalls']
   /** Needs no privilege. */
   health(): Promise<HealthProblem[]>
+  /** Lists only the tables that the caller may query. */
+  activity(): Promise<ActivityView>
 }
 
 /** Only for operations that require the admin role, because nothing here checks a privilege. */

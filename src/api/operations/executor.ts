@@ -6,6 +6,7 @@ import { PermissionDenied } from '../../collections/request/request-error.ts'
 import { isError } from '../../kv/reply.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import { internalCommand } from '../../redis/data-request.ts'
+import { visibleActivity } from '../../server/activity/cluster-activity.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { HealthProblem } from '../api.ts'
 import type { CallOptions } from './call-options.ts'
@@ -90,6 +91,10 @@ class Context implements OperationContext {
 
   health(): ReturnType<OperationContext['health']> {
     return checkHealth(this.#node)
+  }
+
+  activity(): ReturnType<OperationContext['activity']> {
+    return this.#node.activity.collect().then((all) => visibleActivity(all, this.principal))
   }
 
   get crossSlotCalls(): RunningNode['crossSlotCalls'] {

@@ -41,21 +41,22 @@ function runAll(
   read: BriefRead,
   reads: readonly BatchedRead[],
 ): Promise<BriefResult[]> {
-  let started = ''
+  // An operation starts its read synchronously.
+  let position = 0
   const client: ReadClient = {
     targetOf: (method, name) => caller.targetOf(method, name),
     read(method, name, action, _input, _selection, revealsRows) {
-      started = method
-      return read(revealsRows ? [method, 'Query'] : [method], caller.targetOf(method, name), action)
+      return read(position, revealsRows ? [method, 'Query'] : [method], caller.targetOf(method, name), action)
     },
   }
-  const run = async (one: BatchedRead): Promise<BriefResult> => {
+  const run = async (one: BatchedRead, at: number): Promise<BriefResult> => {
+    position = at
     const operation = one[0]
     const bind =
       operation === 'preview' ? previewOperations : operation === 'search' ? searchOperations : rowOperations
     try {
       const result = (bind(client) as unknown as Reads)[operation]?.(...one.slice(1))
-      return { method: started, result: await result }
+      return { result: await result }
     } catch {
       // The read reports its error when it is sent alone.
       return null

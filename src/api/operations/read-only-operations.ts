@@ -15,6 +15,7 @@ import {
   type Call,
   databaseOf,
   describedCollection,
+  readSignal,
   requireVersion,
 } from '../../server/collections/service/call.ts'
 import { requireLoaded } from '../../server/collections/service/read-rows.ts'
@@ -156,7 +157,7 @@ function snapshotReader(
   collection: Collection,
   snapshot: SnapshotUse,
 ): Call['reader'] {
-  const { reader, router, signal } = call
+  const { reader, router } = call
   const first = firstShard(call, token)
   const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
     if (token.expectsGroups !== true)
@@ -172,7 +173,7 @@ function snapshotReader(
       shard,
       { ...withoutKeyLookup(collection, request), snapshot },
       false,
-      signal,
+      readSignal(call),
     )
     if (reply.kind === 'refused' && reply.message.startsWith(SNAPSHOT_LOST))
       throw storageError('transactionExpired', { message: reply.message })

@@ -1,4 +1,4 @@
-/** `holdfast collections`, `keys` and `queues`: the data of a running cluster. */
+/** `holdfast collections`, `keys`, `queues` and `top`: the data and the queries of a running cluster. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
@@ -71,6 +71,25 @@ export function addDataCommands(
   add(queues, 'retry', '<queue>', 'requeue failed jobs and reset their attempts')
     .option('--id <ID>', 'retry this job')
     .option('--all', 'retry every failed job')
+}
+
+export function addTopCommand(
+  program: Command,
+  context: CommandContext,
+  finish: (code: number) => void,
+): void {
+  withNodeFlags(program.command('top'))
+    .summary('show running calls and the costliest queries, or cancel a read')
+    .description('Shows the running row calls of all nodes, and the totals of the last minute.')
+    .option('--limit <N>', 'maximum number of rows in each list', '20')
+    .option('--cancel <ID>', 'cancel this running read; requires the admin role')
+    .option('--json', 'print JSON, with all rows')
+    .action(async (flags: DataFlags & { readonly cancel?: string }) => {
+      const { runDataCommand } = await import('../data/run-data-command.ts')
+      finish(
+        await runDataCommand(flags.cancel === undefined ? 'top' : 'cancel', flags.cancel, flags, context),
+      )
+    })
 }
 
 function withChangeFlags(command: Command): Command {

@@ -1,6 +1,7 @@
 /** `holdfast doctor`: diagnoses a cluster and suggests remedies. */
 import type { Command } from 'commander'
 import { StorageError, toStorageError } from '../../base/errors/errors.ts'
+import { isSaturated } from '../../server/diagnosis/examine-load.ts'
 import { PERFORMANCE_LIMITS } from '../../server/diagnosis/examine-performance.ts'
 import type { Finding } from '../../server/diagnosis/finding.ts'
 import type { CommandContext } from '../command-context.ts'
@@ -26,7 +27,7 @@ export function addDoctorCommand(
   withNodeFlags(program.command('doctor'))
     .summary('diagnose problems and suggest remedies')
     .description(
-      'Checks every node of a cluster: reachability, leaders, commit progress, slot migrations, disk latency, space, inodes, peer round trips and clocks. Exit code: 0 healthy, 1 warnings, 2 critical problems or no reachable node.',
+      'Checks every node of a cluster: reachability, leaders, commit progress, saturation, slot migrations, disk latency, space, inodes, peer round trips and clocks. Exit code: 0 healthy, 1 warnings, 2 critical problems or no reachable node.',
     )
     .option('--json', 'print JSON')
     .addOption(
@@ -59,10 +60,10 @@ async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<n
   const { status, tls } = found
   const { askAllNodes } = await import('../doctor/ask-all-nodes.ts')
   const { examine } = await import('../../server/diagnosis/examine.ts')
-  const findings = examine(await askAllNodes(status.nodes, tls), {
-    diskLatencyMs: flags.maxDiskLatency,
-    roundTripMs: flags.maxRoundTrip,
-  })
+  const nodes = await askAllNodes(status.nodes, tls)
+  const limits = { diskLatencyMs: flags.maxDiskLatency, roundTripMs: flags.maxRoundTrip }
+  const needsQueries = nodes.some(({ answer }) => answer !== null && isSaturated(answer.status))
+  const findings = examine(nodes, limits, needsQueries ? await askQueries(flags, context) : [])
   const { length } = status.nodes
   const all = length === 1 ? 'the only node responds' : `all ${length} nodes respond`
   if (flags.json === true) context.write(`${JSON.stringify({ findings }, null, 2)}\n`)
@@ -70,6 +71,19 @@ async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<n
   else context.write(findings.map(render).join('\n'))
   if (findings.some(({ severity }) => severity === 'critical')) return EXIT_CRITICAL
   return findings.length > 0 ? EXIT_WARNINGS : EXIT_HEALTHY
+}
+
+/** Unlike the other checks, this needs a login. If it fails, the finding names no query. */
+async function askQueries(flags: DoctorFlags, context: CommandContext) {
+  const { findNode } = await import('../find-node.ts')
+  const { openSession } = await import('../data/cli-session.ts')
+  try {
+    const session = await openSession(await findNode(flags, context), {})
+    return (await session.call('activity').finally(() => session.close())).queries
+  } catch (error) {
+    context.writeError(`holdfast: cannot read the costliest queries: ${toStorageError(error).message}\n`)
+    return []
+  }
 }
 
 function render({ severity, about, what, action }: Finding): string {

@@ -6,6 +6,7 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
+import { cancelRead, showActivity } from './activity-views.ts'
 import { type ChangeFlags, changeRows } from './change-rows.ts'
 import { openSession } from './cli-session.ts'
 import { describeCollection, listCollections, queryRows, searchRows } from './collection-views.ts'
@@ -28,6 +29,8 @@ const VIEWS = {
   'queues resume': { what: 'cannot resume the queue', view: setPaused.bind(null, false) },
   'queues jobs': { what: 'cannot list the jobs', view: listJobs },
   'queues retry': { what: 'cannot retry', view: retryJobs },
+  top: { what: 'cannot show the activity', view: showActivity },
+  cancel: { what: 'cannot cancel the call', view: cancelRead },
 }
 
 export type DataAction = keyof typeof VIEWS

@@ -40,6 +40,7 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
     'password',
     'tls',
     'redisDatabase',
+    'clientName',
     'strict',
     'onLog',
     ...POLICY_OPTIONS,
@@ -47,8 +48,10 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
   const [, secure, urlUser, urlPassword, hostList = '', path] = match
   if (secure === '' && options.tls !== undefined)
     throw invalidArgument('the option tls requires a holdfasts:// URL')
-  const { redisDatabase = 0, strict: _strict, onLog: _onLog, ...others } = options
+  const { redisDatabase = 0, clientName, strict: _strict, onLog: _onLog, ...others } = options
   if (!Number.isInteger(redisDatabase)) throw invalidArgument('redisDatabase must be an integer')
+  if (clientName !== undefined && (typeof clientName !== 'string' || !/^[!-~]{1,64}$/.test(clientName)))
+    throw invalidArgument('clientName must be 1 to 64 printable ASCII characters, without spaces')
   try {
     const hosts = hostList.split(',')
     const username = options.username ?? (urlUser ? decodeURIComponent(urlUser) : undefined)
@@ -66,6 +69,8 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
       setup: [
         ...(password === undefined ? [] : [['auth', ...login.map(utf8ToBytes)]]),
         ...(redisDatabase === 0 ? [] : [['select', String(redisDatabase)]]),
+        // Unlike CLIENT SETNAME, HELLO needs no ACL permission.
+        ...(clientName === undefined ? [] : [['hello', '2', 'setname', clientName]]),
       ],
       database: utf8ToBytes(decodeURIComponent(path || 'default')),
       policy: resolvePolicy({ ...others, hosts, username, password }, []),

@@ -99,7 +99,7 @@ export class PeerLink {
   }
 
   get roundTrip(): DurationSummary | null {
-    return this.#roundTrips.summary()
+    return this.#roundTrips.summary(this.#world.clock.monotonicMs())
   }
 
   /**
@@ -109,7 +109,7 @@ export class PeerLink {
   onPong(askedMs: number): void {
     if (this.#pingedMs === null) return
     const sentMs = Math.abs(this.#pingedMs - askedMs) <= 1 ? this.#pingedMs : askedMs
-    this.#roundTrips.add(this.#world.clock.monotonicMs() - sentMs)
+    this.#roundTrips.add(this.#world.clock.monotonicMs() - sentMs, sentMs)
   }
 
   setAddress(address: Address): void {

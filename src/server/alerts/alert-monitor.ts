@@ -43,11 +43,15 @@ export class AlertMonitor {
     this.#webhook = webhook
   }
 
-  poll(metrics: readonly Metric[]): void {
-    const changes = this.#evaluator.evaluate(metrics, this.#clock.monotonicMs())
-    if (changes.length === 0) return
-    for (const change of changes) this.#log(change)
-    this.#webhook?.notify(changes)
+  /** `adviceFor` gives a specific remedy for the log and the webhook. `/status` omits it, because it needs no login. */
+  poll(metrics: readonly Metric[], adviceFor: (alert: string) => string | null = () => null): void {
+    const changes = this.#evaluator.evaluate(metrics, this.#clock.monotonicMs()).map((change) => {
+      const { alert, kind } = change
+      const action = kind === 'fires' ? adviceFor(alert.rule.name) : null
+      this.#log(change, action)
+      return action === null ? change : { ...change, alert: { ...alert, rule: { ...alert.rule, action } } }
+    })
+    if (changes.length > 0) this.#webhook?.notify(changes)
   }
 
   firing(): readonly AlertStatus[] {
@@ -67,8 +71,14 @@ export class AlertMonitor {
     this.#webhook?.stop()
   }
 
-  #log({ kind, alert: { rule, labels, value } }: AlertChange): void {
-    const fields = { alert: rule.name, severity: rule.severity, labels, value }
+  #log({ kind, alert: { rule, labels, value } }: AlertChange, action: string | null): void {
+    const fields = {
+      alert: rule.name,
+      severity: rule.severity,
+      labels,
+      value,
+      ...(action !== null && { action }),
+    }
     if (kind === 'clears') this.#logger.info(`alert resolved: ${rule.summary}`, fields)
     else if (rule.severity === 'critical') this.#logger.error(`alert: ${rule.summary}`, fields)
     else this.#logger.warning(`alert: ${rule.summary}`, fields)

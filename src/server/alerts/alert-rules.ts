@@ -23,6 +23,14 @@ export const SPACE_LIMITS = {
   inodesCap: 1_000_000,
 } as const
 
+/** One caller that waits for each of its calls cannot exceed `slowCalls` with calls of over a second. */
+export const SATURATION = {
+  alert: 'HoldfastNodeSaturated',
+  slowCalls: 70,
+  action:
+    'Run `holdfast top` to see the costliest queries and their clients. Add an index, reduce the load, or add CPU cores or nodes.',
+} as const
+
 const RULE_TABLE: readonly AlertRule[] = [
   {
     name: 'HoldfastHighErrorRate',
@@ -37,6 +45,20 @@ const RULE_TABLE: readonly AlertRule[] = [
     meaning: 'Client requests are failing, or the node has disk, network or peer errors.',
     action:
       'Find the codes in `holdfast_errors_total` and run `holdfast explain CODE`. Background errors are in the log.',
+  },
+  {
+    name: SATURATION.alert,
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_slow_calls_per_minute' },
+    fires: 'above',
+    threshold: SATURATION.slowCalls,
+    clearsAt: SATURATION.slowCalls / 2,
+    forMs: 2 * MINUTE_MS,
+    unit: 'count',
+    summary: 'More than {} row calls were slow or timed out in a minute',
+    meaning:
+      'The node receives more work than it can finish, so clients wait or time out. Its log and webhook name the costliest query.',
+    action: SATURATION.action,
   },
   {
     name: 'HoldfastDataCorruption',

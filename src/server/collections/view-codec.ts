@@ -90,10 +90,15 @@ const Kind = {
   groups: 10,
   aggregates: 12,
   needsMemory: 9,
+  rowsExamined: 13,
 } as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
   assert(reply.kind !== 'executed' && reply.kind !== 'declined', 'a program runs on the node that planned it')
+  if (reply.rowsExamined !== undefined) {
+    writer.u8(Kind.rowsExamined)
+    writer.varint(reply.rowsExamined)
+  }
   if (reply.plan !== undefined) {
     writer.u8(Kind.plan)
     writer.byteString(utf8ToBytes(JSON.stringify(reply.plan)))
@@ -119,6 +124,11 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
 
 export function readReply(reader: ByteReader): ViewReply {
   const kind = reader.u8()
+  if (kind !== Kind.rowsExamined) return readPlanned(kind, reader)
+  return { rowsExamined: reader.varint(), ...readPlanned(reader.u8(), reader) }
+}
+
+function readPlanned(kind: number, reader: ByteReader): ViewReply {
   if (kind !== Kind.plan) return readResult(kind, reader)
   const plan = readJson(reader, isPlan) as ReadPlan
   return { ...readResult(reader.u8(), reader), plan }

@@ -88,6 +88,8 @@ export type ViewRequest = RowsQuestion & {
   readonly expiredBy?: number
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
+  /** Adds `rowsExamined` to the reply. Nodes before release 0.8 ignore it. */
+  readonly isMetered?: true
   /** A larger result is answered with `needsMemory`. Nodes before release 0.6 ignore it. */
   readonly resultBytesMax?: number
   /** A view that has values of this or a later field refuses with `UNKNOWN_FIELD`. Nodes before release 0.6 ignore it. */
@@ -184,7 +186,7 @@ export type AggregateGroup = readonly [
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 
 /** A view also adds `plan` after a slow scan, which `ShardReader` logs and removes. */
-export type ViewReply = ReadResult & { readonly plan?: ReadPlan }
+export type ViewReply = ReadResult & { readonly plan?: ReadPlan; readonly rowsExamined?: number }
 
 type ReadResult =
   /** `encoded` has an item for each effect, with its rows if they are large. `bytes` is the memory of the rows read and written. */
@@ -193,6 +195,8 @@ type ReadResult =
       readonly encoded: readonly (Uint8Array | null)[]
       readonly bytes: number
       readonly slowScans: readonly SlowScan[]
+      /** The rows examined in each shard. */
+      readonly examined: readonly number[]
     })
   | { readonly kind: 'declined' }
   | { readonly kind: 'rows'; readonly rows: Rows }

@@ -6,6 +6,7 @@
  */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { DashboardState, QueueView } from '../../dashboard/state.ts'
+import type { ClusterActivity } from '../activity/cluster-activity.ts'
 import type { CollectionParts } from '../collections/service/call.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
@@ -27,6 +28,7 @@ export class DashboardService {
   readonly #status: () => NodeStatus
   readonly #inventory: Inventory
   readonly #queues: QueueMonitor
+  readonly #activity: ClusterActivity
   #latest: Promise<DashboardState> | null = null
   #reusableUntilMs = 0
 
@@ -34,11 +36,13 @@ export class DashboardService {
     node: NodeContext,
     collections: CollectionParts,
     queues: QueueMonitor,
+    activity: ClusterActivity,
     status: () => NodeStatus,
   ) {
     this.#node = node
     this.#status = status
     this.#queues = queues
+    this.#activity = activity
     this.#inventory = new Inventory(collections)
     serveReports(node.transport, () => this.#ownReport())
   }
@@ -59,12 +63,11 @@ export class DashboardService {
     const { catalog } = cluster
     const own = this.#ownReport()
     const peers = (catalog?.nodes ?? []).filter(({ replicaId }) => replicaId !== self)
-    const reports = await Promise.all(
-      peers.map(
-        async ({ nodeId, replicaId }) =>
-          [nodeId, await requestReport(transport, world.clock, replicaId)] as const,
-      ),
+    const asked = peers.map(
+      async ({ nodeId, replicaId }) =>
+        [nodeId, await requestReport(transport, world.clock, replicaId)] as const,
     )
+    const [reports, activity] = await Promise.all([Promise.all(asked), this.#activity.collect()])
     const { nodeId, clusterId, upgrade, changes } = own.status
     return {
       timeMs: world.clock.wallMs(),
@@ -75,6 +78,7 @@ export class DashboardService {
       changes,
       ...clusterViews(own.status, catalog, new Map([[nodeId, own], ...reports])),
       ...this.#inventory.read(),
+      activity,
       queues: mergeQueues([...reports.map(([, report]) => report), own]),
       latencyBoundsMs: LATENCY_BOUNDS_SECONDS.map((seconds) => seconds * 1_000),
     }

@@ -101,6 +101,9 @@ test('a slow disk is reported by its median sync, not by one outlier', async () 
     'warning node n1: slow disk: the median of the last 64 WAL syncs is 120.0 ms (limit 50 ms)',
   )
   assert.equal(await after(40, 2), '')
+  assert.match(await after(64, 120), /slow disk/)
+  nowMs += 300_000
+  assert.equal(await after(0, 0), '', 'the samples of an idle node expire')
 })
 
 test('low inodes are reported, except on file systems without a fixed inode count', () => {

@@ -9,7 +9,10 @@ import { BUCKET_COUNT } from '../../base/buckets.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import { showSize } from '../../base/show-quantity.ts'
+import type { QueryTotals } from '../../dashboard/state.ts'
+import { SATURATION } from '../alerts/alert-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
 import { explainDisconnection } from './explain-disconnection.ts'
 import type { Finding } from './finding.ts'
@@ -40,8 +43,10 @@ const VOTERS_WANTED = 3
 export function examine(
   nodes: readonly Examined[],
   limits: PerformanceLimits = PERFORMANCE_LIMITS,
+  queries: readonly QueryTotals[] = [],
 ): readonly Finding[] {
   const dataNodes = nodes.filter(({ node }) => node.isGatewayOnly !== true).length
+  const statuses = nodes.flatMap(({ answer }) => answer?.status ?? [])
   const found = [
     ...clusterIdMismatch(nodes),
     ...nodes.flatMap(silent),
@@ -50,10 +55,8 @@ export function examine(
     ...unservedSlots(nodes),
     ...splitKeySlots(nodes),
     ...nodes.flatMap(storageOf),
-    ...examinePerformance(
-      nodes.flatMap(({ answer }) => answer?.status ?? []),
-      limits,
-    ),
+    ...examinePerformance(statuses, limits),
+    ...examineLoad(statuses, queries),
     ...nodes.flatMap(branchedHistory),
     ...nodes.flatMap(alertsOf),
     ...disagreements(nodes),
@@ -220,7 +223,9 @@ function storageOf({ node, answer }: Examined): readonly Finding[] {
 }
 
 function alertsOf({ node, answer }: Examined): readonly Finding[] {
-  return (answer?.status.alerts ?? []).map(({ name, severity, labels, summary, action }) => {
+  // `examineLoad` reports saturation, with its cause.
+  const alerts = answer?.status.alerts.filter(({ name }) => name !== SATURATION.alert) ?? []
+  return alerts.map(({ name, severity, labels, summary, action }) => {
     const details = Object.entries(labels).map(([label, value]) => `${label} ${value}`)
     return {
       severity: severity === 'critical' ? 'critical' : 'warning',

@@ -1,7 +1,9 @@
 /** Everything under `/dashboard`. The content security policy allows only the node's own scripts, styles and requests. */
 import { createHash } from 'node:crypto'
+import type { Principal } from '../../auth/access.ts'
 import type { DashboardState } from '../../dashboard/state.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
+import { visibleActivity } from '../activity/cluster-activity.ts'
 
 export const DASHBOARD_PATH = '/dashboard/'
 
@@ -22,13 +24,15 @@ export function redirectTo(directory: string): HttpResponse {
 export async function answerDashboard(
   options: DashboardRoutesOptions,
   { path }: HttpRequest,
+  principal: Principal | null,
 ): Promise<HttpResponse> {
   if (!path.startsWith(DASHBOARD_PATH)) return redirectTo(DASHBOARD_PATH)
   const name = path.slice(DASHBOARD_PATH.length) || 'index.html'
   if (name === 'state') {
     const state = await options.state()
     if (state === null) return problemResponse(503, 'Service Unavailable', 'the node is starting')
-    return { status: 200, headers: { 'content-type': 'application/json' }, body: JSON.stringify(state) }
+    const body = JSON.stringify({ ...state, activity: visibleActivity(state.activity, principal) })
+    return { status: 200, headers: { 'content-type': 'application/json' }, body }
   }
   return answerAsset(options, name)
 }

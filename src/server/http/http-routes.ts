@@ -50,7 +50,8 @@ export const HTTP_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
     DASHBOARD_PATH,
     {
       privileges: DASHBOARD_PRIVILEGES,
-      answer: ({ dashboard }: HttpRoutesOptions, request: HttpRequest) => answerDashboard(dashboard, request),
+      answer: ({ dashboard }: HttpRoutesOptions, request: HttpRequest, { principal }: Admission) =>
+        answerDashboard(dashboard, request, principal),
     },
   ],
   [DATA_PATH, { privileges: [], answer: answerData }],

@@ -147,7 +147,7 @@ export function latencyMetric({ latencies }: Measurements): Metric {
   return {
     name: 'holdfast_operation_duration_seconds',
     kind: 'histogram',
-    help: 'Operation latency by outcome: success, refused (client error), an error type, or unknown',
+    help: 'Operation latency by outcome: success, refused (client error), abandoned, an error type, or unknown',
     bounds: LATENCY_BOUNDS_SECONDS,
     samples: latencies.all().map(({ operation, status, histogram }) => ({
       labels: { operation, status },
@@ -368,6 +368,12 @@ function clientMetrics({ clients }: NodeStatus): readonly Metric[] {
       'holdfast_client_refused_connections_total',
       'Connections rejected at the connection limit',
       clients.refusedConnections,
+    ),
+    single(
+      'gauge',
+      'holdfast_slow_calls_per_minute',
+      'Row calls of the last minute that took over 1 s, were abandoned after 250 ms, or failed with overloaded',
+      clients.slowCallsPerMinute ?? 0,
     ),
   ]
 }

@@ -25,6 +25,7 @@ export class NodeMonitor {
   readonly #processMetrics: () => readonly Metric[]
   readonly #serviceMetrics: () => readonly Metric[]
   readonly #status: () => NodeStatus
+  readonly #adviceFor: ((alert: string) => string | null) | undefined
   readonly #health: HealthHistory
   readonly #alerts: AlertMonitor
   #timer: Timer | null = null
@@ -36,7 +37,9 @@ export class NodeMonitor {
     nodeId: string,
     status: () => NodeStatus,
     serviceMetrics: () => readonly Metric[],
+    adviceFor?: (alert: string) => string | null,
   ) {
+    this.#adviceFor = adviceFor
     this.#clock = world.clock
     this.#measurements = measurements
     this.#processMetrics = options.processMetrics ?? (() => [])
@@ -60,7 +63,7 @@ export class NodeMonitor {
     if (this.#timer === null) return
     const status = this.#status()
     this.#health.date(healthOf(status))
-    this.#alerts.poll(this.#readings(status))
+    this.#alerts.poll(this.#readings(status), this.#adviceFor)
   }
 
   stop(): void {

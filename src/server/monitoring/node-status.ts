@@ -263,4 +263,6 @@ export type ClientStatus = {
   readonly commands: number
   readonly errors: number
   readonly refusedConnections: number
+  /** Absent before release 0.8. */
+  readonly slowCallsPerMinute?: number
 }

@@ -48,7 +48,7 @@ export class OpenCalls {
         line.begun.delete(id)
         const tookMs = this.#nowMs() - startedMs
         line.success.add(tookMs)
-        line.recent.add(tookMs)
+        line.recent.add(tookMs, startedMs + tookMs)
       },
       (error: unknown) => {
         line.begun.delete(id)
@@ -58,9 +58,9 @@ export class OpenCalls {
     return call
   }
 
-  /** Summarizes the last successful calls; null before the first. */
+  /** Summarizes the last successful calls; null if none is recent. */
   recent(operation: WatchedOperation): DurationSummary | null {
-    return (this.#lines.get(operation) as Line).recent.summary()
+    return (this.#lines.get(operation) as Line).recent.summary(this.#nowMs())
   }
 
   /** The age of the oldest call in flight; 0 if there is none. */

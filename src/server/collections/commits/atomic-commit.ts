@@ -61,7 +61,9 @@ export async function commitAtomically(call: Call, request: CommitRequest): Prom
   // After a lost reply, the client would report the error of a group as `outcomeUnknown`.
   if (outcome.kind === 'split' && isGroup(request.mode)) return { isStale: true, ...NOTHING }
   if (outcome.kind === 'split') throw storageError('crossGroup')
-  const result = note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  const result: CommitResult = note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
+  if (result.staleMembers) call.tracked?.onStale(result.staleMembers)
+  else if (result.isStale && !isGroup(request.mode)) call.tracked?.onStale([0])
   return joined && result.kind === 'committed'
     ? { ...result, replies: joined.divide(result.replies) }
     : result
@@ -102,6 +104,7 @@ class Committer {
     const owner = priorityOf(mode)?.owner
     let resolved = await this.#resolve()
     observeCommit(this.#call, this.#request, resolved?.statements ?? [])
+    this.#call.tracked?.onCommit(resolved?.statements ?? [])
     // The holder of a position or a reservation must not queue behind writes that wait for it.
     const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
     let attempts = 0
@@ -272,6 +275,7 @@ class Committer {
         message: 'a constraint was added during the commit, so nothing was written',
         hint: 'Try again.',
       })
+    if (call.tracked) call.tracked.conflicts += 1
     if (kind === 'reserved') markContended(call, writes)
     // A commit that waits for a claim must not keep its shards reserved meanwhile.
     if (kind === 'reserved' && call.clusterVersion() >= FEATURE_VERSIONS.claims) this.#writes = []

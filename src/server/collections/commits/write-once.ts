@@ -50,6 +50,7 @@ export async function writeOnce(
     requestIdOf(call) !== '' ? explicitTag : plan.infersTag && call.stream !== undefined ? inferredTag : null
   const found = await (tagOf?.(call, ...taggedContent(call, collection, planner, plan)) ?? null)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
+  call.tracked?.onWrite(collection, plan.shards)
   await declareGivenKeys(call, collection, plan)
   const effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
   const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
@@ -99,6 +100,7 @@ async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffe
       some.map(({ write }) => write),
       (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
       async (at, isSlow) => {
+        if (call.tracked) call.tracked.conflicts += 1
         await call.catalog.read()
         const { temporary } = newestVersion(call, collection)
         // The shard of a replaced collection would refuse every further plan.

@@ -10,13 +10,15 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import { TrackedCall } from '../../activity/tracked-call.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
 import type { ProgramRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import { isAuthorized } from './authorize.ts'
 import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
 
-/** `methods` are those whose privileges the read needs. */
+/** `position` is that in the batch. `methods` are those whose privileges the read needs. */
 export type BriefRead = <Result>(
+  position: number,
   methods: readonly string[],
   target: OfCollection,
   action: Action<Collection, Result>,
@@ -24,17 +26,23 @@ export type BriefRead = <Result>(
 
 const NOT_BRIEF = new Error('the read must be sent alone')
 
-/** Null if the catalog has changed, so that none of the results is valid. */
+/** Null if the catalog has changed, so that none of the results is valid. Stores the accounting of each read in `reads`. */
 export async function runBriefReads<Results>(
   outer: Call,
   reader: Call['reader'],
   work: (read: BriefRead) => Promise<Results>,
+  reads: TrackedCall[],
 ): Promise<Results | null> {
   const { known } = outer.catalog
   const call: Call = { ...outer, reader: new BriefReader(reader), signal: undefined, detectsNewFields: true }
-  const read: BriefRead = (methods, target, action) => {
+  const caller = { principal: call.principal, origin: call.origin }
+  const startedMs = call.clock.monotonicMs()
+  const read: BriefRead = (position, methods, target, action) => {
     for (const method of methods) if (!isAuthorized(call, method, target, known)) throw NOT_BRIEF
-    return action(call, findCollection(known, call, target))
+    const collection = findCollection(known, call, target)
+    const tracked = new TrackedCall(0, methods[0] as string, caller, collection, startedMs)
+    reads[position] = tracked
+    return action({ ...call, tracked }, collection)
   }
   const [current, results] = await Promise.all([outer.catalog.read(), work(read)])
   return current.version === known.version ? results : null

@@ -1,6 +1,6 @@
 /**
  * The entry point of the typed collection service. Every call of the library and of the Milvus protocols passes through it
- * once, for its privilege check, audit event and latency metric.
+ * once, for its privilege check, audit event and accounting.
  *
  * Failure model: rejects with a `RequestError`, `ChangeRefused`, `PermissionDenied` or `StorageError`, or with the reason of
  * the caller's signal.
@@ -15,14 +15,28 @@ import {
   type MemoryLeases,
   UNLIMITED_LEASES,
 } from '../../../base/memory-lease.ts'
-import { DEFAULT_DATABASE } from '../../../collections/catalog/collections.ts'
+import {
+  type Collection,
+  collectionNamed,
+  DEFAULT_DATABASE,
+} from '../../../collections/catalog/collections.ts'
 import { type FailureKind, RequestError } from '../../../collections/request/request-error.ts'
+import type { Activity } from '../../activity/activity.ts'
+import { TRACKED_METHODS, type TrackedCall } from '../../activity/tracked-call.ts'
 import { type CommitResult, commitAtomically } from '../commits/atomic-commit.ts'
 import type { CommitRequest } from '../commits/commit-request.ts'
 import { auditCall } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
 import { type BriefRead, runBriefReads } from './brief-reads.ts'
-import type { Action, Call, CollectionParts, Metadata, PortContext } from './call.ts'
+import {
+  type Action,
+  type Call,
+  type CollectionParts,
+  databaseOf,
+  type Metadata,
+  type OfCollection,
+  type PortContext,
+} from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
 import { LeasedReader } from './leased-reader.ts'
 
@@ -35,7 +49,7 @@ export interface CallDispatcher {
     action: Action<Request, Result>,
     context: AuthenticatedContext,
   ): Promise<Result>
-  /** Runs a batch of reads. `work` yields null for a read that must be sent alone, and else its method and its result. */
+  /** Runs a batch of reads. `work` yields null for a read that must be sent alone, and else its result. */
   readBriefly(
     work: (read: BriefRead) => Promise<BriefResult[]>,
     context: AuthenticatedContext,
@@ -44,21 +58,13 @@ export interface CallDispatcher {
   commit(request: CommitRequest, context?: AuthenticatedContext): Promise<CommitResult>
 }
 
-export type BriefResult = { readonly method: string; readonly result: unknown } | null
+export type BriefResult = { readonly result: unknown } | null
 
 /** Without a principal, the caller is in the process and acts as root. */
 export type AuthenticatedContext = PortContext & {
   readonly principal?: Principal
   readonly metadata?: Metadata | undefined
 }
-
-/** Called when each call starts, or with `startedMs` when a read of a batch has succeeded. */
-export type CallObserver = (
-  method: string,
-  outcome: Promise<unknown>,
-  signal?: AbortSignal,
-  startedMs?: number,
-) => void
 
 const NO_METADATA: Metadata = () => undefined
 
@@ -76,7 +82,7 @@ const MISSED: ReadonlySet<FailureKind> = new Set([
 export function createCallDispatcher(
   parts: () => CollectionParts | null,
   access: Access,
-  observe: CallObserver = () => {},
+  activity: Activity | null = null,
   workingMemory: MemoryLeases = UNLIMITED_LEASES,
 ): CallDispatcher {
   const enter = <Result>(
@@ -96,27 +102,40 @@ export function createCallDispatcher(
     async run(method, request, action, context) {
       context.signal?.throwIfAborted()
       return await enter(context, (call) => {
+        if (TRACKED_METHODS.has(method))
+          call.tracked = activity?.begin(method, call, namedCollection(call, request))
         const outcome = retryIfStale(authorized(method, action), call, request)
-        observe(method, outcome, context.signal)
+        if (call.tracked) activity?.endWith(call.tracked, outcome, context.signal)
         auditCall(call, method, request, outcome)
         return outcome
       })
     },
     async readBriefly(work, context) {
       return enter(context, async (call, { reader }) => {
-        const startedMs = call.clock.monotonicMs()
-        const outcome = runBriefReads(call, reader, work)
-        const results = await outcome
-        for (const one of results ?? []) if (one !== null) observe(one.method, outcome, undefined, startedMs)
+        const reads: TrackedCall[] = []
+        const results = await runBriefReads(call, reader, work, reads)
+        const nowMs = call.clock.monotonicMs()
+        // A read without a result is counted when its client sends it alone.
+        for (let at = 0; at < reads.length; at++)
+          if (results?.[at]) activity?.record(reads[at] as TrackedCall, nowMs)
         return results
       })
     },
     async commit(request, context = {}) {
-      const outcome = enter(context, (call) => commitAtomically(call, request))
-      observe('Commit', outcome, context.signal)
-      return outcome
+      return enter(context, (call) => {
+        call.tracked = activity?.begin('Commit', call, null)
+        const outcome = commitAtomically(call, request)
+        if (call.tracked) activity?.endWith(call.tracked, outcome, context.signal)
+        return outcome
+      })
     },
   }
+}
+
+/** The local catalog may be stale, so the statements of the call report its collection again. */
+function namedCollection(call: Call, request: unknown): Collection | null {
+  const { db_name = '', collection_name = '' } = request as Partial<OfCollection>
+  return collectionNamed(call.catalog.known, databaseOf(call, { db_name }), collection_name)
 }
 
 /** Runs the action once more if it failed only because this node's catalog was stale. */
@@ -177,6 +196,7 @@ function createCall(
     stream,
     earlySequences: new EarlySequences(),
     detectsNewFields: false,
+    tracked: undefined,
   }
 }
 

@@ -17,6 +17,7 @@ import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
 import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
+import type { TrackedCall } from '../../activity/tracked-call.ts'
 import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
@@ -85,6 +86,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly shards?: readonly number[]
     /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */
     detectsNewFields?: boolean
+    /** Set for the methods that read or write rows. */
+    tracked?: TrackedCall | undefined
     /**
      * The ID of the collection on which the call was authorized, or null if none had that name. Set for methods that forward
      * the collection name to another component.
@@ -94,6 +97,11 @@ export type Call = Omit<CollectionParts, 'catalog'> &
 
 export type OfDatabase = { readonly db_name: string }
 export type OfCollection = OfDatabase & { readonly collection_name: string }
+
+/** The signal for a read of a view. It also aborts if an administrator cancels the call. */
+export function readSignal({ tracked, signal }: Pick<Call, 'tracked' | 'signal'>): AbortSignal | undefined {
+  return tracked === undefined ? signal : tracked.signalFor(signal)
+}
 
 /** The caller's privileges, for methods that list only the objects that the caller may see. */
 export function callerRights({ principal }: Call): Rights {

@@ -30,6 +30,7 @@ import {
   findCollection,
   type OfCollection,
   partitionOf,
+  readSignal,
   requireVersion,
   requireVersion3,
 } from './call.ts'
@@ -154,9 +155,11 @@ export async function askAll(
   isStrong: boolean,
   shards: readonly number[] = call.shards ?? shardsToRead(collection, request),
 ): Promise<readonly ViewReply[]> {
-  const { reader, signal, earlySequences, detectsNewFields } = call
+  const { reader, tracked, earlySequences, detectsNewFields } = call
   const { id } = collection
   stampSchema(call, request, collection)
+  for (const number of shards) tracked?.onRequest(collection, number, request)
+  const signal = readSignal(call)
   const ask = (number: number): Promise<ViewReply> =>
     reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
   const replies = shards.length === 1 ? [await ask(shards[0] as number)] : await Promise.all(shards.map(ask))
@@ -164,6 +167,7 @@ export async function askAll(
   // than this read.
   earlySequences.discard()
   for (const reply of replies) {
+    tracked?.onReply(collection, reply)
     if (reply.kind === 'refused') throw refusalError(reply.message)
     if (detectsNewFields === true && 'rows' in reply && 'fields' in request)
       requireFields(reply.rows, request.fields)

@@ -6,10 +6,10 @@ import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-sh
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { shardsToRead } from '../statements/shard-routing.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
-import type { Call } from './call.ts'
+import { type Call, readSignal } from './call.ts'
 
 type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
-  Partial<Pick<Call, 'earlySequences'>>
+  Partial<Pick<Call, 'earlySequences' | 'tracked'>>
 
 const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
 
@@ -18,7 +18,7 @@ const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: nul
  * version 3, so is a strong count.
  */
 export async function countRows(
-  { reader, router, signal, clusterVersion, earlySequences }: Sources,
+  { reader, router, signal, clusterVersion, earlySequences, tracked }: Sources,
   collection: Collection,
   choice: RowChoice = collection.hasDroppedPartitions
     ? { ...ALL_ROWS, partitions: collection.partitions.map((one) => one.id) }
@@ -32,7 +32,10 @@ export async function countRows(
     shardsToRead(collection, request).map(async (number) => {
       const shard = shardId({ collection: id, number })
       if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
-      const reply = await reader.ask(shard, request, isStrong, signal, earlySequences?.of(id, number))
+      tracked?.onRequest(collection, number, request)
+      const early = earlySequences?.of(id, number)
+      const reply = await reader.ask(shard, request, isStrong, readSignal({ tracked, signal }), early)
+      tracked?.onReply(collection, reply)
       if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
       return reply.kind === 'count' ? reply.count : 0
     }),

@@ -14,6 +14,7 @@ import type { Task } from '../../../collections/task.ts'
 import { type Key, toColumn } from '../../../collections/values/cells.ts'
 import { type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
 import { sleep } from '../../../env/clock.ts'
+import { readSignal } from '../service/call.ts'
 import { refusalError, requireFields, stampSchema } from '../service/read-rows.ts'
 import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
 import { holdWrite } from './leased-writes.ts'
@@ -152,7 +153,9 @@ export class GatewayStore implements RowStore {
   async #ask(request: ViewRequest): Promise<ViewReply> {
     const { call, collection, shard } = this.attempt
     stampSchema(call, request, collection)
-    const reply = await call.reader.askAt(shard, request, await this.attempt.begin(), call.signal)
+    call.tracked?.onRequest(collection, this.attempt.number, request)
+    const reply = await call.reader.askAt(shard, request, await this.attempt.begin(), readSignal(call))
+    call.tracked?.onReply(collection, reply)
     if (reply.kind === 'refused') throw refusalError(reply.message)
     return reply
   }

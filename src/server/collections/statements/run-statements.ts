@@ -18,7 +18,7 @@ import {
 import { EncodedRows } from '../../../collections/rows-codec.ts'
 import { type Cell, valuesBytes } from '../../../collections/values/cells.ts'
 import { blockBytes, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
-import type { Call } from '../service/call.ts'
+import { type Call, readSignal } from '../service/call.ts'
 import type { ProgramRequest, ViewReply } from '../view-messages.ts'
 import { GatewayStore, runOnGateway } from './gateway-store.ts'
 import type { RowPlan } from './row-plan.ts'
@@ -33,6 +33,7 @@ export async function runStatements(
   program: Program,
   compare?: Comparison,
 ): Promise<Execution> {
+  attempts[0]?.call.tracked?.onProgram(attempts, program)
   const sequences = new Set<Promise<number>>()
   let givenBytes = 0
   for (const { statements } of program.members)
@@ -46,18 +47,19 @@ export async function runStatements(
   if (sequences.size > 0)
     await (sequences.size === 1 ? sequences.values().next().value : Promise.all(sequences))
   if (sequences.size > 0 && compare === undefined && givenBytes <= WRITE_BYTES_MAX / 2) {
-    const { reader, clock, signal } = (attempts[0] as ShardAttempt).call
+    const { call } = attempts[0] as ShardAttempt
     const request: ProgramRequest = {
       kind: 'program',
       program,
       shards: attempts.map(({ shard }) => shard),
       revisions: attempts.map(({ table }) => table.schema.revision ?? 0),
-      nowMs: clock.wallMs(),
+      nowMs: call.clock.wallMs(),
       resultBytesMax: program.goal === 'read' ? Number.MAX_SAFE_INTEGER : WRITE_BYTES_MAX,
     }
-    const reply = await reader.run(request, attempts, signal)
+    const reply = await call.reader.run(request, attempts, readSignal(call))
     if (reply?.kind === 'executed') {
       for (const attempt of attempts) attempt.isConfirmed = true
+      call.tracked?.onExecuted(attempts, reply)
       return withDecodedRows(reply)
     }
   }

@@ -145,6 +145,7 @@ function replyOf(
     encoded,
     bytes: run.bytes,
     slowScans: run.slowScans,
+    examined: stores.map(({ rowsExamined }) => rowsExamined),
   }
 }
 
@@ -165,6 +166,7 @@ class ViewStore implements RowStore {
   readonly table: Table
   readonly nowMs: number
   isCostly = false
+  rowsExamined = 0
   readonly #hosted: Hosted
   readonly #run: Run
   readonly #sinceSeconds: number
@@ -203,6 +205,7 @@ class ViewStore implements RowStore {
       present.push(key)
     }
     if (places.length === 0) return []
+    this.rowsExamined += places.length
     this.isCostly ||= places.length >= COSTLY_ROWS
     const inPlace = places.length > CELL_ROWS_MAX ? null : columnsInMemory(view, table, places, fields)
     const block =
@@ -280,6 +283,7 @@ class ViewStore implements RowStore {
   }
 
   #record(trace: ReadTrace, rowsReturned?: number): void {
+    this.rowsExamined += trace.rowsExamined
     this.isCostly ||= trace.rowsExamined >= COSTLY_ROWS
     const plan = trace.slowPlan(rowsReturned)
     if (plan !== null) this.#run.slowScans.push({ shard: this.#hosted.shard, plan })

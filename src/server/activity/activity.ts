@@ -1,0 +1,128 @@
+/**
+ * The row calls that this node is running, and the totals of the last minute (docs/operations/activity.md). It has no timer:
+ * samples expire when a call ends or a report is read.
+ */
+
+import { StorageError } from '../../base/errors/errors.ts'
+import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
+import { PermissionDenied } from '../../collections/request/request-error.ts'
+import type { ActivityView, RunningCall } from '../../dashboard/state.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Measurements } from '../monitoring/measurements.ts'
+import { RecentCount } from '../monitoring/recent-count.ts'
+import { RowCallLatencies } from '../monitoring/row-call-latencies.ts'
+import { CallTotals, showCaller } from './call-totals.ts'
+import { showShape } from './query-shape.ts'
+import { type Caller, TrackedCall } from './tracked-call.ts'
+
+const WINDOW_MS = 60_000
+const SLICE_MS = 10_000
+const SLOW_MS = 1_000
+/** A call that is abandoned sooner has probably not timed out, but lost to a hedged attempt. */
+const SLOW_ABANDONED_MS = 250
+const LISTED_MAX = 200
+
+type Slice = { readonly endMs: number; readonly totals: CallTotals }
+
+export class Activity {
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #latencies: RowCallLatencies
+  /** Oldest first. */
+  readonly #running = new Map<number, TrackedCall>()
+  readonly #slow = new RecentCount(WINDOW_MS, WINDOW_MS / SLICE_MS)
+  /** Newest first. */
+  #slices: Slice[] = []
+  #lastId = 0
+
+  constructor(clock: Pick<Clock, 'monotonicMs'>, measurements: Measurements) {
+    this.#clock = clock
+    this.#latencies = new RowCallLatencies(measurements)
+  }
+
+  /** The caller must pass the call to `endWith`. */
+  begin(method: string, { principal, origin }: Caller, collection: Collection | null): TrackedCall {
+    const call = new TrackedCall(
+      ++this.#lastId,
+      method,
+      { principal, origin },
+      collection,
+      this.#clock.monotonicMs(),
+    )
+    this.#running.set(call.id, call)
+    return call
+  }
+
+  endWith(call: TrackedCall, outcome: Promise<unknown>, signal: AbortSignal | undefined): void {
+    const end = (failure?: { readonly error: unknown }): void => {
+      this.#running.delete(call.id)
+      call.unlink()
+      call.isAbandoned ||= signal?.aborted === true
+      this.record(call, this.#clock.monotonicMs(), failure)
+    }
+    void outcome.then(
+      () => end(),
+      (error: unknown) => end({ error }),
+    )
+  }
+
+  record(call: TrackedCall, nowMs: number, failure?: { readonly error: unknown }): void {
+    const tookMs = nowMs - call.startedMs
+    this.#latencies.record(call, tookMs, failure)
+    if (failure?.error instanceof PermissionDenied) return
+    const code = failure?.error instanceof StorageError ? failure.error.name : null
+    // The node has rejected the call, or has ended it at a limit of its own.
+    const isShed = code === 'overloaded' || (call.isAbandoned && code !== null && code !== 'cancelled')
+    call.isAbandoned ||= isShed
+    const isSlow = isShed || tookMs >= (call.isAbandoned ? SLOW_ABANDONED_MS : SLOW_MS)
+    if (isSlow) this.#slow.add(nowMs)
+    if (nowMs >= (this.#slices[0]?.endMs ?? nowMs))
+      this.#slices = [{ endMs: nowMs + SLICE_MS, totals: new CallTotals() }, ...this.#unexpired(nowMs)]
+    this.#slices[0]?.totals.add(call, tookMs, isSlow)
+  }
+
+  /** False unless the call is a running read. */
+  cancel(id: number): boolean {
+    const call = this.#running.get(id)
+    if (call?.isRead) call.cancel()
+    return call?.isRead === true
+  }
+
+  /** Includes the calls that are slow already, and still running. */
+  slowCallsPerMinute(): number {
+    const nowMs = this.#clock.monotonicMs()
+    let count = this.#slow.read(nowMs)
+    for (const { startedMs } of this.#running.values()) if (nowMs - startedMs >= SLOW_MS) count += 1
+    return count
+  }
+
+  /** The totals include the running calls, so that a query shows its cost before it ends. */
+  report(catalog: Collections, node: string): ActivityView {
+    const nowMs = this.#clock.monotonicMs()
+    const [sum, unfinished] = [new CallTotals(Number.POSITIVE_INFINITY), new CallTotals()]
+    const running: RunningCall[] = []
+    for (const call of this.#running.values()) {
+      const ageMs = nowMs - call.startedMs
+      unfinished.add(call, ageMs, ageMs >= SLOW_MS)
+      const collection = call.collection && collectionWithId(catalog, call.collection.id)
+      if (collection === null || running.length === LISTED_MAX) continue
+      const { database, name: table } = collection
+      const query = { operation: call.operation, shape: showShape(collection, call.filter, call.order) }
+      running.push({
+        id: `${node}:${call.id}`,
+        node,
+        database,
+        table,
+        ...query,
+        ...showCaller(call.caller),
+        ageMs,
+      })
+    }
+    for (const { totals } of this.#unexpired(nowMs)) sum.merge(totals)
+    sum.merge(unfinished)
+    return { running, ...sum.list(catalog, node, LISTED_MAX), missingNodes: [] }
+  }
+
+  #unexpired(nowMs: number): Slice[] {
+    return this.#slices.filter(({ endMs }) => nowMs - endMs < WINDOW_MS)
+  }
+}

@@ -1,0 +1,187 @@
+/** The accounting of one row call while it runs. The statements report to it, and `Activity` adds it to the totals at its end. */
+
+import type { Origin, Principal } from '../../auth/access.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import type { Program } from '../../collections/executor/program.ts'
+import type { OrderKey } from '../../collections/view/row-order.ts'
+import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
+import { type FilterShape, NO_FILTER, type ShapedFilter, shapeOf } from './query-shape.ts'
+
+/** The methods that are tracked, and their names in reports. */
+export const TRACKED_METHODS: ReadonlyMap<string, string> = new Map([
+  ['Query', 'query'],
+  ['Search', 'search'],
+  ['HybridSearch', 'hybridSearch'],
+  ['Insert', 'insert'],
+  ['Upsert', 'upsert'],
+  ['UpdateRows', 'update'],
+  ['Delete', 'delete'],
+  ['Commit', 'commit'],
+])
+export const NO_ORDER: readonly OrderKey[] = []
+
+export type Caller = { readonly principal: Principal; readonly origin: Origin }
+type Shard = { readonly collection: Collection; readonly number: number }
+type Statement = {
+  readonly collection: Collection
+  readonly shards: readonly number[]
+  readonly request: { readonly member?: number | undefined }
+}
+
+export class TrackedCall {
+  /** 0 for a read of a batch, which is neither listed nor cancelled. */
+  readonly id: number
+  readonly caller: Caller
+  readonly startedMs: number
+  readonly isRead: boolean
+  operation: string
+  collection: Collection | null
+  filter: FilterShape = NO_FILTER
+  order: readonly OrderKey[] = NO_ORDER
+  /** One bit for each shard number. */
+  shards = 0
+  rowsExamined = 0
+  rowsReturned = 0
+  conflicts = 0
+  isAbandoned = false
+  /** Set for a commit, which counts for each of its tables. `examined` has the rows by collection ID. */
+  commit: {
+    readonly statements: readonly Statement[]
+    readonly examined: Map<number, number>
+    staleMembers: readonly number[]
+  } | null = null
+  #isShaped = false
+  #controller: AbortController | undefined
+  #linked: AbortSignal | undefined
+
+  constructor(id: number, method: string, caller: Caller, collection: Collection | null, startedMs: number) {
+    this.id = id
+    this.caller = caller
+    this.startedMs = startedMs
+    this.isRead = method === 'Query' || method === 'Search' || method === 'HybridSearch'
+    this.operation = TRACKED_METHODS.get(method) ?? method
+    this.collection = collection
+  }
+
+  /** A stale transaction is a conflict, although its call succeeds. */
+  onStale(members: readonly number[]): void {
+    if (this.commit !== null) this.commit.staleMembers = members
+  }
+
+  onCommit(statements: readonly Statement[]): void {
+    this.commit = { statements, examined: new Map(), staleMembers: [] }
+    this.collection = statements[0]?.collection ?? null
+    this.#isShaped = true
+  }
+
+  /** An update may run in the program of another call. */
+  onWrite(collection: Collection, shards: readonly number[]): void {
+    for (const number of shards) this.#onShard(collection, number)
+  }
+
+  /** The statement of a preview follows the transaction's earlier rows, so the last one gives the shape. */
+  onProgram(shards: readonly Shard[], { members }: Program): void {
+    for (const { collection, number } of shards) this.#onShard(collection, number)
+    const last = members[0]?.statements.at(-1)?.operations[0]
+    if (last === undefined) return
+    if (last.kind === 'query') this.#setShape(last.kind, last.filter, last.orderBy)
+    else if (last.kind === 'count') this.#setShape(last.kind, last.filter)
+    else if (last.kind === 'get') this.#setShape(last.kind, null)
+    else
+      this.#setShape(
+        this.operation,
+        'selection' in last && 'expression' in last.selection ? last.selection : null,
+      )
+  }
+
+  onExecuted(
+    shards: readonly Shard[],
+    { examined, conclusion }: Extract<ViewReply, { kind: 'executed' }>,
+  ): void {
+    for (let at = 0; at < shards.length; at++)
+      this.#addExamined((shards[at] as Shard).collection, examined[at] as number)
+    if (!this.isRead || conclusion.kind !== 'done') return
+    for (const { result } of conclusion.effects.at(-1) ?? [])
+      this.rowsReturned += this.operation === 'count' ? 1 : result
+  }
+
+  /** Asks the view to report its rows. Each request is built for one read, so it needs no copy. */
+  onRequest(collection: Collection, number: number, request: ViewRequest): void {
+    const metered: { isMetered?: true } = request
+    metered.isMetered = true
+    this.#onShard(collection, number)
+    if (request.kind === 'keys') this.#setShape('get', null)
+    else if (request.kind === 'query') this.#setShape('query', request.choice, request.orderBy)
+    else if ('choice' in request)
+      this.#setShape(request.kind === 'groups' ? 'countBy' : request.kind, request.choice)
+  }
+
+  onReply(collection: Collection, reply: ViewReply): void {
+    this.#addExamined(collection, reply.rowsExamined ?? 0)
+    if (!this.isRead) return
+    if ('rows' in reply) this.rowsReturned += reply.rows.count
+    else if ('groups' in reply) this.rowsReturned += reply.groups.length
+    else if (reply.kind === 'count') this.rowsReturned += 1
+  }
+
+  /** A signal that also aborts on `cancel`. A lookup by key takes one step, so it does not pay for one. */
+  signalFor(signal: AbortSignal | undefined): AbortSignal | undefined {
+    if (!this.isRead || this.id === 0 || signal?.aborted === true) return signal
+    if (this.operation === 'get' && this.#controller === undefined) return signal
+    this.#controller ??= new AbortController()
+    if (signal !== this.#linked) {
+      this.unlink()
+      this.#linked = signal
+      signal?.addEventListener('abort', this)
+    }
+    return this.#controller.signal
+  }
+
+  /** The listener of the caller's signal. */
+  handleEvent(): void {
+    this.isAbandoned = true
+    this.#controller?.abort(this.#linked?.reason)
+  }
+
+  unlink(): void {
+    this.#linked?.removeEventListener('abort', this)
+  }
+
+  /** The error is permanent, so no client sends the read again. */
+  cancel(): void {
+    this.isAbandoned = true
+    this.#controller ??= new AbortController()
+    this.#controller.abort(
+      storageError('cancelled', {
+        message: 'an administrator cancelled the read',
+        hint: 'Check its cost with holdfast top before you repeat it.',
+      }),
+    )
+  }
+
+  #onShard(collection: Collection, number: number): void {
+    if (this.commit === null) this.collection = collection
+    this.shards |= 1 << number
+  }
+
+  #addExamined({ id }: Collection, rows: number): void {
+    if (this.commit === null) this.rowsExamined += rows
+    else this.commit.examined.set(id, (this.commit.examined.get(id) ?? 0) + rows)
+  }
+
+  /** The first read of a call gives its shape. Later ones are retries, or fetch more fields. */
+  #setShape(kind: string, filter: ShapedFilter | null, order = NO_ORDER): void {
+    if (this.#isShaped) return
+    this.#isShaped = true
+    if (this.operation === 'query') this.operation = kind
+    if (filter !== null) this.filter = shapeOf(filter)
+    this.order = order
+  }
+}
+
+export function shardMask(numbers: readonly number[]): number {
+  let mask = 0
+  for (const number of numbers) mask |= 1 << number
+  return mask
+}
