@@ -253,6 +253,8 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   'browse.describe': NOT_IN_DATABASE,
   'browse.rows': NOT_IN_DATABASE,
   'browse.search': NOT_IN_DATABASE,
+  activity: NOT_IN_DATABASE,
+  cancelRead: NOT_IN_DATABASE,
 
   health: [step(({ db }) => db.health())],
   backup: [{ run: ({ db }) => db.backup(), repeatsIfUnrecorded: true }],

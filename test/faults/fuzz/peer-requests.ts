@@ -129,6 +129,7 @@ function requestBodies(
     followerAhead: varints(GROUP, 0, 0),
     gateway: (writer) => encodeReply(mutate.items(random.pick(GATEWAY_CALLS), GATEWAY_VALUES), writer),
     report: varints(),
+    activity: (writer) => writer.varint(1),
     archive: varints(random.below(2), GROUP, 1, 1, 1, 1, 0),
   }
 }
