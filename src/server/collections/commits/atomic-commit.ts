@@ -187,12 +187,13 @@ class Committer {
       }),
       ...retry,
     }
-    // The session is in the slot of the first shard, and deduplicates the commit unless that shard's name moves.
+    // The session is in the slot of the first shard, and deduplicates the commit unless that shard's name moves. A drop also
+    // deletes that shard's receipt, so each written shard needs its own.
     const others = this.#call.clusterVersion() >= FEATURE_VERSIONS.executor ? retry : shared
     const writes = await Promise.all(
       plan.attempts.map((one) =>
         commitWriteOf(one, plan.outputOf(one), {
-          shared: one.draft === 0 ? shared : others,
+          shared: one.draft === 0 || plan.outputOf(one).batches.length > 0 ? shared : others,
           omits,
           priority,
         }),
