@@ -128,6 +128,9 @@ export class ReadBatches {
         },
         (error: unknown) => {
           this.#inFlight.delete(sent)
+          // The arguments of one preview may not be plain data.
+          if (error instanceof HoldfastError && error.code === 'parameterInvalid')
+            return this.#settle(batch, [])
           for (const { reject } of batch) reject(error)
           this.#answered(batch)
         },

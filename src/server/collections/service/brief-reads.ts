@@ -25,9 +25,11 @@ export type BriefRead = <Result>(
 ) => Promise<Result>
 
 const NOT_BRIEF = new Error('the read must be sent alone')
+/** Bounds the time for which a group without a quorum delays the reads of other groups. */
+const TIMEOUT_MS = 500
 
-/** Null if the catalog has changed, so that none of the results is valid. Stores the accounting of each read in `reads`. */
-export async function runBriefReads<Results>(
+/** Null after a timeout, or if the catalog has changed. Stores the accounting of each read in `reads`. */
+export function runBriefReads<Results>(
   outer: Call,
   reader: Call['reader'],
   work: (read: BriefRead) => Promise<Results>,
@@ -44,8 +46,12 @@ export async function runBriefReads<Results>(
     reads[position] = tracked
     return action({ ...call, tracked }, collection)
   }
-  const [current, results] = await Promise.all([outer.catalog.read(), work(read)])
-  return current.version === known.version ? results : null
+  return new Promise((resolve, reject) => {
+    const timer = outer.clock.setTimer(TIMEOUT_MS, () => resolve(null))
+    void Promise.all([outer.catalog.read(), work(read)])
+      .then(([current, results]) => resolve(current.version === known.version ? results : null), reject)
+      .then(() => timer.cancel())
+  })
 }
 
 type Reader = Call['reader']

@@ -1,0 +1,196 @@
+/** A read in a batch has the result that it would have alone (docs/internals/design/transactions.md#batches-of-reads). */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import type { Database } from '../../../src/api/api.ts'
+import { ShardView } from '../../../src/collections/view/shard-view.ts'
+import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
+import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
+import { ShardFeed } from '../../../src/server/collections/shard-feed.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import { RedisClient } from '../../cluster/redis-client.ts'
+import { REDIS_PORT } from '../../cluster/sim-node.ts'
+import { createSimClock } from '../../world/clock.ts'
+import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+
+type Scenario = ConnectScenario & {
+  readonly db: Database
+  /** Starts reads in one tick. Returns their results or error codes, and the operations that were sent. */
+  readonly batch: (start: () => Promise<unknown>[]) => Promise<{ results: unknown[]; sent: string[] }>
+}
+
+const read = async (db: Database, name: string): Promise<unknown> =>
+  (await db.collections.get(name).get([1]))[0]?.['text']
+
+/** In the tables `a` and `b`, the text of row 1 is the table's name. */
+function scenario(
+  title: string,
+  script: (scenario: Scenario, t: TestContext) => Promise<void>,
+  nodes = 1,
+): void {
+  test(title, (t) =>
+    runConnected({ seed: title, nodes }, async (connected) => {
+      const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
+      const db = await connected.connect()
+      for (const text of ['a', 'b'])
+        await (await db.collections.create(text, { schema: { text: 'string' } })).insert([{ id: 1, text }])
+      await connected.wait(1_000)
+      const batch: Scenario['batch'] = async (start) => {
+        calls.resetCalls()
+        const results = await Promise.all(
+          start().map((one) => one.catch((error: { code: string }) => error.code)),
+        )
+        return { results, sent: calls.calls.map(({ arguments: [name] }) => name) }
+      }
+      await script({ ...connected, db, batch }, t)
+    }),
+  )
+}
+
+scenario('an invalid read fails alone', async ({ db, batch }) => {
+  const table = db.collections.get('a')
+  assert.deepEqual(
+    await batch(() => [
+      table.query({ filter: '(' }),
+      read(db, 'absent'),
+      read(db, 'a'),
+      table.count({ where: { id: 2 } }),
+    ]),
+    {
+      results: ['parameterInvalid', 'collectionNotFound', 'a', 0],
+      sent: ['readBatch', 'query', 'get'],
+    },
+  )
+})
+
+scenario('a preview that cannot be encoded fails alone', async ({ db, batch }) => {
+  const previewing = (text: unknown): Promise<unknown> =>
+    db.transaction((tx) => tx.collection('a').update([1], { text }))
+  const { results } = await batch(() => [
+    previewing(() => {}),
+    previewing(new Map()),
+    previewing('new'),
+    read(db, 'b'),
+  ])
+  assert.deepEqual(results, ['parameterInvalid', 'parameterInvalid', 1, 'b'])
+})
+
+scenario('a large read is sent again alone, even during close()', async ({ db, batch }) => {
+  const text = 'x'.repeat(200_000)
+  await db.collections.get('b').update([1], { text })
+  assert.deepEqual(await batch(() => [read(db, 'b'), read(db, 'a'), db.close()]), {
+    results: [text, 'a', undefined],
+    sent: ['readBatch', 'get'],
+  })
+})
+
+scenario(
+  'a long read is sent again alone, and then stays out of batches',
+  async ({ db, batch }, { mock }) => {
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the view
+    const { count } = ShardView.prototype
+    mock.method(ShardView.prototype, 'count', function* (this: ShardView, ...args: Parameters<typeof count>) {
+      for (let step = 0; step < 100; step++) yield
+      return yield* count.apply(this, args)
+    })
+    const start = (): Promise<unknown>[] => [db.collections.get('a').count(), read(db, 'a'), read(db, 'b')]
+    assert.deepEqual(await batch(start), { results: [1, 'a', 'b'], sent: ['readBatch', 'count'] })
+    assert.deepEqual(await batch(start), { results: [1, 'a', 'b'], sent: ['count', 'readBatch'] })
+  },
+)
+
+scenario(
+  'a shard without a quorum does not block the reads of other shards',
+  async ({ db, wait }, { mock }) => {
+    const quorum = Promise.withResolvers<void>()
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
+    const { nextSequence } = ShardReader.prototype
+    let unavailable: string | undefined
+    mock.method(ShardReader.prototype, 'nextSequence', async function (this: ShardReader, shard: string) {
+      unavailable ??= shard
+      if (shard === unavailable) await quorum.promise
+      return nextSequence.call(this, shard)
+    })
+    const blocked = read(db, 'a')
+    assert.equal(await Promise.race([read(db, 'b'), wait(1_000)]), 'b')
+    quorum.resolve()
+    assert.equal(await blocked, 'a')
+  },
+)
+
+scenario('a denied read or preview fails alone', async ({ cluster, connect, batch }) => {
+  const { host, running } = cluster.nodes[0] ?? assert.fail()
+  const operator = new RedisClient(cluster.network.attach('operator', createSimClock(cluster.scheduler)))
+  await operator.connect(host, REDIS_PORT)
+  await operator.call('ACL', 'SETUSER', 'app', 'on', 'nopass', '+@all', '~*')
+  for (const [table, name] of Object.entries({ a: 'Query', b: 'Delete' })) {
+    const grant = { role: { name: 'public' }, grantor: { privilege: { name } }, type: 0 }
+    await running?.milvus.execute('OperatePrivilegeV2', {
+      ...grant,
+      db_name: 'default',
+      collection_name: table,
+    })
+  }
+  const user = await connect(undefined, { username: 'app', password: 'any' })
+  assert.deepEqual(await batch(() => [read(user, 'b'), read(user, 'a')]), {
+    results: ['permissionDenied', 'a'],
+    sent: ['readBatch', 'get'],
+  })
+  const revealed: unknown[] = []
+  const { results, sent } = await batch(() => [
+    user.transaction(async (tx) => revealed.push(await tx.collection('b').delete([1], { returning: true }))),
+    read(user, 'a'),
+  ])
+  assert.deepEqual([results, sent[0], revealed], [['permissionDenied', 'a'], 'readBatch', []])
+})
+
+scenario(
+  'a batch follows an alias that has moved since the node copied the catalog',
+  async ({ db, batch }, { mock }) => {
+    await db.collections.setAlias('alias', 'a')
+    const known = mock.getter(CollectionCatalog.prototype, 'known').mock
+    assert.equal(await read(db, 'alias'), 'a')
+    const outdated = known.calls.at(-1)?.result ?? assert.fail()
+    await db.collections.setAlias('alias', 'b')
+    known.mockImplementation(() => outdated)
+    assert.deepEqual(await batch(() => [read(db, 'alias'), read(db, 'a')]), {
+      results: ['b', 'a'],
+      sent: ['readBatch', 'get', 'get'],
+    })
+  },
+)
+
+scenario(
+  'a batch on any node sees the writes that another has acknowledged',
+  async ({ cluster, connect, batch }) => {
+    const handles = await Promise.all(cluster.nodes.map(({ host }) => connect(host)))
+    for (const [from, writer] of handles.entries())
+      for (const [to, reader] of handles.entries()) {
+        const text = `${from} to ${to}`
+        await writer.collections.get('a').upsert([{ id: 1, text }])
+        assert.deepEqual(await batch(() => [read(reader, 'a'), read(reader, 'b')]), {
+          results: [text, 'b'],
+          sent: ['readBatch'],
+        })
+      }
+  },
+  3,
+)
+
+scenario('a read waits for a view that is behind its read index', async ({ db, wait }, { mock }) => {
+  const sequences = mock.method(ShardReader.prototype, 'nextSequence').mock
+  await read(db, 'a')
+  const applied = await (sequences.calls.at(-1)?.result ?? assert.fail())
+  // As on a lagging follower, the read index covers a write that the view receives later.
+  sequences.mockImplementation(async () => applied + 1)
+  const reads = Promise.all([read(db, 'a'), read(db, 'a')])
+  await wait(50)
+  await db.collections.get('a').upsert([{ id: 1, text: 'new' }])
+  assert.deepEqual(await reads, ['new', 'new'])
+})
+
+scenario('a view with an outdated table executes no statement', async ({ db }, { mock }) => {
+  mock.method(ShardFeed.prototype, 'change', () => {})
+  const table = db.collections.get('a')
+  await table.createIndex('text', { unique: true })
+  await assert.rejects(table.insert([{ id: 2, text: 'a' }]), { code: 'uniqueViolation' })
+})
