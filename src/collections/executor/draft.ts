@@ -18,7 +18,14 @@ import { ShardView } from '../view/shard-view.ts'
 import { OwnRows } from './own-rows.ts'
 import type { RowFilter, RowQuery, RowStore } from './program.ts'
 import { ReadSet, requiredWatches, WATCHED_HASHES_MAX } from './read-set.ts'
-import { blockOfVersions, isExpired, type RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
+import {
+  blockOfCells,
+  blockOfVersions,
+  isExpired,
+  type RowVersion,
+  TOMBSTONE,
+  versionsOf,
+} from './row-version.ts'
 import type { Table } from './table.ts'
 
 /** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
@@ -116,7 +123,8 @@ export class Draft {
       ),
     )
     const first = firstRows(all.length, limit, rowComparator(sortKeys, order))
-    return blockOfVersions(
+    // A digest of cluster version 7 covers the encoding, and a kept column may have a validity bitmap only in the commit.
+    return blockOfCells(
       table,
       Array.from(first, (at) => all[at] as RowVersion),
       fields,
@@ -151,15 +159,20 @@ export class Draft {
     const { key } = this.table
     const { latest } = this.own
     let rows = yield* this.store.query(query, compiled)
-    const keys = latest.size === 0 ? [] : keysInBlock(rows, key)
-    if (keys.some((one) => latest.has(one)))
-      rows =
-        rows.count < query.limit
-          ? gatherBlock(
-              rows,
-              consecutiveRows(0, rows.count).filter((at) => !latest.has(keys[at] as Key)),
-            )
-          : yield* this.store.query({ ...query, filter: this.#without(query.filter, [...latest.keys()]) })
+    for (let retries = 0; latest.size > 0 && retries < 2; retries++) {
+      const keys = keysInBlock(rows, key)
+      const replaced = keys.filter((one) => latest.has(one))
+      if (replaced.length === 0) break
+      if (rows.count < query.limit) {
+        rows = gatherBlock(
+          rows,
+          consecutiveRows(0, rows.count).filter((at) => !latest.has(keys[at] as Key)),
+        )
+        break
+      }
+      const filter = this.#without(query.filter, retries === 0 ? replaced : [...latest.keys()])
+      rows = yield* this.store.query({ ...query, filter })
+    }
     if (this.#isSerializable) this.#keys.push(valuesIn(rows, key))
     return rows
   }

@@ -14,7 +14,14 @@ import type { Draft } from './draft.ts'
 import { incremented } from './increments.ts'
 import type { ArrayOperation, Effect, OperationOf, Placement, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
-import { blockOfVersions, type CellChanges, RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
+import {
+  blockOfVersions,
+  type CellChanges,
+  RowVersion,
+  STEP_ROWS,
+  TOMBSTONE,
+  versionsOf,
+} from './row-version.ts'
 import { fieldIn, idsOfFields, type Table } from './table.ts'
 import { conflictingRows } from './unique-rows.ts'
 
@@ -132,12 +139,11 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const shared =
     members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
-  const rows = stored.map((row, at) =>
-    row.changed(
-      isUniform ? shared : changesTo(table, row, operation, at),
-      partitionFor(table, row, operation),
-    ),
-  )
+  const rows: RowVersion[] = []
+  for (const row of stored) {
+    const own = isUniform ? shared : changesTo(table, row, operation, rows.length)
+    if (rows.push(row.changed(own, partitionFor(table, row, operation))) % STEP_ROWS === 0) yield
+  }
   draft.write(
     rows,
     (id) => changes[slotOfField(id)] !== undefined || increments.some(({ field }) => field === id),

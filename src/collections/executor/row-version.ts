@@ -12,6 +12,8 @@ export type CellChanges = readonly (Cell | undefined)[]
 
 /** The partition of a deleted row. */
 export const TOMBSTONE = -1
+/** A write yields after this many rows, because a large one runs on the gateway's event loop. */
+export const STEP_ROWS = 8_192
 
 export class RowVersion {
   readonly block: RowBlock
@@ -107,6 +109,13 @@ export function blockOfVersions(
     if (kept === undefined || Array.isArray(kept)) values[slot] = cellsOfVersions(rows, fieldIn(table, id))
     else values[slot] = positions === null ? kept : gatherColumn(kept, positions)
   }
+  return { count: rows.length, values }
+}
+
+/** As `blockOfVersions`, but the encoding of the block depends only on its values. */
+export function blockOfCells(table: Table, rows: readonly RowVersion[], fields: readonly number[]): RowBlock {
+  const values: Values[] = []
+  for (const id of fields) values[slotOfField(id)] = cellsOfVersions(rows, fieldIn(table, id))
   return { count: rows.length, values }
 }
 
