@@ -7,6 +7,9 @@
 /** Selects the tests of `file` whose title contains `title`. */
 export type DirectedTest = { readonly file: string; readonly title: string }
 
+const BATCHES = 'sim/regressions/library/read-batches.test.ts'
+const PROGRAMS = 'src/server/collections/view/run-program.test.ts'
+const RECEIPTS = 'sim/regressions/library/commit-receipts.test.ts'
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
 const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
 const READ_ONLY = 'sim/regressions/library/read-only.test.ts'
@@ -262,6 +265,25 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/cluster/warm-views.test.ts',
     title: 'a slot move waits',
   },
+  'executor-lookup-unwatched': { file: PROGRAMS, title: 'a lookup watches' },
+  'executor-ignores-reload': { file: PROGRAMS, title: 'a view declines' },
+  'executor-ignores-table-change': { file: PROGRAMS, title: 'a view declines' },
+  'executor-ignores-newer-revision': { file: PROGRAMS, title: 'a view declines' },
+  'executor-ignores-newer-field': { file: PROGRAMS, title: 'a view declines' },
+  'executor-uses-outdated-table': { file: BATCHES, title: 'an outdated table' },
+  'executor-uses-lagging-view': { file: BATCHES, title: 'behind its read index' },
+  'executor-batch-skips-privileges': { file: BATCHES, title: 'a denied read' },
+  'executor-batch-reveals-rows': { file: BATCHES, title: 'a denied read' },
+  'executor-batch-ignores-catalog': { file: BATCHES, title: 'follows an alias' },
+  'executor-taken-key-kept': { file: PROGRAMS, title: 'a generated key' },
+  'executor-taken-key-overwritten': { file: PROGRAMS, title: 'a generated key' },
+  'executor-reads-own-expired-row': { file: PROGRAMS, title: 'no expired row' },
+  'executor-reads-stored-expired-row': { file: PROGRAMS, title: 'no expired row' },
+  'executor-digest-omits-cells': { file: PROGRAMS, title: 'a read is stale' },
+  'executor-predicate-not-inherited': { file: PROGRAMS, title: 'a skipped read' },
+  'executor-first-shard-lacks-receipt': { file: RECEIPTS, title: 'which it only read' },
+  'executor-written-shard-lacks-receipt': { file: RECEIPTS, title: 'replaced and dropped' },
+  'executor-receipt-not-searched': { file: RECEIPTS, title: 'only read is renamed' },
   'claim-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },

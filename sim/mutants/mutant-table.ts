@@ -18,6 +18,7 @@ import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
 import { CUT_MUTANTS } from './cuts.ts'
+import { EXECUTOR_MUTANTS } from './executor.ts'
 import { FIELD_MUTANTS } from './fields.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
@@ -70,4 +71,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
   ...SCRIPTED_MUTANTS,
+  ...EXECUTOR_MUTANTS,
 ]

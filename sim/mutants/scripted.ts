@@ -6,7 +6,7 @@ const CLAIMS = 'src/collections/shard/claims.ts'
 const SNAPSHOTS = 'src/server/collections/read-snapshots.ts'
 const VIEW = 'src/server/collections/view'
 
-function bug(name: string, source: string, ...change: Parameters<typeof edit>): Mutant {
+export function bug(name: string, source: string, ...change: Parameters<typeof edit>): Mutant {
   return { name, source, edits: [edit(...change)], isDirectedOnly: true }
 }
 

@@ -1,0 +1,143 @@
+/** Bugs in the guards of the statement executor, of batches of reads and of a commit's receipts. Directed tests judge them. */
+import type { Mutant } from './mutant.ts'
+import { bug } from './scripted.ts'
+
+const EXECUTOR = 'src/collections/executor'
+const SERVER = 'src/server/collections'
+const RUN_PROGRAM = `${SERVER}/view/run-program.ts`
+
+export const EXECUTOR_MUTANTS: readonly Mutant[] = [
+  bug(
+    'executor-lookup-unwatched',
+    'a lookup conflicts with a write of its keys',
+    `${EXECUTOR}/draft.ts`,
+    'this.#keys.push(keys)',
+    'void keys',
+  ),
+  bug(
+    'executor-ignores-reload',
+    'a program stops when its view is reloaded',
+    RUN_PROGRAM,
+    'views.get(shard) !== this.#hosted',
+    'false',
+  ),
+  bug(
+    'executor-ignores-table-change',
+    'a program stops when its table changes',
+    RUN_PROGRAM,
+    'definition.table !== this.table',
+    'false',
+  ),
+  bug(
+    'executor-ignores-newer-revision',
+    'a view with rows of a newer schema runs no program',
+    RUN_PROGRAM,
+    'view.lastRevision <= revision',
+    'true',
+  ),
+  bug(
+    'executor-ignores-newer-field',
+    'a view with rows that have an unknown field runs no program',
+    RUN_PROGRAM,
+    'view.lastFieldId < this.table.nextFieldId',
+    'true',
+  ),
+  bug(
+    'executor-uses-outdated-table',
+    'a program runs on the table for which it was planned',
+    `${SERVER}/shard-reader.ts`,
+    'feed?.definition.table === table',
+    'feed',
+  ),
+  bug(
+    'executor-uses-lagging-view',
+    'a program sees every write before its read index',
+    `${SERVER}/shard-reader.ts`,
+    'sequence ?? 1',
+    '1',
+  ),
+  bug(
+    'executor-batch-skips-privileges',
+    'each read of a batch needs its privilege',
+    `${SERVER}/service/brief-reads.ts`,
+    '!isAuthorized(call, method, target, known)',
+    'false',
+  ),
+  bug(
+    'executor-batch-reveals-rows',
+    'a batched preview that reveals rows needs Query',
+    'src/api/operations/read-batches.ts',
+    "[method, 'Query']",
+    '[method]',
+  ),
+  bug(
+    'executor-batch-ignores-catalog',
+    'a batch confirms the catalog that resolved its names',
+    `${SERVER}/service/brief-reads.ts`,
+    'current.version === known.version',
+    'true',
+  ),
+  bug(
+    'executor-taken-key-kept',
+    'an insert generates another key if its own is taken',
+    `${EXECUTOR}/operations.ts`,
+    "onTakenKey === 'replan'",
+    'false',
+  ),
+  bug(
+    'executor-taken-key-overwritten',
+    'an insert omits a row whose reserved key is taken',
+    `${EXECUTOR}/operations.ts`,
+    '!taken.has(row.keyIn(table))',
+    'true',
+  ),
+  bug(
+    'executor-reads-own-expired-row',
+    'a draft hides its own expired rows',
+    `${EXECUTOR}/draft.ts`,
+    '!isExpired(row, this.table, this.store.nowMs)',
+    'true',
+  ),
+  bug(
+    'executor-reads-stored-expired-row',
+    'a lookup hides expired rows',
+    RUN_PROGRAM,
+    '!isExpired(row, table, this.nowMs)',
+    'true',
+  ),
+  bug(
+    'executor-digest-omits-cells',
+    'a digest covers the values that the callback saw',
+    `${EXECUTOR}/digest.ts`,
+    'compared === undefined || rows === undefined',
+    'true',
+  ),
+  bug(
+    'executor-predicate-not-inherited',
+    'a skipped read conflicts with a new row in its range',
+    `${EXECUTOR}/read-set.ts`,
+    "'filter' in operation",
+    'false',
+  ),
+  bug(
+    'executor-first-shard-lacks-receipt',
+    'the shard of the session has a receipt, even if it is only read',
+    `${SERVER}/commits/atomic-commit.ts`,
+    'one.draft === 0',
+    'false',
+  ),
+  bug(
+    'executor-written-shard-lacks-receipt',
+    'each written shard has a receipt',
+    `${SERVER}/commits/atomic-commit.ts`,
+    'plan.outputOf(one).batches.length > 0',
+    'false',
+  ),
+  bug(
+    'executor-receipt-not-searched',
+    'a retry that cannot resolve a name finds its receipt under the others',
+    `${SERVER}/commits/resolve-statements.ts`,
+    'moved.length === 0',
+    'true',
+  ),
+]
