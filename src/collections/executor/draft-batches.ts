@@ -10,7 +10,7 @@ import type { Task } from '../task.ts'
 import { blockBytes, CELL_ROWS_MAX, type RowBlock, toRows } from '../values/row-block.ts'
 import type { Draft } from './draft.ts'
 import { checkRowSizes } from './row-size.ts'
-import { blockOfVersions, type RowVersion, TOMBSTONE } from './row-version.ts'
+import { blockOfVersions, type RowVersion, STEP_ROWS, TOMBSTONE } from './row-version.ts'
 import type { Table } from './table.ts'
 
 /** Rows that share their record batches. */
@@ -24,10 +24,13 @@ export function* batchesOfDraft({ table, store, own, writeCount }: Draft): Task<
     writeCount === 1 &&
     (own.versions[0]?.partition === TOMBSTONE ||
       !table.schema.fields.some(({ isPartitionKey }) => isPartitionKey))
+  const isLarge = own.versions.length > STEP_ROWS
+  if (isLarge) yield
   const runs = runsOf(table, keepsOrder ? own.versions : [...own.latest.values()])
   let bytes = 0
   for (const { rows } of runs) bytes += blockBytes(rows)
   yield* store.admit(bytes)
+  if (isLarge) yield
   return runs.flatMap((run) => batchesOfRun(table, run))
 }
 

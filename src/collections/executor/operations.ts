@@ -141,7 +141,7 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
   const rows: RowVersion[] = []
   for (const row of stored) {
-    const own = isUniform ? shared : changesTo(table, row, operation, rows.length)
+    const own = isUniform ? shared : changesTo(table, row, shared, increments, rows.length)
     if (rows.push(row.changed(own, partitionFor(table, row, operation))) % STEP_ROWS === 0) yield
   }
   draft.write(
@@ -167,16 +167,17 @@ function admitUpdate({ table, store }: Draft, rows: readonly RowVersion[], chang
 function changesTo(
   table: Table,
   row: RowVersion,
-  operation: OperationOf<'update'>,
+  shared: CellChanges,
+  increments: OperationOf<'update'>['increments'],
   position: number,
 ): CellChanges {
-  const changes = operation.changes.slice()
+  const changes = shared.slice()
   const { dynamicField } = table
-  if (dynamicField !== null) {
+  if (dynamicField !== null && changes[slotOfField(dynamicField.id)] !== undefined) {
     const slot = slotOfField(dynamicField.id)
     changes[slot] = mergeObjects(dynamicField, row.cell(dynamicField), changes[slot] ?? '{}', position)
   }
-  for (const increment of operation.increments) {
+  for (const increment of increments) {
     const field = fieldIn(table, increment.field)
     const slot = slotOfField(field.id)
     changes[slot] = incremented(
