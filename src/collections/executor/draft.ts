@@ -9,7 +9,8 @@ import { VectorArena } from '../distance/vector-arena.ts'
 import { evaluateFilter } from '../filter/evaluate-filter.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Condition, Filter } from '../filter/plan.ts'
-import { consecutiveRows } from '../gather-rows.ts'
+import { consecutiveRows, gatherRows } from '../gather-rows.ts'
+import { joinRows } from '../join-rows.ts'
 import { finish, type Task } from '../task.ts'
 import { cellAt, hashOfCell, type Key, type Values } from '../values/cells.ts'
 import { gatherBlock, keysInBlock, type RowBlock, toBlock, toRows, valuesIn } from '../values/row-block.ts'
@@ -18,14 +19,7 @@ import { ShardView } from '../view/shard-view.ts'
 import { OwnRows } from './own-rows.ts'
 import type { RowFilter, RowQuery, RowStore } from './program.ts'
 import { ReadSet, requiredWatches, WATCHED_HASHES_MAX } from './read-set.ts'
-import {
-  blockOfCells,
-  blockOfVersions,
-  isExpired,
-  type RowVersion,
-  TOMBSTONE,
-  versionsOf,
-} from './row-version.ts'
+import { blockOfCells, blockOfVersions, isExpired, type RowVersion, TOMBSTONE } from './row-version.ts'
 import type { Table } from './table.ts'
 
 /** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
@@ -112,23 +106,12 @@ export class Draft {
     const stored = yield* this.#queryUnwritten(query, compiled)
     const own = this.#ownMatches(compiled)
     if (own.length === 0) return stored
-    const all = own.concat(versionsOf(stored))
-    const order = withKeyOrder(orderBy, table.key.id)
-    const sortKeys = toRows(
-      table.schema,
-      blockOfVersions(
-        table,
-        all,
-        order.map(({ field }) => field),
-      ),
-    )
-    const first = firstRows(all.length, limit, rowComparator(sortKeys, order))
-    // A digest of cluster version 7 covers the encoding, and a kept column may have a validity bitmap only in the commit.
-    return blockOfCells(
-      table,
-      Array.from(first, (at) => all[at] as RowVersion),
-      fields,
-    )
+    // A digest of cluster version 7 covers the encoding. As in release 0.7, stored rows keep their validity bitmaps. Own rows must
+    // not, because those of a preview have none.
+    const parts = [blockOfCells(table, own, fields), stored].filter(({ count }) => count > 0)
+    const all = joinRows(parts.map((part) => toRows(table.schema, part)))
+    const compare = rowComparator(all, withKeyOrder(orderBy, table.key.id))
+    return toBlock(gatherRows(all, firstRows(all.count, limit, compare)))
   }
 
   *count(filter: RowFilter): Task<number> {
