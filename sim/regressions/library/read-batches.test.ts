@@ -150,6 +150,8 @@ scenario(
     const known = mock.getter(CollectionCatalog.prototype, 'known').mock
     assert.equal(await read(db, 'alias'), 'a')
     const outdated = known.calls.at(-1)?.result ?? assert.fail()
+    // The views of a lagging node have the tables of its copy too.
+    mock.method(ShardFeed.prototype, 'change', () => {})
     await db.collections.setAlias('alias', 'b')
     known.mockImplementation(() => outdated)
     assert.deepEqual(await batch(() => [read(db, 'alias'), read(db, 'a')]), {
