@@ -25,6 +25,15 @@ const SLOT_BYTES = 64 * 1024
 const SLOT_NUMBERS = SLOT_BYTES / Float64Array.BYTES_PER_ELEMENT
 const HEADER_BYTES = 3 * Float64Array.BYTES_PER_ELEMENT
 
+/** The frequent property names, which take one byte each. Any other is spelt out. */
+const NAMES =
+  `batches bounds by bytes changes choice claimed compared conclusion count draft dynamicKeys effects encoded expansion expected
+expression field fields filter goal groupBy hashes increments insertedRows isAborted isBrief isDescending isNullFirst keepsPartitions keys kind
+limit members metric name narrowed nextFieldId nowMs offset onConflict operations orderBy partition partitions path program queries queryCount
+result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches`.split(
+    /\s/,
+  )
+
 /** The codec has no maps, so a choice travels as a list. */
 type EncodedChoice = [
   expression: string,
@@ -46,9 +55,8 @@ export class ReadSlots {
     this.buffer = buffer
     this.#bytes = Buffer.from(buffer)
     this.#numbers = new Float64Array(buffer)
-    this.#encoder = new Encoder(this.#bytes)
-    this.#encoder.omitsUndefined = true
-    this.#decoder = new Decoder(this.#bytes, { isPooled: true })
+    this.#encoder = new Encoder(this.#bytes, NAMES)
+    this.#decoder = new Decoder(this.#bytes, { isPooled: true, names: NAMES })
   }
 
   /** Returns false if the request must travel as a message. */

@@ -29,6 +29,8 @@ const Tag = {
   float32List: 12,
   float64List: 13,
   typedArray: 14,
+  /** Only between threads: the position of a property name in a list that both have. */
+  listedName: 15,
 } as const
 
 /** Each type's index in this array is its number in the encoding. */
@@ -63,6 +65,7 @@ const KNOWN_STRING_BITS = 10
 const knownStrings = Array.from({ length: 1 << KNOWN_STRING_BITS }, () => '')
 /** Their bytes, which compare faster than their characters. */
 const knownWords = new Int32Array((knownStrings.length * SHORT_STRING_CHARS) / 4)
+const NO_NAMES: readonly string[] = []
 const NO_SPACE = new RangeError('the value exceeds its space')
 
 export function encodeValue(value: unknown): Buffer {
@@ -102,13 +105,14 @@ export class Encoder {
   at = 0
   /** A value has exceeded the limits of releases before 0.7. */
   isExtended = false
-  /** For a receiver to which an undefined property and an absent one are the same. */
-  omitsUndefined = false
+  readonly #names: ReadonlyMap<string, number> | null
   #view: DataView
   #end: number
   #mayGrow = true
 
-  constructor(bytes: Buffer) {
+  /** `names` are for another thread of this process, to which an undefined property and an absent one are the same. */
+  constructor(bytes: Buffer, names?: readonly string[]) {
+    this.#names = names === undefined ? null : new Map(names.map((name, at) => [name, at]))
     this.bytes = bytes
     this.#view = viewOf(bytes)
     this.#end = bytes.length
@@ -214,7 +218,9 @@ export class Encoder {
     }
     const isWide = /[\u0100-\uffff]/.test(text)
     this.#header(isWide ? Tag.utf16 : Tag.latin1, length, isWide ? 2 * length : length)
-    this.at += this.bytes.write(text, this.at, isWide ? 'utf16le' : 'latin1')
+    this.at += isWide
+      ? this.bytes.write(text, this.at, 'utf16le')
+      : this.bytes.latin1Write(text, this.at, length)
   }
 
   #array(items: readonly unknown[], depth: number): void {
@@ -242,8 +248,13 @@ export class Encoder {
     for (const name in object) {
       if (!Object.prototype.hasOwnProperty.call(object, name)) continue
       const member = object[name]
-      if (member === undefined && this.omitsUndefined) continue
-      this.#string(name)
+      if (member === undefined && this.#names !== null) continue
+      const position = this.#names?.get(name)
+      if (position === undefined) this.#string(name)
+      else {
+        this.#tag(Tag.listedName, 1)
+        this.bytes[this.at++] = position
+      }
       this.value(member, depth)
       count += 1
     }
@@ -286,10 +297,12 @@ export class Decoder {
   readonly #view: DataView
   readonly #length: number
   readonly #isPooled: boolean
+  readonly #names: readonly string[]
   #budget: number
 
   /** With `isPooled`, typed arrays may share their buffer, so they must not reach an application. */
-  constructor(bytes: Buffer, { budget = Number.POSITIVE_INFINITY, isPooled = false } = {}) {
+  constructor(bytes: Buffer, { budget = Number.POSITIVE_INFINITY, isPooled = false, names = NO_NAMES } = {}) {
+    this.#names = names
     this.#isPooled = isPooled
     this.#bytes = bytes
     this.#length = bytes.length
@@ -402,9 +415,13 @@ export class Decoder {
   }
 
   #name(): string {
-    const tag = this.#bytes[this.at]
-    if (tag !== Tag.latin1 && tag !== Tag.utf16) throw malformed('a property name is not a string')
-    return this.value(0) as string
+    const tag = this.#bytes[this.#take(1)]
+    this.#spend(1)
+    if (tag === Tag.latin1) return this.#latin1(this.#take(this.#count()), this.at)
+    if (tag === Tag.utf16) return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
+    const name = tag === Tag.listedName ? this.#names[this.#bytes[this.#take(1)] as number] : undefined
+    if (name === undefined) throw malformed('a property name is not a string')
+    return name
   }
 
   #deep(rootTag: number): unknown {

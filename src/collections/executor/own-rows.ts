@@ -10,12 +10,14 @@ import { fieldIn, type Table } from './table.ts'
 /** Up to this many rows, testing each costs less than indexing them. */
 const UNINDEXED_ROWS_MAX = 8
 
+const NO_ROWS: ReadonlyMap<Key, RowVersion> = new Map()
+
 export class OwnRows {
   /** Every version and tombstone, oldest first. */
   readonly versions: RowVersion[] = []
   readonly #table: Table
   /** The last version of each key among the first `#replaced.length`. A write that reads nothing never builds it. */
-  readonly #latest = new Map<Key, RowVersion>()
+  #latest: Map<Key, RowVersion> | undefined
   /** For each of those versions, the one that it replaced. */
   readonly #replaced: (RowVersion | undefined)[] = []
   /** The first `#hashed` versions by their values. It may also list discarded ones. */
@@ -27,6 +29,8 @@ export class OwnRows {
   }
 
   get latest(): ReadonlyMap<Key, RowVersion> {
+    if (this.versions.length === 0) return NO_ROWS
+    this.#latest ??= new Map()
     while (this.#replaced.length < this.versions.length) {
       const row = this.versions[this.#replaced.length] as RowVersion
       const key = row.keyIn(this.#table)
@@ -42,8 +46,8 @@ export class OwnRows {
     while (this.#replaced.length > length) {
       const before = this.#replaced.pop()
       const key = (this.versions[this.#replaced.length] as RowVersion).keyIn(this.#table)
-      if (before === undefined) this.#latest.delete(key)
-      else this.#latest.set(key, before)
+      if (before === undefined) this.#latest?.delete(key)
+      else this.#latest?.set(key, before)
     }
     this.versions.length = length
     this.#hashed = Math.min(this.#hashed, length)

@@ -90,7 +90,7 @@ function readerOf(
       if (type === DataType.bytes)
         return (row) => new Uint8Array(values.subarray(offsets[row], offsets[row + 1]))
       const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
-      const text = (row: number): string => bytes.toString(undefined, offsets[row], offsets[row + 1])
+      const text = (row: number): string => bytes.utf8Slice(offsets[row], offsets[row + 1])
       return type === DataType.json ? (row) => parseStoredJson(text(row)) : text
     }
     case 'lists': {
