@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { type Migration, type MigrationStep, open, type Row } from '../../src/index.ts'
+import { HoldfastError, type Migration, type MigrationStep, open, type Row } from '../../src/index.ts'
 
 const PRICES = { schema: { price: 'integer', tax: 'integer?' } } as const
 const REFUSED = {
@@ -23,6 +23,10 @@ const cents = (row: Row): Row => ({ price: Number(row['price']) * 100 })
 const bundled = (e: Row): Row => ({ price: 1e2 * Number(e['price']) })
 const breaks = (row: Row): Row => (row['id'] === 30 ? assert.fail('interrupted') : cents(row))
 const surcharge = (row: Row): Row => ({ price: Number(row['price']) + 1 })
+const rounded = (row: Row): Row => ({ price: Math.round(Number(row['price']) * 100) })
+/** These two have the same shape. */
+const viaCents = (row: Row): Row => cents(row)
+const viaSurcharge = (row: Row): Row => surcharge(row)
 const taxed = (): Row => ({ tax: 1 })
 
 /** A table of 40 rows with the price 5, and a step of the same name. */
@@ -53,6 +57,8 @@ for (const [what, before, edited] of [
   ['of another field', [cents], [taxed, cents]],
   ['of the same field', [cents], [surcharge, cents]],
   ['of the same field, in a new bundle', [cents], [surcharge, bundled]],
+  ['of the same shape', [viaCents], [viaSurcharge, viaCents]],
+  ['while the finished one is edited', [cents], [surcharge, rounded]],
   ['while the old one is corrected', [breaks], [taxed, cents]],
   ['after the old one was corrected', [breaks, cents], [surcharge, cents]],
 ] as const)
@@ -106,6 +112,16 @@ test('a corrected function and a new bundle resume', async () => {
   assert.deepEqual(await values(), [501])
 })
 
+test('after an edit of a finished backfill, a new one of its field runs inside once()', async () => {
+  const { deploy, interrupt, backfills, values } = await setUp()
+  await interrupt(backfills(cents))
+  await deploy(async (step) => {
+    await backfills(rounded, taxed, () => ({}))(step)
+    await step.once('surcharge', () => backfills(surcharge)(step))
+  })
+  assert.deepEqual([await values(), await values('tax')], [[501], [1]])
+})
+
 test('a rebuild that is put first is refused', async () => {
   const { name, deploy, interrupt, values } = await setUp()
   const rebuilds =
@@ -115,6 +131,7 @@ test('a rebuild that is put first is refused', async () => {
     }
   await interrupt(rebuilds(cents))
   await assert.rejects(deploy(rebuilds(taxed, cents)), REFUSED)
+  await assert.rejects(deploy(rebuilds(taxed, rounded)), REFUSED)
   await deploy(rebuilds(bundled, taxed))
   assert.deepEqual([await values(), await values('tax')], [[500], [1]])
 })
@@ -142,6 +159,31 @@ test('a backfill does not convert the rows that its step has inserted after it',
   await deploy(run)
   assert.deepEqual(await values(), [500, 700])
 })
+
+for (const writer of ['step', 'application'] as const)
+  test(`concurrent transactions keep their owner, if the ${writer} inserts a row`, async () => {
+    const [{ name, deploy, interrupt, values }, other] = [await setUp(), await setUp()]
+    const gate = Promise.withResolvers<void>()
+    const ready = Promise.withResolvers<void>()
+    let waiting = 0
+    // The other table's transaction ends first, so a group would be sent in its async context.
+    const write = (owner: typeof writer) =>
+      db.transaction(async (tx) => {
+        const row = { id: 99, price: writer === 'step' ? 700 : 7 }
+        await tx.collection(owner === writer ? name : other.name).upsert([row])
+        if (++waiting === 2) ready.resolve()
+        await (owner === writer ? ready.promise.then(() => {}) : ready.promise)
+      })
+    const outside = gate.promise.then(() => write('application'))
+    const run = async ({ backfill, once }: MigrationStep) => {
+      await backfill(name, cents)
+      gate.resolve()
+      await once('seed', () => Promise.all([write('step'), outside]))
+    }
+    await interrupt(run)
+    await deploy(run)
+    assert.deepEqual(await values(), [500, 700])
+  })
 
 test('a backfill continues after a rebuild that did not switch', async () => {
   const { name, table, deploy, interrupt, values } = await setUp()
@@ -278,6 +320,11 @@ test('a strict backfill that writes is told what it can do instead', async () =>
   await assert.rejects(
     deploy(({ backfill }) => backfill(name, () => db.keys.set('key', 1).then(taxed))),
     /return the new values/,
+  )
+  const own = new HoldfastError({ code: 'parameterInvalid', message: 'use txt files' })
+  await assert.rejects(
+    deploy(({ backfill }) => backfill(name, () => Promise.reject(own))),
+    own,
   )
 })
 

@@ -34,9 +34,14 @@ after(async () => {
 let trials = 0
 
 /** A handle that loses the reply to its last write, and sends nothing after it. Its successor takes its lock at once. */
-function startProcess(sent: string[], writes = Number.POSITIVE_INFINITY): Database {
+function startProcess(
+  sent: string[],
+  writes = Number.POSITIVE_INFINITY,
+  diesBefore?: keyof Operations,
+): Database {
   let left = writes
   const call = async (operation: 'list', ...args: []): Promise<unknown> => {
+    if (operation === diesBefore) left = 0
     if (left === 0) throw new HoldfastError(CLOSED)
     sent.push(operation)
     const isLast = OPERATIONS[operation].retry !== 'read' && --left === 0
@@ -125,3 +130,26 @@ describe('a repeated step ends as if it had run once', () => {
           assert.deepEqual({ stop, state: (await runTrial(sample, stop)).state }, { stop, state })
       })
 })
+
+for (const unsent of ['dropField', 'rename'] as const)
+  test(`a ${unsent} that was recorded but never sent supersedes no write`, async () => {
+    const name = `unsent_${unsent}`
+    const final = unsent === 'rename' ? `${name}_new` : name
+    const table = await root.collections.create(name, {
+      schema: { source: 'integer', updated: 'integer?', filled: 'integer?' },
+    })
+    const migrate = (db: Database): Promise<string[]> => {
+      const run = async ({ backfill }: MigrationStep): Promise<void> => {
+        await backfill(name, ({ source }) => ({ filled: source }), { where: { filled: null } })
+        await db.collections.get(name).update({ where: { source: 7 } }, { updated: 7 })
+        if (final !== name) await db.collections.rename(name, final)
+        await db.collections.dropField(final, 'source')
+      }
+      return db.migrate([{ name, run }])
+    }
+    await table.insert([{ id: 1, source: 7 }])
+    await assert.rejects(migrate(startProcess([], undefined, unsent)), { code: 'closed' })
+    await table.insert([{ id: 2, source: 7 }])
+    await migrate(startProcess([]))
+    assert.deepEqual(await root.collections.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
+  })

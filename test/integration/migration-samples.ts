@@ -90,14 +90,6 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   ],
   preview: transact,
   transact: [
-    ...transact,
-    thenRename(({ backfill, a }) => backfill(a, cents).then(() => backfill(a, cents))),
-    step(
-      ({ backfill, a }) => backfill(a, cents),
-      ({ collections, a }) => collections.rebuild(a, { ...TABLE, shardBy: 'id' }),
-    ),
-  ],
-  transactGroup: [
     once((scene) =>
       raise(scene).then(() =>
         Promise.all(
@@ -107,7 +99,14 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
         ),
       ),
     ),
+    ...transact,
+    thenRename(({ backfill, a }) => backfill(a, cents).then(() => backfill(a, cents))),
+    step(
+      ({ backfill, a }) => backfill(a, cents),
+      ({ collections, a }) => collections.rebuild(a, { ...TABLE, shardBy: 'id' }),
+    ),
   ],
+  transactGroup: "a step's transactions join no group",
   openRead: report,
   readAt: report,
   closeRead: report,

@@ -48,6 +48,8 @@ export type FieldHistory = {
   readonly createdMs: number
   readonly hasNamedPartitions: boolean
   readonly shardBy?: string | undefined
+  /** The current names. A node before release 0.8 omits them. */
+  readonly fields?: readonly string[]
 }
 
 export type AlterOperations = Omit<SchemaChanges, 'addField' | 'dropField'> & {
@@ -107,6 +109,7 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
       const fields = [...schema.fields, ...dropped]
       return {
         createdMs,
+        fields: schema.fields.map((field) => field.name),
         shardBy: shardKeyOf(schema)?.name,
         hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
         renamed: fields.map(namesOf).filter(({ length }) => length > 1),

@@ -20,6 +20,7 @@ import {
 } from '../../collections/sharding.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
+import { OutsideWriteError } from '../transactions/outside-writes.ts'
 import { entryOf } from './function-calls.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position } from './journal.ts'
 import { historyOf } from './recorded-calls.ts'
@@ -81,7 +82,7 @@ async function backfill(
   const isSuperseded = (entry: Entry): boolean =>
     !entry.digest.endsWith(digestOf(filter)) ||
     record
-      .after(entry)
+      .appliedAfter(entry)
       .some(
         (later) =>
           later.name === name &&
@@ -119,14 +120,14 @@ async function setsOtherFields(
   change: Request['change'],
   { sample }: Entry,
   isSameCode: boolean,
-): Promise<boolean> {
+): Promise<boolean | null> {
   if (!sample?.fields.length || (isSameCode && sample.fields.some((field) => String(change).includes(field))))
-    return false
+    return null
   const table = 'get' in handle ? (handle as Collection) : db.collections.get(handle.name)
   // The row has been converted since, so an error is no evidence.
   const [outcome] = await Promise.allSettled([table.get([sample.key]).then(([row]) => row && change(row))])
   const fields = outcome.status === 'fulfilled' ? Object.keys(outcome.value ?? {}) : []
-  return fields.length > 0 && !fields.some((field) => sample.fields.includes(field))
+  return fields.length === 0 ? null : !fields.some((field) => sample.fields.includes(field))
 }
 
 class Backfill {
@@ -309,7 +310,7 @@ function withChanges(stored: Row, changes: unknown, renamed: Request['renamed'],
 
 /** A strict handle tells a transaction's callback to use `tx`, which the function of a backfill does not receive. */
 function explainOutsideWrite(error: unknown): unknown {
-  if (!hasCode(error, 'parameterInvalid') || !error.message.includes('use tx')) return error
+  if (!(error instanceof OutsideWriteError)) return error
   return invalidArgument(
     'the function of a backfill may run again for a row, so it cannot write; return the new values, and make other writes in a loop over scan()',
   )

@@ -12,11 +12,11 @@ type FunctionCall = {
   readonly code: string
   /** The filter or the options. */
   readonly options: string
-  /** Whether the function sets other fields than the entry's function did. */
-  readonly differsFrom?: (entry: Entry, isSameCode: boolean) => Promise<boolean>
+  /** Whether the function sets other fields than the entry's function did. Null if that is unknown. */
+  readonly differsFrom?: (entry: Entry, isSameCode: boolean) => Promise<boolean | null>
 }
 
-const SHAPES_MAX = 16
+const FINGERPRINTS_MAX = 32
 
 /** Claims or appends the entry before its first `await`, so that concurrent calls keep their order. */
 export async function entryOf(
@@ -25,8 +25,9 @@ export async function entryOf(
 ): Promise<Entry> {
   const { record, block } = step
   const codeDigest = `${code.length} ${digestOf(code)} `
-  const [digest, shape] = [codeDigest + digestOf(options), digestOf(shapeOf(code) + options)]
-  const identity = { block, digest, shapes: [shape] }
+  const digest = codeDigest + digestOf(options)
+  const fingerprints = [digest, digestOf(shapeOf(code) + options)]
+  const identity = { block, digest, fingerprints }
   const peers = record.entries.filter(
     (one) => one.call === call && one.name === name && one.number !== undefined,
   )
@@ -34,21 +35,36 @@ export async function entryOf(
     record.claim((one) => peers.includes(one) && matches(one))
   const hasSameCode = (one: Entry): boolean => one.digest.startsWith(codeDigest)
   const entry = claim((one) => one.digest === digest) ?? claim((one) => one.block === block)
-  const hasShape = (one?: Entry): boolean => one?.shapes?.includes(shape) === true
-  const isOwnEntry = (one: Entry): boolean =>
-    hasShape(one) && one.block === block && hasProgress(one) && record.claimants.get(one) !== shape
-  if (!hasShape(entry) && peers.some(isOwnEntry)) throw changedStep(step, call, name)
+  const applied = peers.filter((one) => one.block === block && hasProgress(one))
+  const belongsToOther = (fingerprint: string): boolean =>
+    !entry?.fingerprints?.includes(fingerprint) &&
+    applied.some(
+      (one) => one.fingerprints?.includes(fingerprint) && !record.claimants.get(one)?.includes(fingerprint),
+    )
+  if (fingerprints.some(belongsToOther)) throw changedStep(step, call, name)
   const number = 1 + Math.max(0, ...peers.map((one) => one.number ?? 0))
   const claimed = entry ?? record.append({ call, name, number, target: null, ...identity })
-  record.claimants.set(claimed, shape)
-  if (entry === undefined || !hasProgress(entry)) return Object.assign(claimed, identity)
+  record.claimants.set(claimed, fingerprints)
+  if (entry === undefined || !hasProgress(entry)) {
+    // If an unknown function has claimed a finished entry, this call may be an edit of that entry's function.
+    for (const one of applied) {
+      const isReplaced =
+        one.isDone && record.claimants.get(one)?.every((own) => !one.fingerprints?.includes(own))
+      if (isReplaced && (differsFrom === undefined || (await differsFrom(one, false)) === false))
+        throw changedStep(step, call, name)
+    }
+    return Object.assign(claimed, identity)
+  }
   const twins = peers.filter((one) => one.digest === entry.digest).length
   const isElsewhere =
     !hasSameCode(entry) && occurrences(step.source, entry) - occurrences(code, entry) >= twins
   if (isElsewhere || (await differsFrom?.(entry, hasSameCode(entry)))) throw changedStep(step, call, name)
   return entry.isDone
     ? entry
-    : Object.assign(entry, { digest, shapes: [...new Set(entry.shapes).add(shape)].slice(-SHAPES_MAX) })
+    : Object.assign(entry, {
+        digest,
+        fingerprints: [...new Set([...(entry.fingerprints ?? []), ...fingerprints])].slice(-FINGERPRINTS_MAX),
+      })
 }
 
 /** The property names, numbers and arithmetic operators of the code, which a minifier keeps. */
@@ -78,6 +94,6 @@ function changedStep(step: RunningStep, call: string, name: string): HoldfastErr
   return new HoldfastError({
     code: 'parameterInvalid',
     message: `the step '${step.name}' has already applied a ${call} of '${name}', and now has another ${call} in its place`,
-    hint: `Restore the order of the calls, and put the new ${call} after them. To run it first, wrap it in the step's once(name, run).`,
+    hint: `Restore the order of the calls, and put the new ${call} after them. To run it first, or after an edited one, wrap it in the step's once(name, run).`,
   })
 }

@@ -13,7 +13,7 @@ import { createBackfill } from './backfill.ts'
 import { Journal, LockLost, type MigratedDatabase } from './journal.ts'
 import { PendingCalls } from './pending-calls.ts'
 import { afterOtherRebuilds } from './rebuild.ts'
-import { isApplied, targetOf } from './recorded-calls.ts'
+import { historyOf, isApplied, targetOf } from './recorded-calls.ts'
 import { StepRows } from './row-calls.ts'
 import { currentStep, POLL_MS, type RunningStep, runningStep, whileRenewing } from './running-step.ts'
 import type { StepRecord } from './step-record.ts'
@@ -142,7 +142,7 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
 /** Settles the calls during which the previous run ended. */
 async function resolveInterrupted({ transport }: Run, record: StepRecord): Promise<void> {
   for (const entry of record.entries.filter(({ isDone }) => isDone !== true)) {
-    const { call, name, token } = entry
+    const { call, name, to = '', token } = entry
     if (token !== undefined) {
       // If the abort fails, the lease expires, and the rebuild's key still prevents a repetition.
       const [aborted] = await Promise.allSettled([transport.call('rebuild.abort', name, token)])
@@ -157,6 +157,13 @@ async function resolveInterrupted({ transport }: Run, record: StepRecord): Promi
       !(await isApplied(transport, record, entry, await targetOf(transport, name)))
     )
       entry.supersedes = undefined
+    // While the field exists, the step must copy the values that were written since. A later call may have added it again.
+    if (
+      (call === 'dropField' || call === 'renameField') &&
+      !record.after(entry).some((later) => later.name === name && later.isDone) &&
+      (await historyOf(transport, name))?.fields?.includes(to)
+    )
+      await record.erase([entry])
   }
 }
 

@@ -118,10 +118,7 @@ function statementsOf(
   if (operation === 'commit') return (args as Parameters<Operations['commit']>)[2]
   if (operation === 'transact')
     return (args as Parameters<Operations['transact']>)[2].map(([statement]) => statement)
-  if (operation !== 'transactGroup') return []
-  return (args as Parameters<Operations['transactGroup']>)[0].flatMap(([, all]) =>
-    all.map(([statement]) => statement),
-  )
+  return []
 }
 
 async function callRecorded(

@@ -30,8 +30,8 @@ export type Entry = {
   supersedes?: RowCalls | undefined
   /** This and the next members describe a backfill or rebuild. `number` is part of the key of its progress. */
   number?: number
-  /** Identifies each version of the function that has run, across bundles. */
-  shapes?: readonly string[]
+  /** The digest and the shape of each version of the function that has run. */
+  fingerprints?: readonly string[]
   /** A row that the backfill has passed, and the fields that its function returned for it. */
   sample?: { readonly key: RowKey; readonly fields: readonly string[] } | undefined
   /** Newer rows may be in the new format, so the backfill must not continue. */
@@ -54,8 +54,8 @@ export class StepRecord {
   readonly store: EntryStore
   /** The entries of earlier runs that this run has not reached. */
   readonly unclaimed: Set<Entry>
-  /** The shape of the function that has claimed an entry in this run. */
-  readonly claimants: Map<Entry, string> = new Map()
+  /** The fingerprints of the function that has claimed an entry in this run. */
+  readonly claimants: Map<Entry, readonly string[]> = new Map()
   #entries: Entry[]
   #nextIndex: number
 
@@ -72,6 +72,13 @@ export class StepRecord {
 
   after({ index }: Entry): Entry[] {
     return this.#entries.filter((entry) => entry.index > index)
+  }
+
+  /** Omits a drop or rename that the catalog has shown to be unapplied. */
+  appliedAfter(entry: Entry): Entry[] {
+    return this.after(entry).filter(
+      ({ call, isDone, target }) => isDone === true || target === null || !['drop', 'rename'].includes(call),
+    )
   }
 
   claim(matches: (entry: Entry) => boolean): Entry | undefined {
@@ -99,7 +106,7 @@ export class StepRecord {
 
   /** Whether a later call has taken the entry's name from its collection. */
   isDisplaced(entry: Entry): boolean {
-    return this.after(entry).some(({ call, name }) => name === entry.name && DISPLACING.includes(call))
+    return this.appliedAfter(entry).some(({ call, name }) => name === entry.name && DISPLACING.includes(call))
   }
 }
 

@@ -1,7 +1,7 @@
 /** Detects the writes that a transaction's callback makes through its `Database` instead of `tx`. Every attempt would repeat them. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Transaction } from '../../api/api.ts'
-import { invalidArgument } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import type { BatchingTransport } from '../queues/add-batches.ts'
@@ -31,6 +31,8 @@ function isWrite(operation: string, first: unknown): boolean {
     : WRITE_OPERATIONS.has(operation)
 }
 
+export class OutsideWriteError extends HoldfastError {}
+
 /** The running callbacks of one handle. */
 export class Callbacks {
   readonly #context = new AsyncLocalStorage<CallbackRun | undefined>()
@@ -55,9 +57,10 @@ export class Callbacks {
     if (run === undefined || run.hasEnded) return null
     if (this.#transport.policy.isStrict)
       return Promise.reject(
-        invalidArgument(
-          `${what} inside a transaction callback is not part of the transaction; use tx, or move it out of the callback`,
-        ),
+        new OutsideWriteError({
+          code: 'parameterInvalid',
+          message: `${what} inside a transaction callback is not part of the transaction; use tx, or move it out of the callback`,
+        }),
       )
     run.hasOutsideWrites = true
     return null
