@@ -6,6 +6,8 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { open } from '../../src/index.ts'
+import { manifestObject } from '../../src/storage/backup/backup-objects.ts'
+import { decodeManifest, encodeManifest } from '../../src/storage/backup/manifest.ts'
 import { withClients } from '../compatibility/fixtures/clients.ts'
 import { APP, checkUsers, writeBaseUsers, writeTailUsers } from '../compatibility/fixtures/users.ts'
 import { connectResp } from '../faults/nemesis/resp-connection.ts'
@@ -116,6 +118,27 @@ test(
     assert.equal(await call(data, 'GET', 'k'), 'in the intact backup')
   },
 )
+
+test('the automatic restore and that of a collection warn of a backup without a cut', OPTIONS, async (t) => {
+  const { data, store, start } = await prepare(t)
+  const db = await open({ dataDir: data, settings: { 'node-id': 'solo' } })
+  await db.collections.create('rows', {})
+  const { name } = await db.backup({ to: store })
+  await db.close()
+  const path = join(store, manifestObject(name))
+  const manifest = decodeManifest(await readFile(path), store, manifestObject(name))
+  await writeFile(path, encodeManifest({ ...manifest, isConsistent: false }, null))
+  await corruptWal(data, await startNodeProcess(t, data))
+  const node = await start()
+  await untilServingAfter(node, data, RESTORED)
+  const flags = ['--from', store, '--name', name, '--collection=rows', '--to=copy', '--data-dir', data]
+  const { code, err } = await runHoldfast(t, ['backup', 'restore', ...flags])
+  assert.equal(code, 0, err)
+  assert.deepEqual(
+    [node.err(), err].map((log) => log.includes('consistent cut')),
+    [true, true],
+  )
+})
 
 test('without a usable backup nothing is replaced', OPTIONS, async (t) => {
   const { data, store, start } = await prepare(t)

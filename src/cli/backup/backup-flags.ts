@@ -22,6 +22,7 @@ export type RestoreFlags = StoreFlags &
   NodeFlags & {
     readonly name?: string
     readonly at?: string
+    readonly ignoreClockSkew?: true
     readonly cluster?: string
     readonly follow?: true
     readonly nodeId?: string

@@ -19,13 +19,13 @@ import { showExactTime } from './restore-time.ts'
 /** Selects the restore plan, and checks the encryption key. */
 export async function chooseRestore(
   source: RunSource,
-  { name, cluster }: RestoreFlags,
+  flags: RestoreFlags,
   atMs: number,
   usesArchive: boolean,
 ): Promise<RestorePlan> {
-  const plan = name === undefined ? await findRestore(source, cluster, atMs, usesArchive) : null
-  const manifest = await openBackup(source, plan?.manifest.name ?? (name as string))
-  return { manifest, replay: plan?.replay ?? null, reachedMs: plan?.reachedMs ?? manifest.madeMs }
+  const plan = flags.name === undefined ? await findRestore(source, flags, atMs, usesArchive) : null
+  const manifest = await openBackup(source, plan?.manifest.name ?? (flags.name as string))
+  return { replay: null, reachedMs: manifest.madeMs, ...plan, manifest }
 }
 
 /**
@@ -34,14 +34,16 @@ export async function chooseRestore(
  */
 export async function findRestore(
   source: RunSource,
-  cluster: string | undefined,
+  { cluster, ignoreClockSkew }: RestoreFlags,
   atMs: number,
   usesArchive: boolean,
 ): Promise<RestorePlan> {
   const stored = await listBackups(source.store)
   const clusterId = await chooseCluster(source, stored, atMs, cluster)
   const backups = manifestsOf(stored, clusterId)
-  const plan = usesArchive ? await planRestore(new Archive(source, clusterId), backups, atMs) : null
+  const plan = usesArchive
+    ? await planRestore(new Archive(source, clusterId), backups, atMs, ignoreClockSkew)
+    : null
   const manifest = backups.findLast(({ madeMs }) => madeMs <= atMs) as Manifest
   return plan ?? { manifest, replay: null, reachedMs: manifest.madeMs }
 }
@@ -74,6 +76,11 @@ export async function warnOfPlan(
   context.writeError(successorWarnings(await listBackups(source.store), manifest.clusterId))
   const archive = new Archive(source, manifest.clusterId)
   if (await planLacksCut(archive, plan)) context.writeError(`warning: ${NO_CUT}\n`)
+  if (plan.skewMs !== undefined)
+    context.writeError(
+      `warning: the restore stops at ${showExactTime(reachedMs)}, because the clocks of the groups' leaders may have differed by ${plan.skewMs} ms\n` +
+        '  --ignore-clock-skew restores all writes up to --at, but may then include a write without an earlier one.\n',
+    )
   if (replay === null) return
   const end = reachedMs < atMs ? (await archive.bounds(replay.last - 1))?.last : undefined
   if (end !== undefined && (await archive.intactHeader(end)) === null)

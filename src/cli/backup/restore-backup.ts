@@ -9,6 +9,7 @@ import { lacksCut, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
 import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
+import { readManifest } from '../../storage/backup/backup-objects.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
@@ -93,8 +94,18 @@ async function restoreCollection(
     session.followRestore(
       await session.ask<number>('restorebackup', from, backup, database, collection, toDatabase, to),
     )
-  if (flags.name !== undefined) return restore(url, flags.name)
-  const plan = await findRestore(source, flags.cluster, atMs, usesArchive)
+  if (flags.name !== undefined) {
+    await restore(url, flags.name)
+    // The store may be accessible only to the cluster.
+    const warning = await readManifest(source.store, flags.name).then(
+      ({ manifest }) => (lacksCut(manifest) ? NO_CUT : null),
+      (error: unknown) =>
+        `cannot check whether the backup is a consistent cut: ${toStorageError(error).message}`,
+    )
+    if (warning !== null) context.writeError(`warning: ${warning}\n`)
+    return
+  }
+  const plan = await findRestore(source, flags, atMs, usesArchive)
   await warnOfPlan(source, plan, atMs, context)
   const { replay } = plan
   if (replay === null) await restore(url, plan.manifest.name)

@@ -49,6 +49,7 @@ export function addBackupCommand(
       '--at <TIME>',
       'restore the state at this time, such as 2026-12-17T18:00:00Z; without an archive, the newest backup before it',
     )
+    .option('--ignore-clock-skew', 'reach the time of --at even if that may not be a consistent cut')
     .option('--cluster <ID>', 'cluster to restore, if several share the location')
     .option('--follow', 'keep the directory current from the archive until holdfast backup promote')
     .option('--node-id <ID>', 'ID of the new node (default: the node-id option, here or at the first start)')

@@ -15,11 +15,12 @@ import { createNodeRandom } from '../../env-node/node-random.ts'
 import { createObjectStores } from '../../env-node/object-store/open-object-store.ts'
 import { loadBackupKey } from '../../runtime/options/load-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
-import { planReplay, type RestorePlan } from '../../server/archive/replay-plan.ts'
+import { planLacksCut, planReplay, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import { readHistoryId } from '../../server/backup/history-owner.ts'
 import { type RestoreWorld, restoreNode } from '../../server/backup/restore-node.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
 import { isSoleMember } from '../../server/backup/sole-corruption.ts'
+import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
@@ -125,6 +126,8 @@ async function restoreNewest(
         })
         await writeAdvice(world.disk, LINEAGE_FILE, clusterIds)
       })
+      if (await planLacksCut(new Archive(source, manifest.clusterId), { manifest, replay, reachedMs }))
+        logger.warning(NO_CUT, { backup: name })
     } catch (error) {
       if (toStorageError(error).name !== 'backupDamaged') throw error
       logger.error(

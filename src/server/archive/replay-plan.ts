@@ -30,6 +30,8 @@ export type RestorePlan = {
   readonly replay: ReplayPlan | null
   /** The result has every write that was acknowledged before this time. */
   readonly reachedMs: number
+  /** The bound on the clock skew, if that makes the restore omit entries from before the requested time. */
+  readonly skewMs?: number
 }
 
 /** `backups`: those of the archive's cluster, oldest first. Returns null if nothing can be restored at `atMs`. */
@@ -37,13 +39,14 @@ export async function planRestore(
   archive: Archive,
   backups: readonly Manifest[],
   atMs: number,
+  ignoresSkew = false,
 ): Promise<RestorePlan | null> {
-  const replayed = await planReplay(archive, backups, atMs)
+  const replayed = await planReplay(archive, backups, atMs, ignoresSkew)
   const newest = backups.findLast(({ madeMs }) => madeMs <= atMs)
   if (newest === undefined || (replayed !== null && replayed.reachedMs >= newest.madeMs)) return replayed
   // Nothing was written between the restore point and this backup.
   if (newest === replayed?.manifest) return { ...replayed, reachedMs: newest.madeMs }
-  return { manifest: newest, replay: null, reachedMs: newest.madeMs }
+  return { ...replayed, manifest: newest, replay: null, reachedMs: newest.madeMs }
 }
 
 /** Like `planRestore`, but considers only plans that replay the archive on top of a backup. */
@@ -51,6 +54,7 @@ export async function planReplay(
   archive: Archive,
   backups: readonly Manifest[],
   atMs: number,
+  ignoresSkew = false,
 ): Promise<(RestorePlan & { readonly replay: ReplayPlan }) | null> {
   const bounds = await archive.bounds()
   if (bounds === null) return null
@@ -74,13 +78,15 @@ export async function planReplay(
         atMs,
       )
       const groups = point.groups.map(({ group }) => group)
-      const skewMs = end === point.sequence ? 0 : skewBetweenMs(point, await archive.header(end))
+      const skewMs =
+        ignoresSkew || end === point.sequence ? 0 : skewBetweenMs(point, await archive.header(end))
       const untilMs = await safeTimeMs(archive, point, end, atMs, skewMs)
       return {
         manifest,
         replay: { first, point: point.sequence, last: end, untilMs, groups },
-        reachedMs:
-          untilMs === atMs ? reachedMs : Math.max(point.timeMs, Math.min(reachedMs, untilMs - skewMs)),
+        ...(untilMs === atMs
+          ? { reachedMs }
+          : { skewMs, reachedMs: Math.max(point.timeMs, Math.min(reachedMs, untilMs - skewMs)) }),
       }
     }
     last = header.chain.sequence - 1

@@ -220,7 +220,7 @@ export class BackupService {
           freeze: async () => {
             const isStopped = (): boolean => this.#isStopped
             frozen = await freezeGroups({ ...this.#parts, catalog: () => this.#catalog(), isStopped })
-            return frozen
+            return { sources: frozen.sources, isConsistent: frozen.isConsistent }
           },
           assertSound: async () => frozen?.assertSound(),
           yieldLoop: this.#pacer(),

@@ -1,0 +1,63 @@
+/** The time that a restore of several groups reaches, on the archive of a simulated cluster. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { SYNC_COMPRESSION } from '../../../sim/backup/sync-compression.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
+import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
+import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
+import type { CommandContext } from '../command-context.ts'
+import type { RestoreFlags } from './backup-flags.ts'
+import { chooseRestore, warnOfPlan } from './choose-restore.ts'
+
+const HOUR_MS = 3_600_000
+const BACKUP = {
+  to: 'sim://objects',
+  intervalMs: HOUR_MS,
+  keepMs: HOUR_MS,
+  verifies: 'none',
+  key: null,
+  archive: { intervalMs: 500 },
+} as const
+
+test('a restore reaches its time, or warns of clock skew and can ignore it', async (t) => {
+  const bucket = createSimObjectStore()
+  const scenario = await startScenario({
+    seed: 'cuts',
+    nodes: 3,
+    bucket,
+    node: { dataGroups: 2, backup: BACKUP },
+  })
+  await scenario.cluster.run(20_000)
+  assert.notEqual(leaderOf(scenario, 1), leaderOf(scenario, 2))
+  const { call } = await connectScenarioClient(scenario, leaderOf(scenario, 0))
+  for (let round = 0; round < 30; round++) {
+    await call('INCR a', 'INCR b')
+    await scenario.cluster.run(50)
+  }
+  const source = { store: bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
+  const [clusterId = ''] = await listArchivedClusters(source.store)
+  const archive = new Archive(source, clusterId)
+  const atMs = (await archive.header((await archive.bounds())?.last ?? 0)).timeMs - 250
+  const restore = async (flags: RestoreFlags) => {
+    let warnings = ''
+    const plan = await chooseRestore(source, flags, atMs, true)
+    await warnOfPlan(source, plan, atMs, {
+      writeError(text) {
+        warnings += text
+      },
+    } as CommandContext)
+    return { isReached: plan.reachedMs === atMs && plan.replay?.untilMs === atMs, warnings }
+  }
+  assert.deepEqual(await restore({}), { isReached: true, warnings: '' })
+
+  const header = archive.header.bind(archive)
+  t.mock.method(Archive.prototype, 'header', async (sequence: number) => ({
+    ...(await header(sequence)),
+    skewMs: 200,
+  }))
+  const { isReached, warnings } = await restore({})
+  assert.equal(isReached, false)
+  assert.match(warnings, /stops at .* by 200 ms\n.*--ignore-clock-skew/)
+  assert.deepEqual(await restore({ ignoreClockSkew: true }), { isReached: true, warnings: '' })
+})
