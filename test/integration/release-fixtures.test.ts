@@ -21,6 +21,7 @@ import {
   STATE_TAIL_MARKER,
 } from '../compatibility/fixtures/state-3.ts'
 import { checkAltered } from '../compatibility/fixtures/state-7.ts'
+import { checkPlans } from '../compatibility/fixtures/state-8.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 import { succeeded } from './milvus-client.ts'
 
@@ -104,19 +105,23 @@ for (const fixture of ['format-4', 'format-5', 'format-6', 'format-7'])
     })
   })
 
-test('state-7: the export is imported with its defaults and nulls', async (t) => {
-  const data = await temporaryDirectory(t)
-  await startNodeProcess(t, data)
-  const { code, err } = await runHoldfast(t, [
-    'import',
-    await extract(t, 'state-7', 'export'),
-    '--collection=altered',
-    '--data-dir',
-    data,
-  ])
-  assert.equal(code, 0, err)
-  await withRedis(data, {}, (redis) => withDatabase(redis, (db) => checkAltered(db, 'altered')))
-})
+for (const [fixture, check] of [
+  ['state-7', checkAltered],
+  ['state-8', checkPlans],
+] as const)
+  test(`${fixture}: the export is imported with its defaults and nulls`, async (t) => {
+    const data = await temporaryDirectory(t)
+    await startNodeProcess(t, data)
+    const { code, err } = await runHoldfast(t, [
+      'import',
+      await extract(t, fixture, 'export'),
+      '--collection=altered',
+      '--data-dir',
+      data,
+    ])
+    assert.equal(code, 0, err)
+    await withRedis(data, {}, (redis) => withDatabase(redis, (db) => check(db, 'altered')))
+  })
 
 test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {
   const data = await extract(t, 'state-3', 'data')
