@@ -124,6 +124,7 @@ export class MoveWorld {
   #serve(name: string, node: Node): MoveService {
     const { clock, replicas } = node
     return new MoveService({
+      isReachable: () => false,
       clock,
       logger: this.log.logger(name),
       catalog: () => node.catalog,

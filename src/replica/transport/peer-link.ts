@@ -90,6 +90,11 @@ export class PeerLink {
     return this.#connection?.isUp ?? false
   }
 
+  /** The peer has sent something within the last two ping intervals. */
+  get isResponsive(): boolean {
+    return this.isUp && this.#silentPings < 2
+  }
+
   get status(): LinkStatus {
     return { peer: this.#peer, address: this.#address, isUp: this.isUp, rejection: this.#rejection }
   }

@@ -144,6 +144,10 @@ export class Transport {
     return this.#links.get(peer)?.isUp ?? false
   }
 
+  isResponsive(peer: ReplicaId): boolean {
+    return this.#links.get(peer)?.isResponsive ?? false
+  }
+
   /** The round-trip times of recent pings on the current connection; null if there are none. */
   roundTrip(peer: ReplicaId): DurationSummary | null {
     return this.#links.get(peer)?.roundTrip ?? null

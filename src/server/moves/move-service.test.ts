@@ -28,7 +28,7 @@ const EARLIER = [1, 2, 3, 4, 5, 6].map((number) => ({
 const TAKEN = `${'\0'.repeat(24)}\x01`
 
 /** Creates a service on the leader of a group whose `MOVE` slots are in `state`. No group replies to its requests. */
-function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
+function lead(moves: readonly SlotMove[], state: SlotState | 'gone', isReachable = (): boolean => false) {
   const scheduler = createScheduler()
   const handOvers: number[] = []
   const resignations: number[] = []
@@ -53,6 +53,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
     clock: createSimClock(scheduler),
     logger: createSimLog(scheduler).logger('node'),
     catalog: () => ({ moves, groups: [] }) as unknown as Catalog,
+    isReachable,
     groupHere: () => source,
     keys: { submit: (_request, responder) => fails.push(() => responder.fail({ kind: 'noLeader' })) },
     cluster: { submit: ({ command }) => clusterCommands.push(command) },
@@ -135,3 +136,14 @@ for (const [state, expected] of [
     service.stop()
   })
 }
+
+test('the leader keeps its leadership while the group that it waits for is slow but reachable', async () => {
+  for (const state of ['frozen', 'gone'] as const) {
+    let isReachable = true
+    const { scheduler, handOvers } = lead([MOVE], state, () => isReachable)
+    await scheduler.run({ untilMs: 7_950 })
+    isReachable = false
+    await scheduler.run({ untilMs: 9_000 })
+    assert.deepEqual(handOvers, [8_000])
+  }
+})

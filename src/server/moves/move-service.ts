@@ -32,8 +32,8 @@ const MOVES_MAX = 8
 const MOVES_TO_GROUP_MAX = 4
 /**
  * Frozen slots are not served, and released ones cannot be found until the catalog is updated. If the group
- * needed to finish has not replied for this long, leadership moves to another replica that may be able to
- * reach it. The timeout doubles each time, since that group may be the one that has failed.
+ * needed to finish has not replied for this long and is unreachable, leadership moves to another replica that may be able
+ * to reach it. The timeout doubles each time, since that group may be the one that has failed.
  */
 const HAND_OVER_MS = 2_000
 const COMMAND_BYTES = 64
@@ -50,6 +50,8 @@ export type MoveServiceOptions = {
   readonly groupHere: (group: GroupId) => MoveSource | null
   readonly keys: Pick<GroupRouter<KvCommand, Reply>, 'submit'>
   readonly cluster: Pick<ControlRouter, 'submit'>
+  /** Whether the group's leader, or else each of its replicas, answers this node's pings. */
+  readonly isReachable: (group: GroupId) => boolean
   /** Both are absent on a node without collections. */
   readonly copied?: Pick<CopiedRecords, 'missing'>
   readonly warmth?: Pick<WarmthProbe, 'shardsOf' | 'ask'>
@@ -129,7 +131,7 @@ export class MoveService {
         ask: (group, command, bytes) => {
           const answer = this.#ask(group, command, bytes, lanes)
           if (group !== to) return answer
-          return this.#transferLeadershipIfStalled(number, source, answer, () =>
+          return this.#transferLeadershipIfStalled(number, source, to, answer, () =>
             isFrozen(source.store.scope, first),
           )
         },
@@ -204,6 +206,7 @@ export class MoveService {
   #transferLeadershipIfStalled<Answer>(
     number: number,
     source: MoveSource,
+    awaited: GroupId,
     answer: Promise<Answer>,
     keepsClientsWaiting: () => boolean,
   ): Promise<Answer> {
@@ -224,7 +227,8 @@ export class MoveService {
     }
     const startTransfer = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader) return
-      if (!source.handOver()) {
+      // A group that is only slow would answer another leader no sooner, and the transfer would restart every move.
+      if (this.#options.isReachable(awaited) || !source.handOver()) {
         timer = clock.setTimer(POLL_MS, startTransfer)
         return
       }
@@ -254,7 +258,13 @@ export class MoveService {
    */
   async #end({ number, from, to }: SlotMove, source: MoveSource, isDone: boolean): Promise<void> {
     const reported = this.#submitToCluster({ kind: 'endMove', move: number, isDone })
-    const reply = await this.#transferLeadershipIfStalled(number, source, reported, () => isDone)
+    const reply = await this.#transferLeadershipIfStalled(
+      number,
+      source,
+      CONTROL_GROUP,
+      reported,
+      () => isDone,
+    )
     const open = reply.kind === 'catalog' ? reply.catalog.moves.map((move) => move.number) : []
     const floor = Math.min(...open, reply.kind === 'catalog' ? reply.catalog.nextMove : number)
     for (const group of [from, to])

@@ -81,6 +81,11 @@ export function wireMoves(node: NodeContext, warmth: WarmthProbe): MoveService {
     logger: node.world.logger,
     catalog: () => node.cluster.catalog,
     groupHere: (group) => node.groupHere(group),
+    isReachable: (group) => {
+      const leader = (group === CONTROL_GROUP ? cluster : keys).leaderOf(group)?.leader
+      const needed = leader === undefined ? node.cluster.replicasOf(group) : [leader]
+      return needed.every((one) => one === self || transport.isResponsive(one))
+    },
     keys,
     warmth,
     copied,
