@@ -7,7 +7,7 @@ import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import type { Raft } from '../raft/raft.ts'
 import type { LogRecord } from '../storage/log/shared-log.ts'
-import { Group } from './group.ts'
+import { Group, UNAPPLIED_ENTRIES_MAX } from './group.ts'
 import { DEFAULT_GROUP_OPTIONS } from './group-options.ts'
 
 const SELF = makeReplicaId(1)
@@ -140,6 +140,17 @@ test('a tick that changes nothing schedules no work', async () => {
   assert.equal(clock.turns, 1)
   clock.endTurn()
   assert.equal(core.isReady, false)
+})
+
+test('a leader appends no commands while its unapplied backlog is at the limit', async () => {
+  const { group, core, clock } = await makeGroup()
+  const proposals = [0, 0, 1].map((appliedIndex) => {
+    Object.assign(core, { commit: UNAPPLIED_ENTRIES_MAX, appliedIndex })
+    group.propose({ kind: 'set', key: 'k', value: '' }, 10, { reply: () => {}, fail: () => assert.fail() })
+    clock.endTurn()
+    return core.proposals
+  })
+  assert.deepEqual(proposals, [0, 0, 1])
 })
 
 const CORRUPTION = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }

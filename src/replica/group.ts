@@ -64,6 +64,9 @@ const DEGRADED_TICKS = 4
  */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
+/** With this many committed entries to apply, a leader appends no commands. They stay pending, where a timeout can withdraw them. */
+export const UNAPPLIED_ENTRIES_MAX = 64
+
 export class Group<Command, Reply> {
   readonly id: GroupId
   readonly raft: Raft
@@ -571,10 +574,11 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
-    // Only a leader delays proposals: during a pause, or while its log is full or its clock is uncertain. A former leader must fail them at once.
+    // Only a leader delays proposals: during a pause, or while its log is full, apply lags or its clock is uncertain. A former leader must fail them at once.
+    const isFull =
+      this.#compactor.isFull || this.raft.commit - this.raft.appliedIndex >= UNAPPLIED_ENTRIES_MAX
     const isHeld =
-      this.isLeader &&
-      (this.#proposalPauses > 0 || this.#compactor.isFull || this.#world.transport.isTimeUncertain)
+      this.isLeader && (this.#proposalPauses > 0 || isFull || this.#world.transport.isTimeUncertain)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()

@@ -96,7 +96,7 @@ export class RouterFixture {
 
   readonly router: GroupRouter<string, string>
 
-  constructor() {
+  constructor(operationTimeoutMs: number = TIMEOUT_MS) {
     fixture = () => this
     this.router = new GroupRouter<string, string>({
       clock: this.clock,
@@ -120,7 +120,7 @@ export class RouterFixture {
       isElsewhere: () => false,
       mayBeStale: () => true,
       releaseTag: (command, reply) => this.released.push([command, reply]),
-      operationTimeoutMs: TIMEOUT_MS,
+      operationTimeoutMs,
       attemptTimeoutMs: ATTEMPT_MS,
     })
   }

@@ -12,6 +12,7 @@ import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import { batchEnd } from '../../replica/batch-end.ts'
 import type { Group } from '../../replica/group.ts'
+import type { Responder } from '../../replica/outcome.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import type { MachineCodec } from './forward-codec.ts'
@@ -38,6 +39,10 @@ export type ForwarderOptions<Command, Reply> = {
   readonly transport: Pick<Transport, 'request'>
   readonly codec: MachineCodec<Command, Reply>
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
+  /** Absent if the commands have no session tags (pending-writes.ts). */
+  readonly pending?: {
+    join(header: ForwardHeader, command: Command, responder: Responder<Reply>): Responder<Reply> | null
+  }
   /** Receives the term and leader that the responding node reported. */
   readonly onPeerActive: (group: GroupId, term: number, leader: ReplicaId | null) => void
 }
@@ -122,6 +127,7 @@ export class Forwarder<Command, Reply> {
       respond(null)
       return
     }
+    const { pending } = this.#options
     const { machine, encodeReply } = this.#options.codec
     const answers: (Answer<Reply> | null)[] = new Array(count).fill(null)
     let open = count
@@ -152,8 +158,10 @@ export class Forwarder<Command, Reply> {
         fail: (failure: Exclude<Answer<Reply>, { kind: 'reply' | 'replyTooLarge' }>): void =>
           answer(at, failure),
       }
-      if (isWrite) group.propose(command, bytes, responder)
-      else group.query(command, responder)
+      if (isWrite) {
+        const shared = pending === undefined ? responder : pending.join(header, command, responder)
+        if (shared !== null) group.propose(command, bytes, shared)
+      } else group.query(command, responder)
     }
   }
 }

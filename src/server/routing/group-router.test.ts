@@ -453,3 +453,14 @@ test('new writes on a connection do not postpone the retry of its first write', 
   assert.deepEqual(at.sentCommands.slice(1, 3), [`first>${A}`, `w0>${A}`])
   assert.equal(at.sent.length, 22)
 })
+
+test('a long request timeout causes no resends to a leader that makes progress', () => {
+  const at = new RouterFixture(60_000)
+  at.lead(A)
+  for (let write = 0; write < 10; write++) at.submit(`w${write}`, true)
+  for (const { operation } of at.sent.slice()) {
+    at.pass(0.7 * ATTEMPT_MS)
+    operation.reply('done')
+  }
+  assert.deepEqual([at.sent.length, at.ends.length], [10, 10])
+})

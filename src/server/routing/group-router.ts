@@ -120,6 +120,7 @@ export class GroupRouter<Command, Reply> {
     this.#options = options
     this.#progress = new SlowProgress(
       options.operationTimeoutMs,
+      options.attemptTimeoutMs,
       (id) => options.localGroup(id)?.applyProgress ?? null,
     )
   }

@@ -17,6 +17,7 @@ import { versionGate } from '../upgrade/version-gate.ts'
 import { Forwarder } from './forwarder.ts'
 import { GatewaySession } from './gateway-session.ts'
 import { GroupRouter, type RouterOptions } from './group-router.ts'
+import { PendingWrites } from './pending-writes.ts'
 import { ProposalSender } from './proposal-sender.ts'
 import type { RetryPolicy } from './retry-policy.ts'
 
@@ -76,7 +77,8 @@ export class Routers {
         this.keys.hear(group, term, leader),
     }
     const clusterForwarder = new Forwarder({ clock, transport, localGroup, ...ofCluster })
-    const keysForwarder = new Forwarder({ clock, transport, localGroup, ...ofKeys })
+    const pending = new PendingWrites()
+    const keysForwarder = new Forwarder({ clock, transport, localGroup, pending, ...ofKeys })
     const sending = { clock, transport, self, incarnation, localGroup, answerTimeoutMs: attemptTimeoutMs }
     this.#clusterProposals = new ProposalSender({ ...sending, ...ofCluster })
     this.#keysProposals = new ProposalSender({ ...sending, ...ofKeys })

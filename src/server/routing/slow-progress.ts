@@ -9,13 +9,14 @@ import type { Operation } from './operation.ts'
 /** Applied entries extend a deadline by at most this much: they do not prove that the leader has received the operation. */
 const LOG_PROGRESS_MS_MAX = 50_000
 /**
- * An operation counts as slow after this fraction of the timeout. Younger operations are ignored, which keeps the
- * bookkeeping off the fast path.
+ * An operation counts as slow after this fraction of the timeout, and in any case well before it would be resent. Younger
+ * operations are ignored, which keeps the bookkeeping off the fast path.
  */
 const SLOW_SHARE = 0.05
 
 export class SlowProgress<Command, Reply> {
   readonly #timeoutMs: number
+  readonly #slowMs: number
   readonly #applyProgressOf: (group: GroupId) => number | null
   /** Operations with an earlier deadline are slow, as of the last sweep. */
   #slowBeforeMs = Number.NEGATIVE_INFINITY
@@ -24,8 +25,13 @@ export class SlowProgress<Command, Reply> {
   /** By group with slow operations: the local replica's apply progress at the last sweep. */
   #applied = new Map<GroupId, number | null>()
 
-  constructor(timeoutMs: number, applyProgressOf: (group: GroupId) => number | null) {
+  constructor(
+    timeoutMs: number,
+    attemptTimeoutMs: number,
+    applyProgressOf: (group: GroupId) => number | null,
+  ) {
     this.#timeoutMs = timeoutMs
+    this.#slowMs = Math.min(SLOW_SHARE * timeoutMs, attemptTimeoutMs / 2)
     this.#applyProgressOf = applyProgressOf
   }
 
@@ -38,7 +44,7 @@ export class SlowProgress<Command, Reply> {
   sweep(oldest: Operation<Command, Reply> | null, nowMs: number): void {
     const renewedMs = nowMs + this.#timeoutMs
     const applied = new Map<GroupId, number | null>()
-    this.#slowBeforeMs = renewedMs - SLOW_SHARE * this.#timeoutMs
+    this.#slowBeforeMs = renewedMs - this.#slowMs
     for (let next = oldest; next !== null && next.deadlineMs < this.#slowBeforeMs; next = next.next) {
       const { group } = next
       if (!applied.has(group)) applied.set(group, this.#applyProgressOf(group))
