@@ -105,12 +105,13 @@ export class KnowledgeBase {
   }
 
   /** Finds candidates by meaning and by keyword, and returns those that answer the question best. */
-  async search(owner: string, question: string, limit: number): Promise<Passage[]> {
+  async search(owner: string, question: string, limit: number, signal?: AbortSignal): Promise<Passage[]> {
     const queries = [await this.#models.embed(question), question]
     const hits = await this.#chunks.hybridSearch(queries, {
       where: { owner },
       limit: CANDIDATES,
       fields: ['name', 'text'],
+      signal,
     })
     const passages: Passage[] = []
     for (const { row } of hits)

@@ -22,12 +22,18 @@ const { values: flags } = parseArgs({
   },
 })
 
-// The only line that differs between one process and a cluster.
-const db = await (flags.url === undefined
-  ? open({ dataDir: flags['data-dir'], strict: true })
-  : connect(flags.url, { strict: true }))
+// The only code that differs between one process and a cluster.
+const openDatabase = (maxWaitMs?: number) =>
+  flags.url === undefined
+    ? open({ dataDir: flags['data-dir'], settings: { 'max-read-time': '30s' }, strict: true, maxWaitMs })
+    : connect(flags.url, { strict: true, maxWaitMs })
+
+// During a traffic spike, requests are refused and jobs wait.
+const db = await openDatabase(1_000)
+const workerDb = await openDatabase()
+const indexer = await KnowledgeBase.create(workerDb, models)
 const base = await KnowledgeBase.create(db, models)
-base.startWorker()
+indexer.startWorker()
 
 // All instances must sign cookies with one secret, also after a restart.
 const secret =
@@ -47,4 +53,5 @@ console.log(`Open ${origin}`)
 
 await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')])
 server.close().closeAllConnections()
+await workerDb.close()
 await db.close()

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { serveStatic } from '@hono/node-server/serve-static'
 import { betterAuth } from 'better-auth'
-import type { Database } from 'holdfast'
+import { type Database, HoldfastError } from 'holdfast'
 import { holdfastAdapter } from 'holdfast/better-auth'
 import { Hono } from 'hono'
 import { bodyLimit } from 'hono/body-limit'
@@ -11,6 +11,7 @@ import { InvalidInput, type KnowledgeBase } from './knowledge-base.ts'
 
 const FILE_MIB_MAX = 5
 const RESULTS = 3
+const SEARCH_TIMEOUT_MS = 10_000
 const NOT_TEXT = 'The file is not UTF-8 or UTF-16 text. Save it as plain text in UTF-8.'
 
 type Routes = Hono<{ Variables: { owner: string } }>
@@ -58,12 +59,15 @@ export function createRoutes(db: Database, base: KnowledgeBase, baseURL: string,
   app.get('/api/search', async (c) => {
     const question = c.req.query('q')?.trim()
     if (!question) throw new InvalidInput('Enter a question.')
-    return c.json(await base.search(c.var.owner, question, RESULTS))
+    const signal = AbortSignal.timeout(SEARCH_TIMEOUT_MS)
+    return c.json(await base.search(c.var.owner, question, RESULTS, signal))
   })
 
   app.use(serveStatic({ root: join(import.meta.dirname, 'public') }))
   app.onError((error, c) => {
     if (error instanceof InvalidInput) return c.json({ message: error.message }, 400)
+    if (error.name === 'TimeoutError' || (error instanceof HoldfastError && error.code === 'overloaded'))
+      return c.json({ message: 'The server is busy. Try again shortly.' }, 503, { 'Retry-After': '1' })
     console.error(error)
     return c.json({ message: 'The request failed; see the server log.' }, 500)
   })

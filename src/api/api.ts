@@ -10,6 +10,7 @@ import type {
 import type { Aggregates } from './aggregate-types.ts'
 import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
+import type { BackupInfo, BackupOptions } from './backup-types.ts'
 import type { Keys } from './key-types.ts'
 import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
@@ -46,8 +47,9 @@ import type {
   SearchQuery,
 } from './value-types.ts'
 import type { FieldValues, GroupCount, Matching } from './where-types.ts'
-import type { Changes, InsertOptions, LimitOptions, Returning } from './write-types.ts'
+import type { Changes, InsertOptions, LimitOptions, Returning, WriteOptions } from './write-types.ts'
 
+export type { BackupInfo, BackupOptions } from './backup-types.ts'
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type { ConnectOptions, LogEntry, OpenOptions, TlsOptions } from './open-types.ts'
 export type {
@@ -196,30 +198,6 @@ export type TraceContext = {
   readonly result?: unknown
 }
 
-export type BackupOptions = {
-  /** A directory on the node's host, or the URL of an object store. Default: the `backup-to` setting. */
-  readonly to?: string
-  /** Forces a full backup. By default, a backup reuses the data of earlier backups at the destination. */
-  readonly full?: boolean
-}
-
-export type BackupInfo = {
-  readonly name: string
-  /** The destination, without credentials and parameters. */
-  readonly url: string
-  readonly isFull: boolean
-  readonly records: number
-  /** The bytes that this backup wrote. */
-  readonly storedBytes: number
-  /**
-   * Whether all groups were captured at one consistent cut: if the backup has a write, it has every write that was acknowledged
-   * before that one began. Absent if the node runs a release before 0.8.
-   */
-  readonly isConsistent?: boolean
-  /** The backup can be restored, but it has no consistent cut, or a later step such as deleting expired backups failed. */
-  readonly warning: string | null
-}
-
 export type SubscribeOptions = {
   /** The channels are glob patterns. */
   readonly pattern?: boolean
@@ -363,9 +341,9 @@ export interface Collections extends SchemaChanges {
 export interface Collection<R extends object = Row> extends Aggregates, Indexes {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
-  insert(rows: readonly R[], options: InsertOptions & Returning): Promise<R[]>
+  insert(rows: readonly R[], options: WriteOptions & InsertOptions & Returning): Promise<R[]>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert(rows: readonly R[], options: InsertOptions | undefined): Promise<Id[]>
+  insert(rows: readonly R[], options: (InsertOptions & WriteOptions) | undefined): Promise<Id[]>
   /**
    * Resolves with the primary keys. A row replaces any row with the same key.
    *
@@ -376,7 +354,9 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   insert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
-  upsert(rows: readonly R[], options: Returning): Promise<R[]>
+  upsert(rows: readonly R[], options: WriteOptions & Returning): Promise<R[]>
+  /** With a `signal`. */
+  upsert(rows: readonly R[], options: WriteOptions | undefined): Promise<Id[]>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *
@@ -387,12 +367,16 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   upsert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
-  update(rows: Selection<RowKey, Row>, changes: Changes<R>, options: LimitOptions & Returning): Promise<R[]>
+  update(
+    rows: Selection<RowKey, Row>,
+    changes: Changes<R>,
+    options: WriteOptions & LimitOptions & Returning,
+  ): Promise<R[]>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update(
     rows: Selection<RowKey, Row>,
     changes: Changes<R>,
-    options: (LimitOptions & Partial<Returning>) | undefined,
+    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number>
   /**
    * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
@@ -485,11 +469,11 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
   /** Resolves with the deleted rows, ordered by key. */
-  delete(rows: Selection<RowKey, Row>, options: LimitOptions & Returning): Promise<R[]>
+  delete(rows: Selection<RowKey, Row>, options: WriteOptions & LimitOptions & Returning): Promise<R[]>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete(
     rows: Selection<RowKey, Row>,
-    options: (LimitOptions & Partial<Returning>) | undefined,
+    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number | null>
   /**
    * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the

@@ -3,7 +3,7 @@
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row, RowKey } from './value-types.ts'
-import type { Changes, InsertOptions, LimitOptions } from './write-types.ts'
+import type { Changes, InsertOptions, LimitOptions, WriteOptions } from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
 export type Revision = number | null
@@ -132,5 +132,5 @@ export interface AtomicOperation {
    * @throws The error of a command or row, such as `WRONGTYPE`; `crossGroup` if the keys and collections are in different
    * groups; `leaseLost` if the worker no longer holds the job of `complete`.
    */
-  commit(): Promise<CommitResult>
+  commit(options?: WriteOptions): Promise<CommitResult>
 }

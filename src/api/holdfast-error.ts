@@ -20,6 +20,7 @@ export type ErrorFields = {
  * | `diskFull` | There is no space for a write that adds data |
  * | `NOPERM`, `permissionDenied` | The user lacks access to a key or channel, or another privilege |
  * | `deadlineExceeded` | No node served the call in time; nothing was written |
+ * | `overloaded` | The call could not start in time, for example within `maxWaitMs`; nothing was written |
  * | `outcomeUnknown` | A write got no reply, and may have been applied |
  * | `dataDirectoryLost` | The data directory was deleted or moved while open |
  *

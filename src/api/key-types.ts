@@ -2,13 +2,14 @@
 import type { Revision } from './atomic-types.ts'
 import type { Json, WithTextDates } from './schema-types.ts'
 import type { Argument, CommandReply, ReadOptions } from './value-types.ts'
+import type { WriteOptions } from './write-types.ts'
 
 export type CommandOptions = {
-  /** Ends the wait of a blocking command, which then rejects with the signal's reason. No element is lost. */
+  /** Drops an unsent command, or ends the wait of a blocking one. The call then rejects with the signal's reason. No element is lost. */
   readonly signal?: AbortSignal | undefined
 }
 
-export type SetOptions = {
+export type SetOptions = WriteOptions & {
   /** Time to live. Without it the key does not expire. */
   readonly ttlMs?: number
   readonly onlyIf?: 'absent' | 'present'
@@ -77,7 +78,7 @@ export interface Keys extends KeyReplies<string> {
    * const visits = await db.keys.increment('visits')
    * @throws `ERR` if the value is not an integer or would overflow 64 bits; `WRONGTYPE` if the key is not a string.
    */
-  increment(key: Argument, by?: number | bigint): Promise<number | bigint>
+  increment(key: Argument, by?: number | bigint, options?: WriteOptions): Promise<number | bigint>
   /**
    * Sets a key's time to live. Resolves with false if the key does not exist.
    *
@@ -85,7 +86,7 @@ export interface Keys extends KeyReplies<string> {
    * await db.keys.expire('session:7', 3_600_000)
    * @throws `ERR` if `ttlMs` is not an integer.
    */
-  expire(key: Argument, ttlMs: number): Promise<boolean>
+  expire(key: Argument, ttlMs: number, options?: WriteOptions): Promise<boolean>
   /**
    * Sets fields of a hash, and resolves with the number of new ones.
    *
@@ -93,7 +94,11 @@ export interface Keys extends KeyReplies<string> {
    * await db.keys.setFields('cart:7', { apples: 3 })
    * @throws `WRONGTYPE` if the key is not a hash.
    */
-  setFields(key: Argument, fields: Readonly<Record<string, Argument>>): Promise<number>
+  setFields(
+    key: Argument,
+    fields: Readonly<Record<string, Argument>>,
+    options?: WriteOptions,
+  ): Promise<number>
 }
 
 /** The methods that `db.keys` shares with `db.keys.bytes`. `Text` is the type of the strings in a reply. */

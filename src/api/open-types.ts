@@ -17,6 +17,11 @@ export type OpenOptions = {
    * Its typed collections return and replace only their declared fields. Other handles on the database are not affected.
    */
   readonly strict?: boolean | undefined
+  /**
+   * Recommended for a web server. The handle limits its calls in progress, and rejects a call with `overloaded` if it cannot start
+   * within this time. By default, calls wait for as long as the database makes progress.
+   */
+  readonly maxWaitMs?: number | undefined
   /** The ports to open for Redis, Milvus and HTTP clients; 0 picks a free port. A port that is omitted stays closed. */
   readonly listen?: {
     /** Default: 127.0.0.1. Any address other than loopback requires `password`. */
@@ -52,14 +57,15 @@ export type ConnectOptions = {
   /** How long a call is retried, at most 540,000. Default: 15,000. */
   readonly deadlineMs?: number
   /**
-   * If a node has not replied after this long, the client probes it and the other nodes, and fails over if only another one
-   * responds. Default: 1,000.
+   * A call without a reply after this long continues on another node if its own node fails a probe. Default: 1,000.
    */
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */
   readonly hedgeAfterMs?: number
   /** Recommended. As `OpenOptions.strict`. */
   readonly strict?: boolean | undefined
+  /** As `OpenOptions.maxWaitMs`. */
+  readonly maxWaitMs?: number | undefined
   /** Receives the handle's warnings, such as that of an ignored option. By default they are written to standard error. */
   readonly onLog?: (entry: LogEntry) => void
 }

@@ -2,6 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Json, WithTextDates } from './schema-types.ts'
 import type { ReadOptions } from './value-types.ts'
+import type { WriteOptions } from './write-types.ts'
 
 export interface Queues {
   /**
@@ -27,7 +28,7 @@ export interface Queue<T = Json> {
    * const id = await mail.add({ to: 'ada' }, { delayMs: 60_000, dedupeKey: 'welcome:7' })
    * @throws `valueTooLarge` above 1 MiB of JSON; `WRONGTYPE` if the key is not a queue.
    */
-  add(data: T, options?: JobOptions): Promise<string>
+  add(data: T, options?: JobOptions & WriteOptions): Promise<string>
   /**
    * Atomically adds one job for each item, and a final job that runs when all of them have completed, failed or been removed.
    * Resolves with the ID of the final job, whose `batch` has the counts.
@@ -37,7 +38,7 @@ export interface Queue<T = Json> {
    * const progress = (await mail.get(id))?.batch
    * @throws `parameterInvalid` for a bad option, and the errors of an atomic commit.
    */
-  addBatch(items: readonly T[], options: BatchOptions<T>): Promise<string>
+  addBatch(items: readonly T[], options: BatchOptions<T> & WriteOptions): Promise<string>
   /**
    * Changes the limits that apply across all workers. An omitted option keeps its value, and null removes a limit.
    *

@@ -14,7 +14,14 @@ import type {
   Vector,
 } from './value-types.ts'
 import type { FieldValues, GroupCount, Matching, TargetOf, Targets, Where } from './where-types.ts'
-import type { Changes, InsertOptions, LimitOptions, Returned, Returning } from './write-types.ts'
+import type {
+  Changes,
+  InsertOptions,
+  LimitOptions,
+  Returned,
+  Returning,
+  WriteOptions,
+} from './write-types.ts'
 
 /**
  * Integers beyond 2^53 stay exact and are returned as bigints; smaller ones are returned as numbers. A Date is stored and
@@ -220,10 +227,13 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly NewRowOf<O>[],
-    options: InsertOptions & Returning<Name>,
+    options: WriteOptions & InsertOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** Resolves with the keys of the rows that were not skipped. */
-  insert(rows: readonly NewRowOf<O>[], options: InsertOptions | undefined): Promise<IdOf<O>[]>
+  insert(
+    rows: readonly NewRowOf<O>[],
+    options: (InsertOptions & WriteOptions) | undefined,
+  ): Promise<IdOf<O>[]>
   /**
    * Writes rows, replacing any with the same key, and resolves with their keys.
    *
@@ -236,8 +246,10 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   /** Resolves with the stored rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
-    options: Returning<Name>,
+    options: WriteOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
+  /** With a `signal`. */
+  upsert(rows: readonly KeyedRowOf<O>[], options: WriteOptions | undefined): Promise<IdOf<O>[]>
   /**
    * Like `insert`, but each row has its key, even with `id: 'auto'`.
    *
@@ -251,13 +263,13 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
     changes: Changes<Mutable<O, ShardKey>>,
-    options: LimitOptions & Returning<Name>,
+    options: WriteOptions & LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
     changes: Changes<Mutable<O, ShardKey>>,
-    options: (LimitOptions & Partial<Returning<Name>>) | undefined,
+    options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
   /**
    * Sets some fields of existing rows, as {@link Collection.update} does.
@@ -377,12 +389,12 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   /** Resolves with the deleted rows, ordered by key. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
-    options: LimitOptions & Returning<Name>,
+    options: WriteOptions & LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
-    options: (LimitOptions & Partial<Returning<Name>>) | undefined,
+    options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number | null>
   /**
    * Deletes rows and counts them, as {@link Collection.delete} does.

@@ -1,6 +1,14 @@
 /** The options of row writes. Part of the public API: see docs/guide/transactions.md. */
 import type { Increment } from './increment.ts'
 
+export type WriteOptions = {
+  /**
+   * If it aborts before the write is sent, the call rejects with its reason and writes nothing. A write that has been sent runs
+   * to its end.
+   */
+  readonly signal?: AbortSignal | undefined
+}
+
 export type InsertOptions = {
   /**
    * What happens to a row whose primary key or unique values are taken. `'error'` rejects the whole call with `uniqueViolation`,

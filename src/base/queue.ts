@@ -30,6 +30,10 @@ export class Queue<Item> {
     return item
   }
 
+  pop(): Item | undefined {
+    return this.length === 0 ? undefined : this.#items.pop()
+  }
+
   prepend(items: readonly Item[]): void {
     this.#items = (items as readonly (Item | undefined)[]).concat(this.#items.slice(this.#head))
     this.#head = 0

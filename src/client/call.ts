@@ -2,13 +2,14 @@
  * One call of a failover client, from its first attempt to its result.
  *
  * A failed attempt moves to the next host at once; after every host has failed, the call pauses with jittered
- * backoff. A slow attempt is not cancelled: another host is asked as well and the first reply wins, so a request that
- * is slow everywhere still completes. A call has at most one attempt in progress per host.
+ * backoff. A slow attempt continues while another host is asked as well, and the first reply wins. That happens only if its
+ * host fails a probe, or within a budget, so retries do not multiply the load of a busy cluster. A call has at most one attempt
+ * in progress per host.
  */
 import { backoff } from '../base/backoff.ts'
 import type { Timer } from '../env/clock.ts'
 import { FailoverError, type FailoverErrorCode } from './failover-error.ts'
-import type { Endpoint, HostPool, HostPoolOptions } from './host-pool.ts'
+import { CHECKS_PER_TIMEOUT, type Endpoint, type HostPool, type HostPoolOptions } from './host-pool.ts'
 
 /**
  * The classification of an attempt's result:
@@ -32,6 +33,12 @@ export type Request<Host, Result> = {
   readonly classify: (result: PromiseSettledResult<Result>) => Verdict
   /** Ends the call and its retries. */
   readonly signal?: AbortSignal | undefined
+  /** Ends the call with its reason before an attempt, unless an earlier attempt may have been executed. */
+  readonly dropSignal?: AbortSignal | undefined
+  /** Called for each attempt of a read that is still in progress when the call ends. */
+  readonly cancel?: (host: Host) => void
+  /** The part of the deadline that passed before the call started. */
+  readonly waitedMs?: number
   /** Overrides the policy. */
   readonly deadlineMs?: number | undefined
   /** Ends the call if a host is unavailable this long after the first failure. Unlike the deadline, it ends no attempt. */
@@ -44,6 +51,8 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   readonly pool: HostPool<Host>
   /** False if the hedging budget is spent. */
   readonly takeHedge: () => boolean
+  /** False if the budget for repeating the calls of responsive hosts is spent. */
+  readonly takeRetry: () => boolean
 }
 
 /** An attempt counts as slow if another host answered in less than this share of its time. */
@@ -71,11 +80,13 @@ export class Call<Host extends Endpoint, Result> {
     this.#context = context
     this.#request = request
     const deadlineMs = request.deadlineMs ?? context.policy.deadlineMs
-    this.#endMs = context.clock.monotonicMs() + deadlineMs
-    this.#deadline = context.clock.setTimer(deadlineMs, () =>
-      this.abort('deadlineExceeded', `no reply within ${deadlineMs} ms (${this.#attempts} attempts)`),
-    )
-    if (request.after === undefined) this.#startRound()
+    const leftMs = Math.max(0, deadlineMs - (request.waitedMs ?? 0))
+    const expire = (): void =>
+      this.abort('deadlineExceeded', `no reply within ${deadlineMs} ms (${this.#attempts} attempts)`)
+    this.#endMs = context.clock.monotonicMs() + leftMs
+    this.#deadline = context.clock.setTimer(leftMs, expire)
+    if (leftMs === 0 && request.waitedMs !== undefined) expire()
+    else if (request.after === undefined) this.#startRound()
     else void request.after.then(() => this.#startRound())
   }
 
@@ -111,7 +122,11 @@ export class Call<Host extends Endpoint, Result> {
     const host = this.#untried.shift()
     if (host === undefined) return
     const { clock, policy } = this.#context
-    const { kind, send } = this.#request
+    const { kind, send, dropSignal } = this.#request
+    if (dropSignal?.aborted === true && !this.#isInDoubt) {
+      this.#finish({ status: 'rejected', reason: dropSignal.reason })
+      return
+    }
     const startedMs = clock.monotonicMs()
     this.#attempts += 1
     this.#running.set(host, startedMs)
@@ -123,24 +138,35 @@ export class Call<Host extends Endpoint, Result> {
     if (this.#context.hosts.length === 1) return
     if (kind === 'read' && this.#running.size === 1 && policy.hedgeAfterMs < policy.attemptTimeoutMs)
       this.#schedule(policy.hedgeAfterMs, () => this.#hedge(host))
-    else if (kind === 'read' || kind === 'once')
-      this.#schedule(policy.attemptTimeoutMs, () => this.#timedOut(host))
+    else if (kind === 'read' || kind === 'once') this.#watch(host, policy.attemptTimeoutMs)
   }
 
   #hedge(slow: Host): void {
     const { pool, policy, takeHedge, emit } = this.#context
     const [next] = this.#untried
     if (next === undefined || pool.isEjected(next) || !takeHedge()) {
-      this.#schedule(policy.attemptTimeoutMs - policy.hedgeAfterMs, () => this.#timedOut(slow))
+      this.#watch(slow, policy.attemptTimeoutMs - policy.hedgeAfterMs)
       return
     }
     this.#attempt()
     emit('hedge', { host: next.name, operation: this.#request.operation })
   }
 
+  /** Probes the host halfway to the attempt timeout, so that the probe does not delay a failover. */
+  #watch(host: Host, leftMs: number): void {
+    this.#schedule(leftMs / 2, () => {
+      this.#context.pool.isResponsive(host)
+      this.#schedule(leftMs / 2, () => this.#timedOut(host))
+    })
+  }
+
   #timedOut(host: Host): void {
-    const { policy, emit } = this.#context
+    const { policy, pool, takeRetry, emit } = this.#context
     if (this.#running.size === this.#context.hosts.length) return
+    if (pool.isResponsive(host) && !takeRetry()) {
+      this.#schedule(policy.attemptTimeoutMs / CHECKS_PER_TIMEOUT, () => this.#timedOut(host))
+      return
+    }
     this.#continue()
     const error = new Error(`no reply within ${policy.attemptTimeoutMs} ms`)
     emit('retry', { host: host.name, operation: this.#request.operation, error })
@@ -216,6 +242,8 @@ export class Call<Host extends Endpoint, Result> {
     this.#isDone = true
     this.#timer?.cancel()
     this.#deadline.cancel()
+    if (this.#running.size > 0 && this.#request.kind === 'read')
+      for (const host of this.#running.keys()) this.#request.cancel?.(host)
     if (result.status === 'fulfilled') this.#result.resolve(result.value)
     else this.#result.reject(result.reason)
   }

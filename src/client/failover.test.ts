@@ -177,3 +177,17 @@ test('invalid options are rejected with an error that identifies the option', ()
     ['a:1', '[::1]:2'],
   )
 })
+
+test('calls leave a host that answers only probes, although they exceed the retry budget', async () => {
+  const rig = makeRig({ hedgeAfterMs: NEVER })
+  rig.set('a', { latencyMs: NEVER, probe: async () => {} })
+  let answered = 0
+  const send = (host: Host): Promise<unknown> =>
+    new Promise((resolve) => rig.clock.setTimer(host.latencyMs, () => resolve(null)))
+  for (let call = 0; call < 60; call++)
+    void rig.failover
+      .run({ operation: 'op', kind: 'once', send, classify: () => 'answered' })
+      .then(() => answered++)
+  await rig.advance(1_260)
+  assert.equal(answered, 60)
+})

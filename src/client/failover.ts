@@ -11,10 +11,17 @@ export class Failover<Host extends Endpoint> {
   readonly #context: FailoverContext<Host>
   readonly #calls = new Set<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
   #hedges = HEDGE_BURST
+  /** When the retry budget is full again. Each retry costs one attempt timeout. */
+  #retriesRepaidMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
   constructor(options: HostPoolOptions<Host>) {
-    this.#context = { ...options, pool: new HostPool(options), takeHedge: () => this.#takeHedge() }
+    this.#context = {
+      ...options,
+      pool: new HostPool(options),
+      takeHedge: () => this.#takeHedge(),
+      takeRetry: () => this.#takeRetry(),
+    }
   }
 
   get states(): readonly HostState[] {
@@ -52,6 +59,16 @@ export class Failover<Host extends Endpoint> {
     this.#isClosed = true
     this.#context.pool.close()
     for (const call of this.#calls) call.abort('closed', 'the client is closed')
+  }
+
+  /** A full budget suffices to eject a host that answers probes but no calls. */
+  #takeRetry(): boolean {
+    const { clock, policy } = this.#context
+    const nowMs = clock.monotonicMs()
+    const owedMs = Math.max(0, this.#retriesRepaidMs - nowMs) + policy.attemptTimeoutMs
+    if (owedMs > policy.ejectAfter * policy.attemptTimeoutMs) return false
+    this.#retriesRepaidMs = nowMs + owedMs
+    return true
   }
 
   #takeHedge(): boolean {

@@ -42,7 +42,13 @@ type Health = {
   readmittedMs: number
   /** Set while the host is ejected. */
   timer: Timer | null
+  /** The start of the last probe of `isResponsive` that succeeded. */
+  respondedMs: number
+  isChecking: boolean
 }
+
+/** How often a host with a slow attempt is probed, per attempt timeout. */
+export const CHECKS_PER_TIMEOUT = 4
 
 export class HostPool<Host extends Endpoint> {
   readonly #options: HostPoolOptions<Host>
@@ -53,7 +59,14 @@ export class HostPool<Host extends Endpoint> {
   constructor(options: HostPoolOptions<Host>) {
     this.#options = options
     for (const host of options.hosts)
-      this.#health.set(host, { failures: 0, ejections: 0, readmittedMs: 0, timer: null })
+      this.#health.set(host, {
+        failures: 0,
+        ejections: 0,
+        readmittedMs: 0,
+        timer: null,
+        respondedMs: Number.NEGATIVE_INFINITY,
+        isChecking: false,
+      })
     this.#next = Math.floor(options.random() * options.hosts.length)
   }
 
@@ -72,6 +85,22 @@ export class HostPool<Host extends Endpoint> {
     const first = this.#next++ % Math.max(1, admitted.length)
     const ejected = hosts.filter((host) => this.isEjected(host))
     return [...admitted.slice(first), ...admitted.slice(0, first), ...ejected]
+  }
+
+  /** Whether the host has answered a probe that was sent within the last attempt timeout. Starts another probe if one is due. */
+  isResponsive(host: Host): boolean {
+    const { clock, policy } = this.#options
+    const health = this.#healthOf(host)
+    const nowMs = clock.monotonicMs()
+    const ageMs = nowMs - health.respondedMs
+    if (!health.isChecking && ageMs >= policy.attemptTimeoutMs / CHECKS_PER_TIMEOUT) {
+      health.isChecking = true
+      void Promise.allSettled([host.probe()]).then(([{ status }]) => {
+        health.isChecking = false
+        if (status === 'fulfilled') health.respondedMs = nowMs
+      })
+    }
+    return ageMs < policy.attemptTimeoutMs && !this.isEjected(host)
   }
 
   succeeded(host: Host): void {

@@ -7,8 +7,9 @@ export type FailoverPolicy = {
    */
   readonly deadlineMs: number
   /**
-   * A call without a reply after this long is also sent to another host. A silent Redis connection, or a probe's unanswered
-   * connection attempt to a Milvus port, is replaced after five times as long. Default 1,000.
+   * A call without a reply after this long is also sent to another host, if its host fails a probe or the retry budget allows it. A
+   * silent Redis connection, or a probe's unanswered connection attempt to a Milvus port, is replaced after five times as long.
+   * Default 1,000.
    */
   readonly attemptTimeoutMs: number
   /**

@@ -1,7 +1,53 @@
-/** Reads that take a `signal`. An abort rejects the call at once, without waiting for the node. */
+/**
+ * Calls that take a `signal`. An abort rejects a read at once, without waiting for the node. It drops a write only if that has not
+ * been sent, so a write that rejects with the signal's reason was not applied.
+ */
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
 import type { Transport } from './transport.ts'
+
+const sources = new WeakMap<AbortSignal, AbortSignal>()
+
+/** The application's signal, from which the signal of a call was derived. */
+export function sourceOf(signal: AbortSignal): AbortSignal {
+  return sources.get(signal) ?? signal
+}
+
+/** Many calls may share the application's signal, and listeners on it would exceed its limit. */
+function derive(given: AbortSignal): AbortSignal {
+  const signal = AbortSignal.any([given])
+  sources.set(signal, sourceOf(given))
+  return signal
+}
+
+/** Follows the arguments of a write, as a bare signal follows those of a read. */
+export class DropSignal {
+  readonly signal: AbortSignal
+
+  constructor(given: AbortSignal) {
+    this.signal = derive(given)
+  }
+}
+
+/** Ignores a `signal` of another type, as writes did before release 0.8. */
+export function writeSignalOf(options: unknown): AbortSignal | undefined {
+  const signal = (options as { readonly signal?: unknown } | null | undefined)?.signal
+  return signal instanceof AbortSignal ? signal : undefined
+}
+
+/** As `abortable`, for writes. */
+export function droppable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
+  const given = writeSignalOf(options)
+  if (given === undefined) return transport
+  given.throwIfAborted()
+  const send = transport.call.bind(transport) as (...request: unknown[]) => Promise<unknown>
+  return { call: ((...request: unknown[]) => send(...request, new DropSignal(given))) as CallOperation }
+}
+
+/** For transports: removes the signal that `droppable` has appended. */
+export function takeDropSignal(args: unknown[]): AbortSignal | undefined {
+  return args.at(-1) instanceof DropSignal ? (args.pop() as DropSignal).signal : undefined
+}
 
 /** Ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
 export function signalOf(options: unknown): AbortSignal | undefined {
@@ -33,8 +79,7 @@ export function unlessAborted<Result>(
   work: (signal?: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   if (given === undefined) return work()
-  // Many calls may share the application's signal, and listeners on it would exceed its limit.
-  const signal = AbortSignal.any([given])
+  const signal = derive(given)
   return new Promise((resolve, reject) => {
     signal.throwIfAborted()
     onAbort(signal, () => reject(signal.reason as Error), work(signal)).then(resolve, reject)

@@ -14,6 +14,7 @@ import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
 import type { InsertOptions, LimitOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
+import { droppable } from './abortable.ts'
 import { declaredFields } from './collections.ts'
 import { copyOf } from './copy-values.ts'
 import type { HandleTransport } from './handle-policy.ts'
@@ -133,9 +134,9 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   async commit(options?: unknown): Promise<CommitResult> {
-    reportUnknown(this.#transport.policy, 'commit()', options)
+    reportUnknown(this.#transport.policy, 'commit()', options, ['signal'])
     const send: Send = (checks, commands) =>
-      this.#transport.call('commit', checks, commands, [...this.#changes])
+      droppable(this.#transport, options).call('commit', checks, commands, [...this.#changes])
     return this.#track(trace('atomic.commit', undefined, () => this.#commit(send)))
   }
 

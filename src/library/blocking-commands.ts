@@ -7,6 +7,7 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { isError, type Reply } from '../kv/reply.ts'
 import { blockingTimeoutMs, isEmptyReply } from '../redis/blocking-request.ts'
+import { droppable } from './abortable.ts'
 import type { Transport } from './transport.ts'
 
 const BLOCKING = /^(b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpop(min|max)|xread(group)?|holdfast\.qwait)$/i
@@ -16,7 +17,9 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 export function runCommand(transport: Transport, args: ByteString[], signal?: AbortSignal): Promise<Reply> {
   signal?.throwIfAborted()
   const timeoutMs = BLOCKING.test(args[0] as ByteString) ? blockingTimeoutMs(args) : null
-  return timeoutMs === null ? transport.call('command', args) : block(transport, args, timeoutMs, signal)
+  return timeoutMs === null
+    ? droppable(transport, signal && { signal }).call('command', args)
+    : block(transport, args, timeoutMs, signal)
 }
 
 async function block(

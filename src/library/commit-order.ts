@@ -11,6 +11,7 @@
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { IN_CALL_ORDER } from '../api/write-arguments.ts'
 import { Queue } from '../base/queue.ts'
+import { DropSignal } from './abortable.ts'
 import {
   type CommitArguments,
   canJoinGroup,
@@ -48,6 +49,9 @@ export function orderCommits(transport: Transport): Transport {
     if (operation !== 'commit') return send(operation, ...args)
     if (transport.isOrderEnforced === false)
       return order.run('unorderedCommit', () => send(operation, ...args))
+    // A member of a group could not be dropped.
+    if (args.at(-1) instanceof DropSignal)
+      return order.run('ordered', () => send(operation, ...args.toSpliced(-1, 0, ...IN_CALL_ORDER)))
     return order.commit(args as CommitArguments, () => send(operation, ...args, ...IN_CALL_ORDER))
   }
   const attempt: Transport['attempt'] = (args, keepsWaiting) =>

@@ -41,10 +41,19 @@ type OpenNode = {
 const nodes = new Map<string, OpenNode>()
 
 export async function openDatabase(options: OpenOptions): Promise<Database> {
-  checkOptions('open()', options, ['dataDir', 'shared', 'strict', 'listen', 'password', 'settings', 'onLog'])
+  checkOptions('open()', options, [
+    'dataDir',
+    'shared',
+    'strict',
+    'listen',
+    'password',
+    'settings',
+    'onLog',
+    'maxWaitMs',
+  ])
   const policy = createPolicy(options)
   const { onLog } = policy
-  const { onLog: _onLog, strict: _strict, shared = false, ...given } = options
+  const { onLog: _onLog, strict: _strict, maxWaitMs: _maxWaitMs, shared = false, ...given } = options
   checkOptions('listen', options.listen ?? {}, ['host', 'redis', 'milvus', 'http'])
   if (typeof options.dataDir !== 'string')
     throw invalidArgument(`open() requires dataDir, the path of a directory or '${TEMPORARY}'`)

@@ -1,13 +1,15 @@
-/** The options that belong to one `Database` handle and are not stored: `strict`, and the receiver of its warnings. */
+/** The options that belong to one `Database` handle and are not stored: `strict`, `maxWaitMs` and the receiver of its warnings. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
 import type { Transport } from './transport.ts'
 
 /** A message can contain names from a request, so a handle logs only this many different warnings. */
 const WARNINGS_MAX = 1_000
+const TIMER_MS_MAX = 2 ** 31 - 1
 
 export type HandlePolicy = {
   readonly isStrict: boolean
+  readonly maxWaitMs?: number | undefined
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
@@ -20,13 +22,20 @@ export type HandleTransport = Transport & { readonly policy: HandlePolicy }
 
 export function createPolicy({
   strict = false,
+  maxWaitMs,
   onLog = logToStandardError,
-}: Pick<ConnectOptions, 'strict' | 'onLog'>): HandlePolicy {
+}: Pick<ConnectOptions, 'strict' | 'maxWaitMs' | 'onLog'>): HandlePolicy {
   if (typeof strict !== 'boolean') throw invalidArgument('strict must be a boolean')
   if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
+  if (
+    maxWaitMs !== undefined &&
+    !(typeof maxWaitMs === 'number' && maxWaitMs >= 0 && maxWaitMs <= TIMER_MS_MAX)
+  )
+    throw invalidArgument(`maxWaitMs must be a number from 0 to ${TIMER_MS_MAX}`)
   const logged = new Set<string>()
   const policy: HandlePolicy = {
     isStrict: strict,
+    maxWaitMs,
     onLog,
     warnOnce(message, fields = {}) {
       if (logged.has(message) || logged.size >= WARNINGS_MAX) return

@@ -3,6 +3,7 @@
 import { setMaxListeners } from 'node:events'
 import type { Database, Endpoints } from '../api/api.ts'
 import { AtomicBuilder } from './atomic.ts'
+import { CallGate } from './call-gate.ts'
 import { createCollections } from './collections.ts'
 import { orderCommits } from './commit-order.ts'
 import type { HandlePolicy } from './handle-policy.ts'
@@ -30,8 +31,10 @@ export function createDatabase(
 ): Database {
   const ordered = orderCommits(node)
   const reads = new ReadBatches(ordered, node)
+  const gate = policy.maxWaitMs === undefined ? null : new CallGate(reads, node.env.clock, policy.maxWaitMs)
+  const outer = gate ?? reads
   const transport = Object.assign(
-    recordSteps(batchAdds({ ...ordered, call: reads.call as Transport['call'], close: reads.close })),
+    recordSteps(batchAdds({ ...ordered, call: outer.call as Transport['call'], close: outer.close })),
     { policy },
   )
   const closing = new AbortController()
@@ -45,7 +48,7 @@ export function createDatabase(
   // Handlers use the database until their workers have stopped.
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
-  const transact = createTransactions(transport, keys, reads)
+  const transact = createTransactions(transport, keys, reads, gate)
   const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(

@@ -9,7 +9,7 @@ import { toJsonText } from '../api/json-text.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
 import { parseExactJson } from '../collections/values/exact-json.ts'
 import { isError, type Reply } from '../kv/reply.ts'
-import { abortable, signalOf } from './abortable.ts'
+import { abortable, droppable, signalOf } from './abortable.ts'
 import { runCommand } from './blocking-commands.ts'
 import type { HandlePolicy, HandleTransport } from './handle-policy.ts'
 import { errorOf } from './reply-error.ts'
@@ -20,11 +20,14 @@ const SCAN_PAGE_KEYS = 5_000
 
 export function createKeys(thread: HandleTransport): Keys {
   const written = (key: Argument): Argument => checkWrittenKey(thread.policy, key)
-  const send = (args: readonly Argument[]): Promise<Reply> => sendCommand(thread, args)
-  const run = async <Result extends CommandReply>(args: readonly Argument[]): Promise<Result> =>
-    decodeReply(await send(args)) as Result
+  const send = async (args: readonly Argument[], options?: unknown): Promise<Reply> =>
+    orThrow(await droppable(thread, options).call('command', encodeCommand(args)))
+  const run = async <Result extends CommandReply>(
+    args: readonly Argument[],
+    options?: unknown,
+  ): Promise<Result> => decodeReply(await send(args, options)) as Result
   const set: Keys['set'] = async (key, value, options = {}) =>
-    (await send(['set', written(key), value, ...setFlags(options)])) !== null
+    (await send(['set', written(key), value, ...setFlags(options)], options)) !== null
   const texts = createKeyReplies(thread, bytesToUtf8)
   const bytes = createKeyReplies<Uint8Array>(thread, bytesToBuffer)
   return {
@@ -40,13 +43,14 @@ export function createKeys(thread: HandleTransport): Keys {
       (await sendCommand(thread, ['exists', key], options)) === 1,
     revision: async (key: Argument, options?: ReadOptions) =>
       orThrow(await abortable(thread, options).call('revision', encodeArgument(key))) as number | null,
-    increment: async (key, by = 1) =>
-      run<number | bigint>(['incrby', written(key), integer('the increment', by)]),
-    expire: async (key, ttlMs) => (await send(['pexpire', key, integer('ttlMs', ttlMs)])) === 1,
-    async setFields(key, fields) {
+    increment: async (key, by = 1, options?: unknown) =>
+      run<number | bigint>(['incrby', written(key), integer('the increment', by)], options),
+    expire: async (key, ttlMs, options) =>
+      (await send(['pexpire', key, integer('ttlMs', ttlMs)], options)) === 1,
+    async setFields(key, fields, options) {
       if (!isPlainObject(fields)) throw invalidArgument('setFields() takes an object of fields')
       const pairs = Object.entries(fields).flat()
-      return pairs.length === 0 ? 0 : run<number>(['hset', written(key), ...pairs])
+      return pairs.length === 0 ? 0 : run<number>(['hset', written(key), ...pairs], options)
     },
   }
 }
@@ -128,7 +132,7 @@ export function parseValue(text: string | null): unknown {
 }
 
 function setFlags(options: SetOptions): Argument[] {
-  checkOptions('set()', options, ['ttlMs', 'onlyIf'])
+  checkOptions('set()', options, ['ttlMs', 'onlyIf', 'signal'])
   const { ttlMs, onlyIf } = options
   const refusal = ttlMs === undefined ? null : refuseTtl(ttlMs)
   if (refusal !== null) throw refusal

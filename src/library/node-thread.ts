@@ -16,7 +16,7 @@ import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { trimArenas, tuneAllocator } from '../env-node/load-addon.js'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
-import { onAbort, takeSignal } from './abortable.ts'
+import { onAbort, takeDropSignal, takeSignal } from './abortable.ts'
 import { admitCopy, limitCopies } from './copy-admission.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
 import { MessageSender, receiveMessages } from './thread-channel.ts'
@@ -87,6 +87,8 @@ export class NodeThread implements Transport {
     operation: Name,
     ...args: Parameters<Operations[Name]>
   ): ReturnType<Operations[Name]> {
+    const dropSignal = takeDropSignal(args)
+    if (dropSignal?.aborted === true) return Promise.reject(dropSignal.reason as Error) as never
     const refusal = this.#failure ?? (this.#closing === null ? null : CLOSED)
     const result =
       refusal === null
@@ -155,6 +157,7 @@ export class NodeThread implements Transport {
     args: readonly unknown[],
     signal?: AbortSignal,
   ): Promise<unknown> {
+    signal?.throwIfAborted()
     const id = ++this.#lastId
     let bytes = 0
     try {

@@ -1,7 +1,9 @@
 /** The options of `open()` that configure the node, on which all handles of a database must agree. */
 import type { OpenOptions } from '../api/api.ts'
 
-export type NodeOptions = Omit<OpenOptions, 'onLog' | 'strict'> & { readonly isTemporary?: boolean }
+export type NodeOptions = Omit<OpenOptions, 'onLog' | 'strict' | 'maxWaitMs'> & {
+  readonly isTemporary?: boolean
+}
 
 /** Flattens the options to text under names such as `listen.redis`, and omits the absent ones. */
 export function comparable({ shared, listen, password, settings }: NodeOptions): Record<string, string> {

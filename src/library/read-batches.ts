@@ -87,7 +87,7 @@ export class ReadBatches {
     if (operation === 'search' && (call[3] as Matching | undefined)?.where === undefined) return null
     if (this.#backoffs.size > 0 && this.#backoffs.get(kindOfRead(call))?.skips()) return null
     if (sizeOf(call) > READ_BYTES_MAX) return null
-    // A transaction has copied its statement. A call with a signal is not plain data.
+    // A transaction has copied its statement. Any other call with a signal is not plain data.
     return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
   }
 
@@ -118,7 +118,8 @@ export class ReadBatches {
     const sent = this.#transport
       .call(
         'readBatch',
-        batch.map(({ read }) => read),
+        // The signal of a preview matters only if the preview is long, and is sent again alone.
+        batch.map(({ read }) => (read.at(-1) instanceof AbortSignal ? (read.slice(0, -1) as never) : read)),
       )
       .then(
         (results) => {

@@ -6,6 +6,7 @@ import { isIncrement } from '../api/increment.ts'
 import type { ChangeOptions, ChangeResult, RowChange } from '../api/operations/write-operations.ts'
 import type { Amount } from '../collections/executor/increments.ts'
 import { setMember } from '../collections/values/stored-values.ts'
+import { withoutSignal } from './abortable.ts'
 import type { Declaration } from './declaration.ts'
 import type { HandlePolicy } from './handle-policy.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
@@ -91,8 +92,8 @@ function withLimit(options: unknown): ChangeOptions {
 /** Ignores any other argument. unknown-options.ts has reported it. */
 function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
-  checkOptions('a write', options, ['onConflict', 'returning'])
-  return { ...options }
+  checkOptions('a write', options, ['onConflict', 'returning', 'signal'])
+  return { ...withoutSignal(options) }
 }
 
 /** Uses the operations that every release has, unless the change needs more. */

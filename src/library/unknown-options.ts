@@ -29,6 +29,7 @@ type AnyRules = Readonly<Record<string, readonly [position: number, known: objec
 
 const NONE = {}
 const READ = { signal: true } as const
+const WRITE = READ
 const REPLIES: Rules<KeyReplies<string>> = {
   get: [1, READ],
   getFields: [1, READ],
@@ -55,9 +56,9 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     getJson: [1, READ],
     has: [1, READ],
     revision: [1, READ],
-    increment: [2, NONE],
-    expire: [2, NONE],
-    setFields: [2, NONE],
+    increment: [2, WRITE],
+    expire: [2, WRITE],
+    setFields: [2, WRITE],
   },
   'keys.bytes': REPLIES,
   'tx.keys': {
@@ -78,10 +79,10 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     dropAlias: [1, NONE],
   },
   collection: {
-    insert: [1, { onConflict: true, returning: true }],
-    upsert: [1, { returning: true }],
-    update: [2, { limit: true, returning: true }],
-    delete: [1, { limit: true, returning: true }],
+    insert: [1, { onConflict: true, returning: true, ...WRITE }],
+    upsert: [1, { returning: true, ...WRITE }],
+    update: [2, { limit: true, returning: true, ...WRITE }],
+    delete: [1, { limit: true, returning: true, ...WRITE }],
     createIndex: [1, { unique: true }],
     dropIndex: [1, { permanent: true }],
     listIndexes: [0, READ],

@@ -118,6 +118,7 @@ function clusterOptionsFrom(values: OptionValues): Partial<NodeOptions> {
       attemptTimeoutMs: values['retry-timeout'],
       backoffMsMax: values['retry-max-backoff'],
     },
+    maxReadTimeMs: values['max-read-time'],
     snapshotThresholdBytes: values['raft-snapshot-threshold'],
   }
 }

@@ -141,6 +141,8 @@ export type NodeOptions = {
   readonly balance?: BalanceOptions
   /** Absent: the defaults. */
   readonly retryPolicy?: RetryPolicy
+  /** The time limit of a query or search. Absent or 0: none. */
+  readonly maxReadTimeMs?: number
   /** The log size at which a group compacts its log; absent or null: derived from `maxMemoryBytes`. */
   readonly snapshotThresholdBytes?: number | null
   /** The number of data groups in a new cluster. Ignored after bootstrap. */

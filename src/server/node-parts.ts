@@ -30,6 +30,7 @@ import { BalanceService } from './balance/balance-service.ts'
 import type { CollectionService } from './collections/collection-service.ts'
 import { createMilvusService, type MilvusService } from './collections/milvus/milvus-service.ts'
 import { type CallDispatcher, createCallDispatcher } from './collections/service/call-dispatcher.ts'
+import { limitReadTime } from './collections/service/read-time-limit.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
@@ -160,12 +161,13 @@ export class NodeParts implements RunningNode {
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
     this.activity = new ClusterActivity(node, this.#calls, parts.catalog)
     this.dashboard = new DashboardService(node, parts, this.#queues, this.activity, () => this.status())
-    this.collections = createCallDispatcher(
+    const calls = createCallDispatcher(
       () => (this.isServing ? parts : null),
       node.access,
       this.#calls,
       node.workingMemory,
     )
+    this.collections = limitReadTime(calls, world.clock, options.maxReadTimeMs)
     this.milvus = createMilvusService(this.collections, node.access, parts.logger)
   }
 

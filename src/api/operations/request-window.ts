@@ -1,38 +1,92 @@
-/** Backpressure for callers without a socket: requests beyond the window wait instead of overloading the node. */
+/**
+ * Backpressure for callers without a socket: requests beyond the window wait instead of overloading the node. Each kind of read
+ * waits in a lane of its own, and all other requests share one lane, which keeps their order. The lanes take turns.
+ */
+import { Backlog } from '../../base/backlog.ts'
 
 const WINDOW_REQUESTS = 1_024
 const WINDOW_BYTES = 8 * 1024 * 1024
+/** A lane may run this many small requests although the window is full, so that short calls pass long ones. */
+const RESERVED_REQUESTS = 4
+const SMALL_BYTES = 64 * 1024
 
-/** Starts requests in the order of the calls. A request of any size is admitted while the window is not full. */
-export type RequestWindow = <Result>(bytes: number, start: () => Promise<Result>) => Promise<Result>
+/**
+ * A request of any size is admitted while the window is not full. If `signal` aborts while the request waits, it rejects with the
+ * reason. A read passes its operation as `read`, and its collection.
+ */
+export type RequestWindow = <Result>(
+  bytes: number,
+  start: () => Promise<Result>,
+  signal?: AbortSignal,
+  read?: string,
+  collection?: unknown,
+) => Promise<Result>
+
+type Waiting = {
+  readonly bytes: number
+  readonly signal: AbortSignal | undefined
+  readonly begin: () => void
+}
+type Lane = { readonly waiting: Backlog<Waiting>; running: number }
 
 export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindow {
-  let admitted = Promise.resolve()
-  let waiting = 0
+  /** In the order of their next turns. Empty unless the window has been full. */
+  const lanes = new Map<string, Lane>()
   let used = 0
-  let onRelease = (): void => {}
-  const run = async <Result>(bytes: number, start: () => Promise<Result>): Promise<Result> => {
+  const run = async <Result>(bytes: number, start: () => Promise<Result>, lane?: Lane): Promise<Result> => {
     const cost = bytes + WINDOW_BYTES / requestsMax
     used += cost
+    if (lane !== undefined) lane.running += 1
     try {
       return await start()
     } finally {
       used -= cost
-      onRelease()
+      if (lane !== undefined) lane.running -= 1
+      if (lanes.size > 0) advance()
     }
   }
-  return (bytes, start) => {
-    if (waiting === 0 && used < WINDOW_BYTES) return run(bytes, start)
-    waiting += 1
-    return new Promise((resolve) => {
-      admitted = admitted.then(async () => {
-        while (used >= WINDOW_BYTES)
-          await new Promise<void>((wake) => {
-            onRelease = wake
-          })
-        waiting -= 1
-        resolve(run(bytes, start))
-      })
+  const advance = (): void => {
+    for (const [name, lane] of lanes) {
+      if (used >= 2 * WINDOW_BYTES) return
+      const { waiting, running } = lane
+      while (waiting.first?.signal?.aborted === true) waiting.shift()
+      if (waiting.first === undefined) {
+        if (running === 0) lanes.delete(name)
+      } else if (used < WINDOW_BYTES || (running < RESERVED_REQUESTS && waiting.first.bytes <= SMALL_BYTES)) {
+        // The iteration reaches the lane again after the others.
+        lanes.delete(name)
+        lanes.set(name, lane)
+        waiting.take()?.begin()
+      }
+    }
+  }
+  return <Result>(
+    bytes: number,
+    start: () => Promise<Result>,
+    signal?: AbortSignal,
+    read?: string,
+    collection?: unknown,
+  ): Promise<Result> => {
+    // No request waits while the window has space.
+    if (used < WINDOW_BYTES) return run(bytes, start)
+    const name = read === undefined ? '' : `${read} ${typeof collection === 'string' ? collection : ''}`
+    const lane = lanes.get(name) ?? { waiting: new Backlog<Waiting>(), running: 0 }
+    lanes.set(name, lane)
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted()
+      const abandon = (): void => {
+        if (read !== undefined) lane.waiting.onAbandoned()
+        // This has no effect once the request has begun.
+        reject(signal?.reason as Error)
+      }
+      signal?.addEventListener('abort', abandon)
+      const send = async (): Promise<Result> =>
+        signal === undefined ? start() : start().finally(() => signal.removeEventListener('abort', abandon))
+      const begin = (): void => {
+        if (signal?.aborted !== true) resolve(run(bytes, send, lane))
+      }
+      lane.waiting.push({ bytes, signal, begin })
+      if (lane.running < RESERVED_REQUESTS) advance()
     })
   }
 }

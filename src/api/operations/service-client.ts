@@ -21,6 +21,7 @@ import type {
   CallDispatcher,
 } from '../../server/collections/service/call-dispatcher.ts'
 import { collectionToRead, isSchemaChange } from '../../server/collections/service/read-rows.ts'
+import { READ_METHODS } from '../../server/collections/service/read-time-limit.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { invalidArgument } from '../arguments.ts'
@@ -29,7 +30,7 @@ import type { RequestWindow } from './request-window.ts'
 import { expectedValues } from './row-keys.ts'
 import { sizeOf } from './value-size.ts'
 
-const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearch', 'Delete', 'UpdateRows'])
+const READS_ROWS: ReadonlySet<string> = new Set([...READ_METHODS, 'Delete', 'UpdateRows'])
 /**
  * The maximum number of attempts while a collection loads. The node waits 10 s per attempt, and then expects its client to
  * retry.
@@ -73,7 +74,10 @@ export class ServiceClient {
   ): Promise<Result> {
     const target = this.targetOf(method, name)
     const execute = (): Promise<Result> => this.#service.run(method, target, action, this.#context)
-    return this.#admit(sizeOf(input), () => retryWhileLoading(execute, READS_ROWS.has(method)))
+    const start = (): Promise<Result> => retryWhileLoading(execute, READS_ROWS.has(method))
+    return READ_METHODS.has(method)
+      ? this.#admit(sizeOf(input), start, this.#context.signal, method, name)
+      : this.#admit(sizeOf(input), start)
   }
 
   /** As `run`, for a strong read of a collection's rows. `selection` is its keys or options. A write that `revealsRows` also needs `Query`. */
@@ -95,7 +99,12 @@ export class ServiceClient {
     work: (read: BriefRead) => Promise<BriefResult[]>,
     input: unknown,
   ): Promise<BriefResult[] | null> {
-    return this.#admit(sizeOf(input), () => this.#service.readBriefly(work, this.#context))
+    return this.#admit(
+      sizeOf(input),
+      () => this.#service.readBriefly(work, this.#context),
+      undefined,
+      'readBatch',
+    )
   }
 
   /** As `run`, for a method whose privilege check reads further `names` from its request. */

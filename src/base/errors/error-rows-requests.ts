@@ -22,6 +22,15 @@ export const REQUEST_ERRORS = {
     what: 'The deadline was exceeded; nothing was changed.',
     hint: 'Retry, with a longer timeout if this recurs.',
   },
+  readTimeout: {
+    code: 4010,
+    type: 'permanent',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 504,
+    what: 'A query or search exceeded the time limit of the node.',
+    hint: 'Index the fields of its filter, reduce the load, or raise max-read-time.',
+  },
   cancelled: {
     code: 4003,
     type: 'permanent',

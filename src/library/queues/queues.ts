@@ -16,7 +16,7 @@ import {
   type ScheduleReply,
   statOf,
 } from '../../kv/types/queue/queue-stats.ts'
-import { abortable, signalOf } from '../abortable.ts'
+import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
@@ -65,10 +65,14 @@ export function createQueues(transport: BatchingTransport & HandleTransport, nod
           createQueue(transport, checkText('the name of a queue', name)),
         ),
         name,
-        add: async (data, options) =>
-          decodeReply(
-            await awaitedByStep(transport.addJob(addCommand(name, data, options).map(encodeArgument))),
-          ) as string,
+        async add(data, options) {
+          const command = addCommand(name, data, withoutSignal(options)).map(encodeArgument)
+          // A job in a batch of adds could not be dropped.
+          const reply = signalOf(options)
+            ? droppable(transport, options).call('command', command)
+            : transport.addJob(command)
+          return decodeReply(await awaitedByStep(reply)) as string
+        },
       },
       name,
     ),
@@ -99,7 +103,9 @@ function createQueue(
   const reader = (options?: ReadOptions): QueueCall => queueCall(abortable(transport, options), queue)
   return {
     async addBatch(items, options) {
-      const result = await new AtomicBuilder(transport).enqueueBatch(queue, items, options).commit()
+      const result = await new AtomicBuilder(transport)
+        .enqueueBatch(queue, items, withoutSignal(options))
+        .commit({ signal: signalOf(options) })
       assert(result.ok, 'a commit without checks has failed a check')
       return result.replies[0] as string
     },

@@ -41,6 +41,8 @@ export type KeyRequest = {
   readonly isCheap: boolean
   /** While this returns true, the call outlives its deadline. */
   readonly keepsWaiting?: (() => boolean) | undefined
+  /** Drops the call if it has never been sent. */
+  readonly signal?: AbortSignal | undefined
 }
 
 export type KeyPipelineOptions = {
@@ -162,12 +164,12 @@ export class KeyPipeline {
     else if (connection === undefined) {
       if (!this.#isConnecting) void this.#connect()
     } else if (this.#failed.length === 0) {
-      for (
-        let next = this.#unsent.first;
-        next !== undefined && this.#maySend(next);
-        next = this.#unsent.first
-      )
-        this.#send(connection, this.#unsent.shift() as Entry)
+      for (let next = this.#unsent.first; next !== undefined; next = this.#unsent.first) {
+        if (dropIfAborted(next)) this.#unsent.shift()
+        else if (this.#maySend(next)) this.#send(connection, this.#unsent.shift() as Entry)
+        else break
+      }
+      if (this.#isIdle) this.#onIdle()
     } else if (this.#sent.length === 0) connection.close(this.#failed[0]?.failure)
   }
 
@@ -333,6 +335,10 @@ export class KeyPipeline {
     const { policy, hostCount } = this.#options
     this.#ticks += 1
     const stalledTicks = this.#ticks - this.#progressTick
+    if (stalledTicks > 1 && this.#unsent.length > 0) {
+      this.#unsent.prepend(this.#unsent.takeAll().filter((entry) => !dropIfAborted(entry)))
+      if (this.#isIdle) this.#onIdle()
+    }
     if (this.#isIdle) this.#stopTimer()
     else if (stalledTicks * this.#tickMs > policy.deadlineMs) this.#expire()
     if (!this.#isIdle && stalledTicks > TICKS_PER_ATTEMPT && hostCount > 1 && !this.#isChecking)
@@ -398,6 +404,13 @@ export class KeyPipeline {
     this.#timer?.cancel()
     this.#timer = null
   }
+}
+
+/** A call with a request ID keeps its place in the session. */
+function dropIfAborted({ request: { signal }, id, mayHaveExecuted, reject }: Entry): boolean {
+  if (signal?.aborted !== true || id !== null || mayHaveExecuted) return false
+  reject(signal.reason as Error)
+  return true
 }
 
 function isPlainRead({ request, id }: Entry): boolean {

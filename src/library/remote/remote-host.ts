@@ -27,7 +27,7 @@ const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
 /** Under memory pressure, a node stops reading from a connection that has more than this many request bytes in progress. */
 const BUSY_BYTES = 256 * 1024
 
-type Pending = PromiseWithResolvers<Outcome> & { readonly bytes: number }
+type Pending = PromiseWithResolvers<Outcome> & { readonly call: EncodedCall }
 
 export class RemoteHost implements Endpoint {
   readonly name: string
@@ -37,6 +37,8 @@ export class RemoteHost implements Endpoint {
   readonly #settings: RemoteSettings
   readonly #connections = new Set<RespConnection>()
   readonly #pending = new Map<number, Pending>()
+  /** The reads that ended while they were waiting for the connection. */
+  readonly #cancelled = new WeakSet<EncodedCall>()
   #shared: RespConnection | null = null
   #opening: Promise<RespConnection> | null = null
   #lastId = 0
@@ -66,19 +68,33 @@ export class RemoteHost implements Endpoint {
     }
   }
 
-  /** `signal` asks the node to end the call early. */
-  async call(call: EncodedCall, requestId: RequestId | null, signal?: AbortSignal): Promise<Outcome> {
+  /** `signal` asks the node to end the call early. `dropSignal` ends only a call that waits for the connection. */
+  async call(
+    call: EncodedCall,
+    requestId: RequestId | null,
+    signal?: AbortSignal,
+    dropSignal?: AbortSignal,
+  ): Promise<Outcome> {
+    const waits = this.#shared === null
     const connection = this.#shared ?? (await this.#connect())
-    if (connection.failure !== null || signal?.aborted === true)
+    const isDropped = waits && (dropSignal?.aborted === true || this.#cancelled.has(call))
+    if (connection.failure !== null || signal?.aborted === true || isDropped)
       throw new NotSentError(`the call was not sent to ${this.name}`)
     const id = ++this.#lastId
     const { promise, resolve, reject } = Promise.withResolvers<Outcome>()
-    this.#pending.set(id, { promise, resolve, reject, bytes: call.bytes })
+    this.#pending.set(id, { promise, resolve, reject, call })
     connection.send(callWords(id, call, requestId))
     if (signal === undefined) return promise
     const cancel = (): void => connection.send(callWords(id, controlCall('cancel')))
     signal.addEventListener('abort', cancel)
     return promise.finally(() => signal.removeEventListener('abort', cancel))
+  }
+
+  /** Asks the node to end a read whose result is no longer needed. */
+  cancel(call: EncodedCall): void {
+    this.#cancelled.add(call)
+    for (const [id, pending] of this.#pending)
+      if (pending.call === call) this.#shared?.send(callWords(id, controlCall('cancel')))
   }
 
   async probe(): Promise<void> {
@@ -152,7 +168,7 @@ export class RemoteHost implements Endpoint {
       if (silentIntervals === 1) connection.send(PING)
       if (silentIntervals < SILENT_ATTEMPTS_MAX) return
       // A node that is busy with large calls stops reading and does not see the ping, so give it until the deadline.
-      const isBusy = [...this.#pending.values()].reduce((sum, { bytes }) => sum + bytes, 0) > BUSY_BYTES
+      const isBusy = [...this.#pending.values()].reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES
       if ((!isBusy && addresses.length > 1) || silentIntervals * attemptTimeoutMs >= deadlineMs)
         connection.close(new Error(`${this.name} does not reply`))
     })

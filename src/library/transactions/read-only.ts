@@ -16,8 +16,10 @@ const READS: readonly string[] = ['get', 'query', 'page', 'scan', 'count', 'coun
 export async function runReadOnly(
   transport: HandleTransport,
   callback: (tx: ReadOnlyTransaction) => unknown,
-  { deadlineMs, signal }: TransactionOptions,
+  { deadlineMs, signal: outer }: TransactionOptions,
 ): Promise<unknown> {
+  const deadline = deadlineMs === undefined ? undefined : new AbortController()
+  const signal = either(outer, deadline?.signal)
   let token: Promise<ReadToken | null> | undefined
   let hasEnded = false
   const open = async (name: string, operation: 'get', args: unknown[]): Promise<ReadToken | null> => {
@@ -33,7 +35,7 @@ export async function runReadOnly(
   }
   const call = async (operation: 'get', name: string, ...given: unknown[]): Promise<unknown> => {
     if (!READS.includes(operation)) refuse()
-    const reader = abortable(transport, { signal: takeSignal(given) ?? signal })
+    const reader = abortable(transport, { signal: either(takeSignal(given), signal) })
     const args = copyOf(given) as unknown[]
     const opened = await open(name, operation, args)
     return opened === null
@@ -48,9 +50,8 @@ export async function runReadOnly(
     keys: new Proxy({}, { get: () => refuse }),
     ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),
   } as unknown as ReadOnlyTransaction
-  const { promise: expired, reject } = Promise.withResolvers<never>()
   const expire = (): void =>
-    reject(
+    deadline?.abort(
       new HoldfastError({
         code: 'transactionExpired',
         message: `the read-only transaction exceeded its deadline of ${deadlineMs} ms`,
@@ -58,13 +59,17 @@ export async function runReadOnly(
     )
   const timer = deadlineMs === undefined ? null : transport.env.clock.setTimer(deadlineMs, expire)
   try {
-    return await unlessAborted(signal, () => Promise.race([callback(tx), expired]))
+    return await unlessAborted(signal, async () => callback(tx))
   } finally {
     hasEnded = true
     timer?.cancel()
     // If this fails, the snapshot ends by its idle timeout.
     void Promise.allSettled([token?.then((opened) => opened && transport.call('closeRead', opened))])
   }
+}
+
+function either(first: AbortSignal | undefined, second: AbortSignal | undefined): AbortSignal | undefined {
+  return first && second ? AbortSignal.any([first, second]) : (first ?? second)
 }
 
 function refuse(): never {

@@ -6,7 +6,7 @@ import type { CallOperation } from '../../api/operations/table.ts'
 import type { Statement } from '../../api/operations/transaction-statements.ts'
 import type { ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
 import type { TransactionCollection } from '../../api/transaction-types.ts'
-import { takeSignal } from '../abortable.ts'
+import { takeSignal, writeSignalOf } from '../abortable.ts'
 import { nameOf } from '../atomic.ts'
 import { createCollection, declaredFields } from '../collections.ts'
 import { copyOf } from '../copy-values.ts'
@@ -65,7 +65,11 @@ export class TransactionCollections {
       takeSignal(args)
       return run(['Query', collection, operation, copyOf(args) as unknown[]])
     }
-    const writer = { send: (change: RowChange) => run(change) as Promise<ChangeResult>, copy: copyOf }
+    const send = (change: RowChange, options: unknown): Promise<ChangeResult> => {
+      writeSignalOf(options)?.throwIfAborted()
+      return run(change) as Promise<ChangeResult>
+    }
+    const writer = { send, copy: copyOf }
     const converter = createCollection(
       { call: call as CallOperation, policy: this.#policy },
       name,

@@ -294,6 +294,12 @@ export const OPTIONS = {
     summary: 'How long a request waits for a group that makes no progress, for example during an election',
     section: 'Timing',
   }),
+  'max-read-time': option({
+    kind: durationKind(0, 24 * HOUR_MS),
+    default: 0,
+    summary: 'The time after which a query or search fails with readTimeout; 0s sets no limit',
+    section: 'Timing',
+  }),
   'retry-timeout': option({
     kind: durationKind(50, REQUEST_TIMEOUT_MS_MAX),
     default: DEFAULT_RETRY_POLICY.attemptTimeoutMs,

@@ -86,6 +86,8 @@ export type ViewRequest = RowsQuestion & {
   readonly isBrief?: true
   /** Includes expired rows, and lets an `isStored` expression refer to this field. Nodes before release 0.8 ignore it. */
   readonly expiredBy?: number
+  /** The reads of one client share a turn in the views. Nodes before release 0.8 ignore it. */
+  client?: string | number
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
   /** Adds `rowsExamined` to the reply. Nodes before release 0.8 ignore it. */

@@ -177,7 +177,7 @@ function createCall(
     logger: parts.logger,
     catalog: parts.catalog,
     writer: parts.writer,
-    reader: new LeasedReader(parts.reader, lease),
+    reader: new LeasedReader(parts.reader, lease, { origin, stream, address }),
     lease,
     router: parts.router,
     crossSlotCalls: parts.crossSlotCalls,

@@ -1,21 +1,34 @@
-/** The shard reader of one call. It charges every reply to the call's memory lease. */
+/** The shard reader of one call. It charges every reply to the call's memory lease, and every read to its client's turn. */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { readLeased } from '../leased-reads.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
 import type { ProgramRequest, ViewReply, ViewRequest } from '../view-messages.ts'
-import type { Call } from './call.ts'
+import type { Call, PortContext } from './call.ts'
 
 type Reader = Call['reader']
+type Port = Pick<PortContext, 'stream' | 'address'> & { readonly origin: object | undefined }
+
+const originNumbers = new WeakMap<object, number>()
+let lastOriginNumber = 0
+
+/** A client is a connection, or the address of a REST client. The library has one `origin` object for each connection. */
+function clientOf({ origin, stream, address }: Port): string | number {
+  if (origin === undefined) return stream?.connection ?? address ?? 0
+  if (!originNumbers.has(origin)) originNumbers.set(origin, ++lastOriginNumber)
+  return originNumbers.get(origin) as number
+}
 
 export class LeasedReader implements Reader {
   readonly #reader: Reader
   readonly #lease: MemoryLease
+  readonly #port: Port
   /** The parts of the lease that the current attempt of a write holds. */
   #attempts: { readonly shard: ByteString }[] = []
 
-  constructor(reader: Reader, lease: MemoryLease) {
+  constructor(reader: Reader, lease: MemoryLease, port: Port) {
+    this.#port = port
     this.#reader = reader
     this.#lease = lease
   }
@@ -38,16 +51,18 @@ export class LeasedReader implements Reader {
     signal?: AbortSignal,
     early?: Promise<number>,
   ): Promise<ViewReply> {
+    request.client = clientOf(this.#port)
     return readLeased(this.#lease, {}, request, (one) =>
       this.#reader.ask(shard, one, isStrong, signal, early),
     ) as Promise<ViewReply>
   }
 
   run(
-    request: ProgramRequest,
+    request: ProgramRequest & Pick<ViewRequest, 'client'>,
     targets: readonly ProgramTarget[],
     signal?: AbortSignal,
   ): Promise<ViewReply | null> {
+    if (request.program.goal === 'read') request.client = clientOf(this.#port)
     const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
     this.#attempts.push(part)
     return readLeased(this.#lease, part, request, (one) =>
@@ -56,6 +71,7 @@ export class LeasedReader implements Reader {
   }
 
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+    request.client = clientOf(this.#port)
     const part = { shard }
     this.#attempts.push(part)
     return readLeased(this.#lease, part, request, (one) =>

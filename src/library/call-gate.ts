@@ -1,0 +1,144 @@
+/**
+ * Implements `maxWaitMs` (docs/internals/design/flow-control.md#load-shedding). A handle runs a limited number of row reads and
+ * transactions, and the others wait here, where a rejection costs the node nothing.
+ *
+ * Failure model: a call that rejects with `overloaded` was not sent.
+ */
+import { HoldfastError } from '../api/holdfast-error.ts'
+import { Queue } from '../base/queue.ts'
+import type { ClientEnv } from '../client/client-env.ts'
+import type { Timer } from '../env/clock.ts'
+import { sourceOf, takeSignal } from './abortable.ts'
+import { afterTick } from './after-tick.ts'
+import { copyOf } from './copy-values.ts'
+import type { ReadBatches } from './read-batches.ts'
+
+const READS: ReadonlySet<string> = new Set(
+  'get query page scan count countBy aggregate search hybridSearch'.split(' '),
+)
+const ORDERED: ReadonlySet<string> = new Set(
+  'write update delete change commit command transaction revision'.split(' '),
+)
+/** The limit falls by one with each call that is slower than this, and rises by `LIMIT_STEP` with each faster one while calls wait. */
+const SLOW_MS = 100
+const LIMIT_STEP = 0.1
+const LIMIT_MIN = 8
+const LIMIT_INITIAL = 16
+const LIMIT_MAX = 256
+
+type Inner = Pick<ReadBatches, 'call' | 'close'>
+type Waiting = {
+  readonly untilMs: number
+  readonly begin: () => void
+  readonly reject: (error: Error) => void
+}
+
+export class CallGate {
+  readonly #inner: Inner
+  readonly #clock: ClientEnv['clock']
+  readonly #maxWaitMs: number
+  readonly #waiting = new Queue<Waiting>()
+  /** The signals of admitted calls. A further call with one of them continues a request that has already cost work. */
+  readonly #begun = new WeakSet<AbortSignal>()
+  /** The writes and key calls in progress, oldest first. */
+  readonly #ordered = new Set<{ readonly untilMs: number }>()
+  #running = 0
+  #limit = LIMIT_INITIAL
+  #timer: Timer | null = null
+
+  constructor(inner: Inner, clock: ClientEnv['clock'], maxWaitMs: number) {
+    this.#inner = inner
+    this.#clock = clock
+    this.#maxWaitMs = maxWaitMs
+  }
+
+  readonly call = (operation: string, ...args: unknown[]): Promise<unknown> => {
+    const send = (): Promise<unknown> => this.#inner.call(operation, ...args)
+    if (ORDERED.has(operation)) return this.#sendInOrder(send)
+    if (operation === 'preview' || operation === 'readAt') return this.count(send())
+    if (!READS.has(operation)) return send()
+    const signal = takeSignal(args)
+    if (!this.#hasSpace(signal)) args.splice(0, args.length, ...args.map(copyOf))
+    if (signal !== undefined) args.push(signal)
+    return this.#admit(signal, send)
+  }
+
+  /** A transaction waits only before its callback runs. It keeps its place for a tick, in which its first read starts. */
+  readonly admitTransaction = (signal?: AbortSignal): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const begin = (): Promise<void> => {
+        resolve()
+        return new Promise(afterTick)
+      }
+      this.#admit(signal, begin).catch(reject)
+    })
+
+  readonly close = (): Promise<void> => {
+    this.#timer?.cancel()
+    for (const { begin } of this.#waiting.takeAll()) begin()
+    return this.#inner.close()
+  }
+
+  /** Counts a call towards the limit until it ends. */
+  count<Result>(result: Promise<Result>): Promise<Result> {
+    const startedMs = this.#clock.monotonicMs()
+    this.#running += 1
+    return result.finally(() => {
+      this.#running -= 1
+      if (this.#clock.monotonicMs() - startedMs > SLOW_MS) this.#limit = Math.max(LIMIT_MIN, this.#limit - 1)
+      else if (this.#waiting.length > 0) this.#limit = Math.min(LIMIT_MAX, this.#limit + LIMIT_STEP)
+      // The caller's next call goes first.
+      if (this.#waiting.length > 0) afterTick(this.#advance)
+    })
+  }
+
+  #hasSpace(signal: AbortSignal | undefined): boolean {
+    if (signal !== undefined && this.#begun.has(sourceOf(signal))) return this.#running < 2 * this.#limit
+    return this.#waiting.length === 0 && this.#running + 1 <= this.#limit
+  }
+
+  #admit(signal: AbortSignal | undefined, send: () => Promise<unknown>): Promise<unknown> {
+    const start = (): Promise<unknown> => {
+      if (signal !== undefined) this.#begun.add(sourceOf(signal))
+      return this.count(send())
+    }
+    if (this.#hasSpace(signal)) return start()
+    return new Promise((resolve, reject) => {
+      const begin = (): void => (signal?.aborted === true ? reject(signal.reason as Error) : resolve(start()))
+      this.#waiting.push({ untilMs: this.#clock.monotonicMs() + this.#maxWaitMs, begin, reject })
+      this.#timer ??= this.#clock.setTimer(this.#maxWaitMs, this.#expire)
+    })
+  }
+
+  readonly #advance = (): void => {
+    while (this.#running + 1 <= this.#limit && this.#waiting.length > 0) this.#waiting.shift()?.begin()
+  }
+
+  readonly #expire = (): void => {
+    const nowMs = this.#clock.monotonicMs()
+    const waiting = this.#waiting
+    while (waiting.first !== undefined && waiting.first.untilMs <= nowMs)
+      waiting.shift()?.reject(this.#overloaded())
+    this.#timer = waiting.first
+      ? this.#clock.setTimer(Math.ceil(waiting.first.untilMs - nowMs), this.#expire)
+      : null
+  }
+
+  /** These calls must keep their order, so they do not wait here. One is refused if it would join a queue that is already too old. */
+  #sendInOrder(send: () => Promise<unknown>): Promise<unknown> {
+    const nowMs = this.#clock.monotonicMs()
+    const [oldest] = this.#ordered.size >= LIMIT_MAX ? this.#ordered : []
+    if (oldest !== undefined && oldest.untilMs <= nowMs) return Promise.reject(this.#overloaded())
+    const entry = { untilMs: nowMs + this.#maxWaitMs }
+    this.#ordered.add(entry)
+    return send().finally(() => this.#ordered.delete(entry))
+  }
+
+  #overloaded(): HoldfastError {
+    return new HoldfastError({
+      code: 'overloaded',
+      message: `the call could not start within the maxWaitMs of ${this.#maxWaitMs} ms, and was not executed`,
+      hint: 'Retry after a pause, or answer with HTTP 503.',
+    })
+  }
+}

@@ -1,0 +1,28 @@
+/** The option `max-read-time`: cancels the queries and searches of any protocol that take too long. */
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { CallDispatcher } from './call-dispatcher.ts'
+
+export const READ_METHODS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearch'])
+
+/** A limit of 0 disables it. */
+export function limitReadTime(calls: CallDispatcher, clock: Clock, limitMs = 0): CallDispatcher {
+  if (limitMs === 0) return calls
+  const message = `the read exceeded the node's max-read-time of ${limitMs} ms`
+  return {
+    ...calls,
+    run(method, request, action, context) {
+      const { signal } = context
+      if (!READ_METHODS.has(method) || signal?.aborted === true)
+        return calls.run(method, request, action, context)
+      const limit = new AbortController()
+      const forward = (): void => limit.abort(signal?.reason)
+      signal?.addEventListener('abort', forward)
+      const timer = clock.setTimer(limitMs, () => limit.abort(storageError('readTimeout', { message })))
+      return calls.run(method, request, action, { ...context, signal: limit.signal }).finally(() => {
+        timer.cancel()
+        signal?.removeEventListener('abort', forward)
+      })
+    },
+  }
+}
