@@ -115,10 +115,9 @@ test('shapes beyond the limit share an entry', () =>
     assert.equal(queries.length, 200)
   }))
 
-test('a read that is cancelled through any node stops, and its client does not resend it', (t) =>
+test('a read that is cancelled through any node stops with its hedged attempt, and is not resent', (t) =>
   runConnected({ seed: 'cancel', nodes: 3 }, async ({ cluster, connect, wait }) => {
-    // A hedged attempt would be indistinguishable from a resent one.
-    const db = await connect(undefined, { hedgeAfterMs: 500 })
+    const db = await connect()
     const orders = await createOrders(db)
     const reads = stallViews(t, cluster)
     for (const [at, read] of [
@@ -132,11 +131,13 @@ test('a read that is cancelled through any node stops, and its client does not r
       await wait(100)
       const [call = assert.fail('no call is listed')] = (await activity.collect()).running
       assert(call.table === 'orders' && call.ageMs > 0)
+      const { started } = reads
+      if (at === 0) assert.equal(started, 2, 'the read was not hedged')
       const cancel = () => activity.cancel(call.node, Number(call.id.split(':')[1]))
       assert.equal(await cancel(), true)
       await failed
       await wait(2_000)
-      assert.deepEqual([reads, await cancel()], [{ started: at + 1, stopped: at + 1 }, false])
+      assert.deepEqual([reads, await cancel()], [{ started, stopped: started }, false])
     }
     const { nodeId } = nodeOf(cluster, 2)
     cluster.network.partition([['n1', 'n2'], ['n3']])
