@@ -10,14 +10,18 @@ import type { Call, PortContext } from './call.ts'
 type Reader = Call['reader']
 type Port = Pick<PortContext, 'stream' | 'address'> & { readonly origin: object | undefined }
 
-const originNumbers = new WeakMap<object, number>()
-let lastOriginNumber = 0
+/** By the node's reader. The numbers reach peers, so a counter for the whole process would make simulations differ between runs. */
+const numberings = new WeakMap<Reader, { readonly numbers: WeakMap<object, number>; last: number }>()
 
 /** A client is a connection, or the address of a REST client. The library has one `origin` object for each connection. */
-function clientOf({ origin, stream, address }: Port): string | number {
+function clientOf(reader: Reader, { origin, stream, address }: Port): string | number {
   if (origin === undefined) return stream?.connection ?? address ?? 0
-  if (!originNumbers.has(origin)) originNumbers.set(origin, ++lastOriginNumber)
-  return originNumbers.get(origin) as number
+  const own = numberings.get(reader) ?? { numbers: new WeakMap<object, number>(), last: 0 }
+  if (!own.numbers.has(origin)) {
+    own.numbers.set(origin, ++own.last)
+    numberings.set(reader, own)
+  }
+  return own.numbers.get(origin) as number
 }
 
 export class LeasedReader implements Reader {
@@ -51,7 +55,7 @@ export class LeasedReader implements Reader {
     signal?: AbortSignal,
     early?: Promise<number>,
   ): Promise<ViewReply> {
-    request.client = clientOf(this.#port)
+    request.client = clientOf(this.#reader, this.#port)
     return readLeased(this.#lease, {}, request, (one) =>
       this.#reader.ask(shard, one, isStrong, signal, early),
     ) as Promise<ViewReply>
@@ -62,7 +66,7 @@ export class LeasedReader implements Reader {
     targets: readonly ProgramTarget[],
     signal?: AbortSignal,
   ): Promise<ViewReply | null> {
-    if (request.program.goal === 'read') request.client = clientOf(this.#port)
+    if (request.program.goal === 'read') request.client = clientOf(this.#reader, this.#port)
     const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
     this.#attempts.push(part)
     return readLeased(this.#lease, part, request, (one) =>
@@ -71,7 +75,7 @@ export class LeasedReader implements Reader {
   }
 
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
-    request.client = clientOf(this.#port)
+    request.client = clientOf(this.#reader, this.#port)
     const part = { shard }
     this.#attempts.push(part)
     return readLeased(this.#lease, part, request, (one) =>
