@@ -25,6 +25,8 @@ const LIMIT_STEP = 0.1
 const LIMIT_MIN = 8
 const LIMIT_INITIAL = 16
 const LIMIT_MAX = 256
+/** A signal with more calls outlives one request, and would starve the others if it kept going first. */
+const REQUEST_CALLS_MAX = 32
 
 type Inner = Pick<ReadBatches, 'call' | 'close'>
 type Waiting = {
@@ -38,8 +40,8 @@ export class CallGate {
   readonly #clock: ClientEnv['clock']
   readonly #maxWaitMs: number
   readonly #waiting = new Queue<Waiting>()
-  /** The signals of admitted calls. A further call with one of them continues a request that has already cost work. */
-  readonly #begun = new WeakSet<AbortSignal>()
+  /** The admitted calls of each signal. A further call with it continues a request that has already cost work. */
+  readonly #begun = new WeakMap<AbortSignal, number>()
   /** The writes and key calls in progress, oldest first. */
   readonly #ordered = new Set<{ readonly untilMs: number }>()
   #running = 0
@@ -92,14 +94,19 @@ export class CallGate {
     })
   }
 
+  #callsWith(signal: AbortSignal | undefined): number {
+    return (signal && this.#begun.get(sourceOf(signal))) ?? 0
+  }
+
   #hasSpace(signal: AbortSignal | undefined): boolean {
-    if (signal !== undefined && this.#begun.has(sourceOf(signal))) return this.#running < 2 * this.#limit
+    const calls = this.#callsWith(signal)
+    if (calls > 0 && calls < REQUEST_CALLS_MAX) return this.#running < 2 * this.#limit
     return this.#waiting.length === 0 && this.#running + 1 <= this.#limit
   }
 
   #admit(signal: AbortSignal | undefined, send: () => Promise<unknown>): Promise<unknown> {
     const start = (): Promise<unknown> => {
-      if (signal !== undefined) this.#begun.add(sourceOf(signal))
+      if (signal !== undefined) this.#begun.set(sourceOf(signal), this.#callsWith(signal) + 1)
       return this.count(send())
     }
     if (this.#hasSpace(signal)) return start()

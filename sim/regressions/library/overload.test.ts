@@ -263,3 +263,31 @@ scenario(
     assert.equal(scans.length, 3)
   },
 )
+
+scenario(
+  'a long-lived signal does not starve other calls',
+  { maxWaitMs: 20_000 },
+  async ({ rows, outcome }) => {
+    const { signal } = new AbortController()
+    const state = { isDone: false }
+    const loops = times(16, async () => {
+      while (!state.isDone) await rows.aggregate({ ...SLOW, signal })
+    })
+    const result = await outcome(rows.get([0]))
+    state.isDone = true
+    await Promise.all(loops)
+    assert.match(result, /^ok/)
+  },
+)
+
+scenario(
+  'the signal of one read in a transaction stops its scan',
+  {},
+  async ({ db, rows, scans, timeout, outcome, wait }) => {
+    const result = await outcome(
+      db.transaction((tx) => tx.collection(rows).count({ ...SLOW, signal: timeout(1_000) })),
+    )
+    await wait(100)
+    assert.deepEqual([result, scans.map(({ signal }) => signal?.aborted)], ['aborted 1', [true]])
+  },
+)

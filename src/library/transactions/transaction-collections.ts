@@ -14,7 +14,7 @@ import type { Declaration } from '../declaration.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
 import type { CallbackRun } from './callback-run.ts'
 
-type Run = (statement: Statement) => Promise<unknown>
+type Run = (statement: Statement, signal?: AbortSignal) => Promise<unknown>
 type Method = (...args: unknown[]) => Promise<unknown>
 export type Named = string | { readonly name: string }
 
@@ -60,10 +60,11 @@ export class TransactionCollections {
     const byName = this.#converters.get(declaration) ?? new Map<string, Collection>()
     const known = byName.get(name)
     if (known !== undefined) return known
-    const run: Run = (statement) => (this.#run ?? assert.fail('a statement has no attempt'))(statement)
+    const run: Run = (statement, signal) =>
+      (this.#run ?? assert.fail('a statement has no attempt'))(statement, signal)
     const call = (operation: 'get', collection: string, ...args: unknown[]): Promise<unknown> => {
-      takeSignal(args)
-      return run(['Query', collection, operation, copyOf(args) as unknown[]])
+      const signal = takeSignal(args)
+      return run(['Query', collection, operation, copyOf(args) as unknown[]], signal)
     }
     const send = (change: RowChange, options: unknown): Promise<ChangeResult> => {
       writeSignalOf(options)?.throwIfAborted()
