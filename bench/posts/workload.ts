@@ -58,7 +58,7 @@ function checkPost({ slug, text, meta, created }: Post, expectedSlug: string): v
   assert.deepEqual({ slug, text, meta, created }, draftOf(expectedSlug))
 }
 
-/** Of one process's requests, 40% publish, 30% read, 20% like and 10% search. */
+/** Creates the requests of one process: 40% publish, 30% read, 20% like and 10% search. */
 export function createRequests(
   client: PostClient,
   random: SimRandom,

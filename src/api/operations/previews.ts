@@ -64,7 +64,7 @@ export type Preview = {
   /** An error that depends on the stored rows. */
   readonly error?: ErrorFields
   readonly written?: Written | undefined
-  /** Of a partial preview, for each shard. The result is valid unless an omitted change matches them. */
+  /** The watches of a partial preview, per shard. The result is valid unless an omitted change matches them. */
   readonly watches?: readonly Watches[]
   /** Set after a write, unless the client's `layoutVersion` is current. */
   readonly layout?: Layout
