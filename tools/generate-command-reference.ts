@@ -48,7 +48,7 @@ byte for byte with a real redis-server in \`test/compatibility/differential/\`. 
 \`ERR unknown command\`. Where a reply differs on purpose, \`test/compatibility/differential/known-differences.test.ts\` says how and why.
 
 *Arguments* counts the command's name; "≥" means that more may follow. *Keys* are the positions of the keys
-(first, last, step); -1 is the last argument. *Categories* are those of [ACL rules](../guide/redis-acl.md); **admin role** marks
+(first, last, step); -1 is the last argument. *Categories* are those of [ACL rules](../clients/redis-acl.md); **admin role** marks
 the commands that no rule can allow.
 ${sections.join('')}`
 }

@@ -98,7 +98,7 @@ export class Transactions implements LibraryWorkload {
     const db = await connecting
     const [number, startedAt] = [this.#started++, ++this.#time]
     const [first] = statements as [Statement]
-    // After repeated slow conflicts, a commit that only deletes by filter may miss a new match (docs/guide/atomic.md).
+    // After repeated slow conflicts, a commit that only deletes by filter may miss a new match (docs/guide/transactions.md).
     const mayMissRows = first.kind === 'delete' && 'team' in first.where
     const isAtomic =
       statements.length === 1 && !mayMissRows && 'table' in first && !isRead(first) && random.chance(0.5)

@@ -1,4 +1,4 @@
-/** The types of `db.atomic()`. Part of the public API: see docs/guide/atomic.md. */
+/** The types of `db.atomic()`. Part of the public API: see docs/guide/transactions.md#atomic-commits. */
 
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'

@@ -1,5 +1,5 @@
 /**
- * {@link connectRedis} and {@link connectMilvus} add failover to ioredis and the Milvus SDK. See docs/guide/client.md.
+ * {@link connectRedis} and {@link connectMilvus} add failover to ioredis and the Milvus SDK. See docs/clients/failover-client.md.
  *
  * @module holdfast/client
  */

@@ -5,12 +5,12 @@ import { test } from 'node:test'
 import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 import { milvusAddress } from './milvus-client.ts'
 
-test('the examples for Redis and Milvus clients in docs/guide print what they show', async (t) => {
+test('the examples for Redis and Milvus clients in docs/clients print what they show', async (t) => {
   const data = await temporaryDirectory(t)
   await startNodeProcess(t, data)
   const { host, port } = (await readEndpointsJson(data)).redis
   for (const name of ['redis', 'pubsub', 'scripts', 'client-caching', 'vectors', 'full-text']) {
-    const page = readFileSync(new URL(`../../docs/guide/${name}.md`, import.meta.url), 'utf8')
+    const page = readFileSync(new URL(`../../docs/clients/${name}.md`, import.meta.url), 'utf8')
     const code = [...page.matchAll(/^```js\n(.*?)^```$/gms)].map(([, block]) => block).join('\n')
     const addressed = code
       .replaceAll('127.0.0.1:6379', `${host}:${port}`)

@@ -20,7 +20,6 @@ for (const page of [
   'user-input.md',
   'indexes.md',
   'migrations.md',
-  'atomic.md',
   'transactions.md',
   'reports.md',
   'sharded-tables.md',

@@ -1,4 +1,4 @@
-/** Runs the OpenTelemetry recipe of docs/guide/hosts.md with the real SDK. */
+/** Runs the OpenTelemetry recipe of docs/guide/deploying.md with the real SDK. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
@@ -8,7 +8,7 @@ import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@open
 import { connect, type Database, open } from '../../src/index.ts'
 
 async function importRecipe(): Promise<void> {
-  const page = readFileSync(new URL('../../docs/guide/hosts.md', import.meta.url), 'utf8')
+  const page = readFileSync(new URL('../../docs/guide/deploying.md', import.meta.url), 'utf8')
   const recipe =
     /^import \{ tracingChannel.*?(?=^```)/ms.exec(page)?.[0] ?? assert.fail('the page has no recipe')
   const source = recipe.replace('@opentelemetry/api', import.meta.resolve('@opentelemetry/api'))

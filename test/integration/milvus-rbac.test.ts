@@ -1,4 +1,4 @@
-/** docs/guide/milvus-rbac.md with the Node.js SDK, the CLI and holdfast/client, on a real node. */
+/** docs/clients/milvus-rbac.md with the Node.js SDK, the CLI and holdfast/client, on a real node. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'

@@ -1,4 +1,4 @@
-/** The promises of docs/guide/atomic.md about revisions, isolation and limits. */
+/** The promises of docs/guide/transactions.md#atomic-commits about revisions, isolation and limits. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runConnected } from './connect-scenario.ts'

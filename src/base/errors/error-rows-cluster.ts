@@ -127,7 +127,7 @@ export const CLUSTER_ERRORS = {
     redis: 'TRYAGAIN',
     httpStatus: 503,
     what: 'Some shards of the collection applied the write and others rejected it.',
-    hint: 'Retry the whole request. With autoID, use a request id to avoid duplicate rows (docs/guide/write-retries.md).',
+    hint: 'Retry the whole request. With autoID, use a request id to avoid duplicate rows (docs/clients/write-retries.md).',
     inheritsType: true,
   },
   crossGroup: {

@@ -1,4 +1,4 @@
-"""Follows docs/guide/milvus-rbac.md. Arguments: the node's address and root's token."""
+"""Follows docs/clients/milvus-rbac.md. Arguments: the node's address and root's token."""
 import sys
 
 import grpc

@@ -70,9 +70,9 @@ export async function writeSource({ cwd }: Shell, file: string, text: string): P
   await writeFile(join(cwd, file), text)
 }
 
-/** Returns the block of docs/guide/hosts.md whose first line names the file. */
-export async function readRecipe(file: string): Promise<string> {
-  const blocks = (await readFile(join(ROOT, 'docs/guide/hosts.md'), 'utf8')).split(/^```.*\n/m)
+/** Returns the block of a page in docs/guide whose first line names the file. */
+export async function readRecipe(file: string, page = 'hosts.md'): Promise<string> {
+  const blocks = (await readFile(join(ROOT, 'docs/guide', page), 'utf8')).split(/^```.*\n/m)
   return blocks.find((block) => block.startsWith(`// ${file}\n`)) ?? assert.fail(`the guide has no ${file}`)
 }
 

@@ -38,7 +38,7 @@ const TIMEOUT = '--testTimeout=120000'
 async function withRecipe(project: Shell, directory: string, file: string): Promise<Shell> {
   const shell = { ...project, cwd: join(project.cwd, directory) }
   await writeSource(shell, 'package.json', '{}')
-  await writeSource(shell, file, await readRecipe(file))
+  await writeSource(shell, file, await readRecipe(file, 'testing.md'))
   return shell
 }
 

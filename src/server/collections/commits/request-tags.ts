@@ -1,5 +1,5 @@
 /**
- * Derives the tag by which shards recognise the retry of a write (docs/guide/write-retries.md).
+ * Derives the tag by which shards recognise the retry of a write (docs/clients/write-retries.md).
  *
  * A request id from the client identifies a request exactly. Without one, only the Node SDK's retries are recognisable: they repeat
  * the client's `identifier` and `client-request-unixmsec`, and, unlike originals, never half-close their stream. pymilvus stamps
