@@ -2,7 +2,7 @@
  * Schema changes, rebuilds, sums and backfills on one Holdfast server, beside PostgreSQL. Both sync every commit, and are called over
  * loopback. PostgreSQL has the table in its buffers and may use parallel workers.
  *
- *   node bench/migrations.ts [--rows 1000000] [--backfill-rows 200000]
+ *   node bench/migrations.ts [--rows 1000000] [--backfill-rows 200000] [--sums-only]
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -31,6 +31,7 @@ const { values: flags } = parseArgs({
   options: {
     rows: { type: 'string', default: '1000000' },
     'backfill-rows': { type: 'string', default: '200000' },
+    'sums-only': { type: 'boolean' },
   },
 })
 const rowCount = numberOption('--rows', flags.rows)
@@ -90,7 +91,8 @@ async function inBatches(
     shop: id % 100,
     cents: (id * 7_919) % 100_000,
     code: String(id),
-    placed: new Date(1_750_000_000_000 + 1_000 * id),
+    // The dates span three years, in no order.
+    placed: new Date(1_700_000_000_000 + 1_000 * ((id * 58_712_347) % 95_000_000)),
   })
   const run = async (caller: number): Promise<void> => {
     for (let length = 0; (length = Math.min(LOAD_BATCH_ROWS, count - next)) > 0; )
@@ -141,6 +143,24 @@ async function sums(): Promise<number> {
     () => orders.aggregate({ groupBy: 'shop', sum: 'cents' }),
     () => query(0, 'SELECT shop, count(*), sum(cents) FROM large GROUP BY shop ORDER BY shop'),
   )
+  return speedup
+}
+
+async function monthlySums(): Promise<number> {
+  const groupBy = { field: 'placed', unit: 'month', timeZone: 'Europe/Berlin' } as const
+  const month = `date_trunc('month', placed, '${groupBy.timeZone}')`
+  const ours = async (): Promise<unknown> =>
+    (await collections.get('large', ORDERS).aggregate({ groupBy, sum: 'cents' })).map(({ group, sum }) => ({
+      month: group.placed,
+      sum: String(sum.cents),
+    }))
+  const theirs = async (): Promise<unknown> =>
+    (await query(0, `SELECT ${month} AS month, sum(cents) FROM large GROUP BY 1 ORDER BY 1`)).rows
+  // Without statistics on the expression, PostgreSQL plans for one group per row.
+  await first.query(`CREATE STATISTICS months ON (${month}) FROM large; ANALYZE large`)
+  for (let warmUp = 0; warmUp < 3; warmUp++) assert.deepEqual(await ours(), await theirs())
+  const { speedup } = await compare('Monthly sums in a time zone', ROUNDS, ours, theirs)
+  await first.query('DROP STATISTICS months')
   return speedup
 }
 
@@ -234,17 +254,23 @@ async function backfill(): Promise<number> {
 console.log('| Time in ms (CPU time of the server and the client) | Holdfast | PostgreSQL |\n|---|---|---|')
 await load('small', SMALL_ROWS)
 const loadMs = await load('large', rowCount)
-const speedup = await sums()
-const rebuild = await compare(
-  'Rebuild with another type',
-  1,
-  () => collections.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) })),
-  () => first.query('ALTER TABLE large ALTER code TYPE bigint USING code::bigint'),
-)
-const waitMs = await backfill()
-const [small, large] = [await changeInPlace('small'), await changeInPlace('large')]
-console.log(`
-Default, rename and drop, large table ÷ small table: ${large.map((ms, at) => (ms / (small[at] as number)).toFixed(2)).join(', ')} (aim: 1)
-Rebuild ÷ bulk load: ${(rebuild.ms / loadMs).toFixed(2)} (aim: at most 1.5)
-PostgreSQL's sum ÷ Holdfast's: ${speedup.toFixed(2)} (aim: at least 2)
-Longest unrelated write during the backfill: ${waitMs.toFixed(0)} ms (aim: at most 100)`)
+const aims = [
+  `PostgreSQL's sum ÷ Holdfast's: ${(await sums()).toFixed(2)} (aim: at least 2)`,
+  `PostgreSQL's monthly sums ÷ Holdfast's: ${(await monthlySums()).toFixed(2)} (aim: at least 1)`,
+]
+if (!flags['sums-only']) {
+  const rebuild = await compare(
+    'Rebuild with another type',
+    1,
+    () => collections.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) })),
+    () => first.query('ALTER TABLE large ALTER code TYPE bigint USING code::bigint'),
+  )
+  const waitMs = await backfill()
+  const [small, large] = [await changeInPlace('small'), await changeInPlace('large')]
+  aims.push(
+    `Default, rename and drop, large table ÷ small table: ${large.map((ms, at) => (ms / (small[at] as number)).toFixed(2)).join(', ')} (aim: 1)`,
+    `Rebuild ÷ bulk load: ${(rebuild.ms / loadMs).toFixed(2)} (aim: at most 1.5)`,
+    `Longest unrelated write during the backfill: ${waitMs.toFixed(0)} ms (aim: at most 100)`,
+  )
+}
+console.log(`\n${aims.join('\n')}`)

@@ -30,6 +30,15 @@ export type AggregateOptions<Sum = string, Avg = string, Min = string, Max = str
   readonly max?: Max | readonly Max[]
 }
 
+/** Groups a date field by calendar period. The group's value is the instant at which its period starts. */
+export type DatePeriod<Name = string> = {
+  readonly field: Name
+  /** A week starts on Monday. */
+  readonly unit: 'hour' | 'day' | 'week' | 'month' | 'year'
+  /** An IANA name, such as `'Europe/Berlin'`. Default: UTC, unless the collection has the Milvus property `timezone`. */
+  readonly timeZone?: string
+}
+
 /** Nulls are skipped. Without any value, a sum is 0, and an average, minimum or maximum is null. */
 export type Aggregate<
   R = Row,
@@ -48,23 +57,25 @@ export type Aggregate<
 
 export interface Aggregates<R = Row> {
   /**
-   * Aggregates each group of rows with equal values in `groupBy`. The groups are ordered by those values, with null last.
+   * Aggregates each group of rows with equal values in `groupBy`, or with dates in the same period.
+   * The groups are ordered by those values, with null last.
    *
    * @example
    * for (const { group, count } of await notes.aggregate({ groupBy: 'views' })) console.log(group.views, count)
    * @throws `parameterInvalid` above 100,000 groups.
    */
   aggregate<
-    By extends Ordered<R>,
+    By extends Ordered<R> = never,
     Sum extends Numeric<R> = never,
     Avg extends Numeric<R> = never,
     Min extends Ordered<R> = never,
     Max extends Ordered<R> = never,
+    Dated extends NameOf<R, Date> = never,
   >(
     options: AggregateOptions<Sum, Avg, Min, Max> &
       Matching<R> &
-      ReadOptions & { readonly groupBy: By | readonly By[] },
-  ): Promise<(Aggregate<R, Sum, Avg, Min, Max> & { group: { [Name in By]: ValueOf<R, Name> } })[]>
+      ReadOptions & { readonly groupBy: By | DatePeriod<Dated> | readonly (By | DatePeriod<Dated>)[] },
+  ): Promise<(Aggregate<R, Sum, Avg, Min, Max> & { group: { [Name in By | Dated]: ValueOf<R, Name> } })[]>
   /**
    * Counts the matching rows, and computes sums, averages, minimums and maximums in the same read. Integer sums are exact.
    *

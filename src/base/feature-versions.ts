@@ -130,4 +130,8 @@ export const FEATURE_VERSIONS = {
   keptNulls: 8,
   /** A new collection with the schema history of an exported one. */
   copiedHistory: 8,
+  /** Collections with more than 64 fields. */
+  wideTables: 8,
+  /** Aggregates that group dates by calendar period. */
+  datePeriods: 8,
 } as const

@@ -95,7 +95,9 @@ export type Schema = {
 
 export const FIRST_FIELD_ID = 100
 /** The maximum number of fields per collection, excluding the dynamic field. */
-export const FIELDS_MAX = 64
+export const FIELDS_MAX = 512
+/** The maximum number of fields below cluster version 8. */
+export const NARROW_FIELDS_MAX = 64
 /** The maximum dimension of a dense vector. The limit for a binary vector is eight times higher. */
 export const DIMENSION_MAX = 32_768
 /** The maximum size of a string, a JSON value or a byte string. */
@@ -199,4 +201,9 @@ export function storedSchema({ fields }: Schema): Schema {
 /** The members of a new field with a default of the library. */
 export function withDefault(value: ScalarValue | null): Required<Pick<Field, 'defaultValue' | 'backfill'>> {
   return { defaultValue: value, backfill: { value, revision: 0 } }
+}
+
+/** The ID and the composite key of a sharded table count as one field. */
+export function declaredFieldCount(fields: readonly Field[]): number {
+  return fields.filter(({ isDynamic, isRowId }) => !isDynamic && !isRowId).length
 }

@@ -2,23 +2,31 @@
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
-import { timeZoneOf } from '../../collections/request/property-values.ts'
+import { checkTimeZone, timeZoneOf } from '../../collections/request/property-values.ts'
 import { withTimeZone } from '../../collections/request/read-plans.ts'
-import { DataType, isComparable, type ScalarValue, type Schema } from '../../collections/schema.ts'
+import {
+  DataType,
+  FIELDS_MAX,
+  isComparable,
+  type ScalarValue,
+  type Schema,
+} from '../../collections/schema.ts'
+import { DATE_UNITS, periodStart } from '../../collections/values/date-periods.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { type Call, requireVersion } from '../../server/collections/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
 import { compareValues, GroupTable } from '../../server/collections/view/aggregate-rows.ts'
-import type { AggregateGroup, Measure, Operand, Subtotal } from '../../server/collections/view-messages.ts'
-import type { Aggregate, AggregateOptions } from '../aggregate-types.ts'
-import { invalidArgument } from '../arguments.ts'
+import type { AggregateGroup, GroupKey, Measure, Subtotal } from '../../server/collections/view-messages.ts'
+import type { Aggregate, AggregateOptions, DatePeriod } from '../aggregate-types.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { Row } from '../value-types.ts'
 import type { Matching } from '../where-types.ts'
 import { resolveName } from './lower-where.ts'
 import { filterOf } from './read-options.ts'
 
-export type AggregateQuery = AggregateOptions & Matching & { readonly groupBy?: string | readonly string[] }
+export type AggregateQuery = AggregateOptions &
+  Matching & { readonly groupBy?: string | DatePeriod | readonly (string | DatePeriod)[] }
 export type AggregateResult = Aggregate | (Aggregate & { group: Row })[]
 
 type Option = keyof AggregateOptions | 'groupBy'
@@ -26,11 +34,10 @@ type Output = {
   readonly option: Option
   readonly name: string
   readonly type: DataType
-  readonly operand: Operand
+  readonly operand: GroupKey
 }
 
 export const AGGREGATE_FUNCTIONS = ['sum', 'avg', 'min', 'max'] as const
-const NAMES_MAX = 64
 const SUMMED_TYPES: readonly DataType[] = [
   DataType.int8,
   DataType.int16,
@@ -47,11 +54,15 @@ export async function aggregate(
   options: AggregateQuery,
 ): Promise<AggregateResult> {
   const { schema, properties } = collection
-  const keys = outputsOf(schema, options, 'groupBy')
-  const outputs = AGGREGATE_FUNCTIONS.flatMap((option) => outputsOf(schema, options, option))
-  requireVersion(call, FEATURE_VERSIONS.rowAggregates, 'aggregate()')
-  requireLoaded(collection)
   const zone = timeZoneOf(properties)
+  const keys = keysOf(schema, options, zone)
+  const outputs = AGGREGATE_FUNCTIONS.flatMap((option) =>
+    listOf(options, option).map((name) => outputOf(schema, option, name)),
+  )
+  requireVersion(call, FEATURE_VERSIONS.rowAggregates, 'aggregate()')
+  if (keys.some(({ operand }) => operand.period))
+    requireVersion(call, FEATURE_VERSIONS.datePeriods, 'grouping by a date period')
+  requireLoaded(collection)
   const choice = choiceOf(call, collection, withTimeZone(filterOf(schema, options), zone), [])
   const by = keys.map(({ operand }) => operand)
   const measures = outputs.map(
@@ -70,9 +81,14 @@ export async function aggregate(
       for (const [at, subtotal] of subtotals.entries()) group.totals[at]?.merge(subtotal)
     }
   }
-  const entry = ({ name, type }: Output, value: ScalarValue | null): [string, unknown] => [
+  const entry = (
+    { name, type, operand: { period } }: Output,
+    value: ScalarValue | null,
+  ): [string, unknown] => [
     name,
-    type === DataType.timestamptz && value !== null ? formatTimestamp(BigInt(value), zone) : value,
+    type === DataType.timestamptz && value !== null
+      ? formatTimestamp(period ? periodStart(period, Number(value)) : BigInt(value), zone)
+      : value,
   ]
   const results = table
     .list()
@@ -97,21 +113,47 @@ export async function aggregate(
   return (options.groupBy === undefined ? results[0] : results) as AggregateResult
 }
 
-function outputsOf(schema: Schema, options: AggregateQuery, option: Option): Output[] {
-  const names: unknown[] = options[option] === undefined ? [] : [options[option]].flat()
-  if (names.length > NAMES_MAX || !names.every((name) => typeof name === 'string'))
-    throw invalidArgument(`${option} takes a field, or a list of up to ${NAMES_MAX} fields`)
+function listOf(options: AggregateQuery, option: Option): (string | DatePeriod)[] {
+  const items = options[option] === undefined ? [] : [options[option]].flat()
+  if (items.length > FIELDS_MAX) throw invalidArgument(`${option} takes up to ${FIELDS_MAX} fields`)
+  return items
+}
+
+function outputOf(schema: Schema, option: Option, name: unknown): Output {
+  if (typeof name !== 'string') throw invalidArgument(`${option} takes a field, or a list of fields`)
   const isSummed = option === 'sum' || option === 'avg'
-  return names.map((name) => {
-    const { field, path } = resolveName(schema, name, option)
-    const { id, type } = field
-    const fits = isSummed ? SUMMED_TYPES.includes(type) : isComparable(type) && type !== DataType.array
-    if (!fits || (path.length > 0 && type !== DataType.json))
-      throw invalidArgument(
-        `${option} cannot use '${name}'; name a ${isSummed ? 'numeric' : 'scalar'} field or a JSON path`,
-      )
-    return { option, name, type, operand: { field: id, path } }
-  })
+  const { field, path } = resolveName(schema, name, option)
+  const { id, type } = field
+  const fits = isSummed ? SUMMED_TYPES.includes(type) : isComparable(type) && type !== DataType.array
+  if (!fits || (path.length > 0 && type !== DataType.json))
+    throw invalidArgument(
+      `${option} cannot use '${name}'; name a ${isSummed ? 'numeric' : 'scalar'} field or a JSON path`,
+    )
+  return { option, name, type, operand: { field: id, path } }
+}
+
+function keysOf(schema: Schema, options: AggregateQuery, zone: string): Output[] {
+  const keys = listOf(options, 'groupBy').map((key) =>
+    isPlainObject(key) ? periodOf(schema, key, zone) : outputOf(schema, 'groupBy', key),
+  )
+  for (const key of keys)
+    if (key.operand.period && keys.some((other) => other !== key && other.name === key.name))
+      throw invalidArgument(`groupBy names '${key.name}' twice; keep its shortest period`)
+  return keys
+}
+
+function periodOf(schema: Schema, period: DatePeriod, defaultZone: string): Output {
+  checkOptions('a period in groupBy', period, ['field', 'unit', 'timeZone'])
+  const { field, unit, timeZone = defaultZone } = period
+  const output = outputOf(schema, 'groupBy', field)
+  if (!DATE_UNITS.includes(unit))
+    throw invalidArgument(`the unit in groupBy must be one of ${DATE_UNITS.join(', ')}`)
+  if (output.type !== DataType.timestamptz)
+    throw invalidArgument(`groupBy cannot group '${field}' by ${unit}; name a field of type 'date'`)
+  return {
+    ...output,
+    operand: { ...output.operand, period: { unit, zone: checkTimeZone(String(timeZone)) } },
+  }
 }
 
 function finalValue(option: Option, [count, integer, float, extreme]: Subtotal): ScalarValue | null {

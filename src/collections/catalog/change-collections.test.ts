@@ -94,7 +94,7 @@ test('a field has one index, addressed by the index name or the field name', () 
   assert.deepEqual(collection(state).indexes, [])
 })
 
-test('a collection has at most 64 fields, including added ones', () => {
+test('an addField command without a limit of its own stops at 64 fields', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'))
   const add = (id: number): CollectionsChange => ({
     kind: 'addField',

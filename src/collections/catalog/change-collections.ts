@@ -5,7 +5,15 @@
 
 import { serialOf } from '../../base/buckets.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import { DataType, FIELDS_MAX, FIRST_FIELD_ID, type Field, fieldNamed, withDefault } from '../schema.ts'
+import {
+  DataType,
+  declaredFieldCount,
+  FIRST_FIELD_ID,
+  type Field,
+  fieldNamed,
+  NARROW_FIELDS_MAX,
+  withDefault,
+} from '../schema.ts'
 import { refuseAnotherCollection } from './catalog-limits.ts'
 import { type CollectionsChange, type Outcome, put, type Refusal, refuse, withProperties } from './change.ts'
 import { changeSchema } from './change-fields.ts'
@@ -284,7 +292,7 @@ function renameCollection(
 function addField(
   collections: Collections,
   collection: Collection,
-  { field, marksField }: Extract<CollectionsChange, { readonly kind: 'addField' }>,
+  { field, marksField, fieldsMax }: Extract<CollectionsChange, { readonly kind: 'addField' }>,
   updatedMs: number,
 ): Outcome {
   const known = fieldNamed(collection.schema, field.name)
@@ -292,11 +300,13 @@ function addField(
     if (isSameField(field, known)) return { collections }
     return refuse('invalid', `collection ${collection.name} already has a field ${field.name}`)
   }
-  if (collection.schema.fields.filter(({ isDynamic }) => !isDynamic).length >= FIELDS_MAX)
-    return refuse(
-      'limitExceeded',
-      `collection ${collection.name} has reached its limit of ${FIELDS_MAX} fields`,
-    )
+  const { fields } = collection.schema
+  // Below cluster version 8, the limit also counts the composite key of a sharded table.
+  const count =
+    fieldsMax === undefined ? fields.filter(({ isDynamic }) => !isDynamic).length : declaredFieldCount(fields)
+  const max = fieldsMax ?? NARROW_FIELDS_MAX
+  if (count >= max)
+    return refuse('limitExceeded', `collection ${collection.name} has reached its limit of ${max} fields`)
   const added = {
     ...field,
     id: collection.nextFieldId,
@@ -304,7 +314,7 @@ function addField(
   }
   return put(collections, {
     ...collection,
-    schema: { ...collection.schema, fields: [...collection.schema.fields, added] },
+    schema: { ...collection.schema, fields: [...fields, added] },
     nextFieldId: added.id + 1,
     ...(marksField && { firstAddedField: collection.firstAddedField ?? added.id }),
     updatedMs,

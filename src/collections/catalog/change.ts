@@ -63,8 +63,13 @@ export type CollectionsChange =
       readonly description: string | null
       readonly consistencyLevel?: number
     })
-  /** `marksField` sets `firstAddedField`. */
-  | (OfCollection & { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true })
+  /** `marksField` sets `firstAddedField`. `fieldsMax` replaces `NARROW_FIELDS_MAX`. */
+  | (OfCollection & {
+      readonly kind: 'addField'
+      readonly field: Field
+      readonly marksField?: true
+      readonly fieldsMax?: number
+    })
   | (OfCollection & {
       readonly kind: 'alterField'
       readonly field: string

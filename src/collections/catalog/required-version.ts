@@ -1,6 +1,14 @@
 /** The lowest cluster version whose nodes all understand a collection's definition. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { type Field, hasAnalyzer, hasAnalyzerRevision, hasLargeValues, isUnicodeName } from '../schema.ts'
+import {
+  declaredFieldCount,
+  type Field,
+  hasAnalyzer,
+  hasAnalyzerRevision,
+  hasLargeValues,
+  isUnicodeName,
+  NARROW_FIELDS_MAX,
+} from '../schema.ts'
 import type { Collection } from './collections.ts'
 
 export function collectionVersion({
@@ -8,11 +16,15 @@ export function collectionVersion({
   constraints,
   removedIndexes,
 }: Pick<Collection, 'schema' | 'constraints' | 'removedIndexes'>): number {
-  if ((schema.revision ?? removedIndexes) !== undefined) return FEATURE_VERSIONS.schemaChanges
-  return Math.max(fieldsVersion(schema.fields), constraints === undefined ? 1 : FEATURE_VERSIONS.transactions)
+  return Math.max(
+    (schema.revision ?? removedIndexes) === undefined ? 1 : FEATURE_VERSIONS.schemaChanges,
+    fieldsVersion(schema.fields),
+    constraints === undefined ? 1 : FEATURE_VERSIONS.transactions,
+  )
 }
 
 export function fieldsVersion(fields: readonly Field[]): number {
+  if (declaredFieldCount(fields) > NARROW_FIELDS_MAX) return FEATURE_VERSIONS.wideTables
   if (fields.some(({ isShardKey }) => isShardKey)) return FEATURE_VERSIONS.buckets
   if (fields.some(({ backfill }) => backfill !== undefined)) return FEATURE_VERSIONS.schemaChanges
   if (fields.some(({ analyzerRevision }) => analyzerRevision === 3))

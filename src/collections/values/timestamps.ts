@@ -71,7 +71,7 @@ export function timestampParts(
 
 /**
  * Converts an instant to wall-clock time in `zone`. The offset is rounded to whole minutes, as RFC 3339 requires. A time
- * whose local year would have five digits stays in UTC.
+ * whose local year would be negative or have five digits stays in UTC.
  */
 function inZone(
   microseconds: bigint,
@@ -82,7 +82,7 @@ function inZone(
   const offsetMinutes = Math.round(zoneOffsetMs(zone, instantMs) / 60_000)
   // oxlint-disable-next-line no-restricted-globals -- only as a calendar
   const text = new Date(instantMs + offsetMinutes * 60_000).toISOString()
-  if (text.startsWith('+') && zone !== UTC) return inZone(microseconds, UTC)
+  if (/^[+-]/.test(text) && zone !== UTC) return inZone(microseconds, UTC)
   return { wallClock: text.slice(0, 19), rest, offsetMinutes }
 }
 

@@ -90,8 +90,12 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   renameCollection: ({ keepsAlias, receipt }) =>
     keepsAlias === undefined && receipt === undefined ? 1 : FEATURE_VERSIONS.nameChanges,
   alterCollection: ({ consistencyLevel }) => (consistencyLevel === undefined ? 1 : 3),
-  addField: ({ field, marksField }) =>
-    Math.max(fieldsVersion([field]), marksField ? FEATURE_VERSIONS.addedFields : 1),
+  addField: ({ field, marksField, fieldsMax }) =>
+    Math.max(
+      fieldsVersion([field]),
+      marksField ? FEATURE_VERSIONS.addedFields : 1,
+      fieldsMax === undefined ? 1 : FEATURE_VERSIONS.wideTables,
+    ),
   alterField: ({ description, hints, maxLength }) => {
     if ((maxLength ?? 0) > SHORT_STRING_BYTES_MAX) return FEATURE_VERSIONS.largeValues
     return description === undefined && hints === undefined ? 1 : 3
@@ -112,7 +116,7 @@ const CATALOG_CHANGES: Table<CollectionsChange> = {
   release: 1,
   allocateRowIds: 1,
   forgetDropped: 1,
-  beginRebuild: FEATURE_VERSIONS.rebuilds,
+  beginRebuild: ({ creation }) => Math.max(FEATURE_VERSIONS.rebuilds, fieldsVersion(creation.fields)),
   rebuild: FEATURE_VERSIONS.rebuilds,
 }
 

@@ -67,6 +67,47 @@ export const AGGREGATE_CASES: Cases = {
     await assert.rejects(sales.aggregate({ average: 'cents' }), /no option 'average'/)
   },
 
+  async 'aggregate groups dates by the periods of a time zone, across shards'(db) {
+    const sales = await db.collections.create('dated_sales', {
+      schema: { shop: 'string', cents: 'integer', at: 'date?' },
+      shardBy: 'shop',
+      id: 'auto',
+    })
+    const times = ['2026-02-28T23:00Z', '2026-03-31T21:59:59.999Z', '2026-03-31T22:00Z', null]
+    for (const shop of ['a', 'b', 'c'])
+      await sales.insert(
+        times.map((at, index) => ({ shop, cents: 10 ** index, at: at === null ? null : new Date(at) })),
+      )
+    const month = { field: 'at', unit: 'month', timeZone: 'Europe/Berlin' } as const
+    assert.deepEqual(
+      (await sales.aggregate({ groupBy: month, sum: 'cents' })).map(({ group, sum }) => [
+        group.at?.toISOString(),
+        sum.cents,
+      ]),
+      [
+        ['2026-02-28T23:00:00.000Z', 33],
+        ['2026-03-31T22:00:00.000Z', 300],
+        [undefined, 3_000],
+      ],
+    )
+    const [first] = await sales.aggregate({ groupBy: ['shop', { field: 'at', unit: 'year' }], min: 'at' })
+    assert.deepEqual(
+      [first?.group.shop, first?.group.at, first?.count, first?.min.at],
+      ['a', day(1), 3, new Date('2026-02-28T23:00Z')],
+    )
+    await assert.rejects(sales.aggregate({ groupBy: { ...month, timeZone: 'Berlin' } }), {
+      code: 'parameterInvalid',
+      message: /IANA/,
+    })
+    await assert.rejects(sales.aggregate({ groupBy: [month, 'at'] }), /names 'at' twice/)
+    // @ts-expect-error -- an integer has no periods
+    await assert.rejects(sales.aggregate({ groupBy: { ...month, field: 'cents' } }), /type 'date'/)
+    // @ts-expect-error -- an unknown unit
+    await assert.rejects(sales.aggregate({ groupBy: { ...month, unit: 'months' } }), /one of hour/)
+    // @ts-expect-error -- an unknown option
+    await assert.rejects(sales.aggregate({ groupBy: { ...month, timezone: 'UTC' } }), /no option/)
+  },
+
   async 'integer sums are exact beyond 64 bits'(db) {
     const ledger = await db.collections.create('aggregated_ledger', {
       schema: { wide: 'bigint', safe: 'integer' },

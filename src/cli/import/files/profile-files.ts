@@ -1,6 +1,6 @@
 /** Reads files to the end and profiles their columns, so that a late value cannot contradict the inferred schema. */
 import { isUtf8 } from 'node:buffer'
-import { DYNAMIC_FIELD_NAME, FIELDS_MAX, isUnicodeName } from '../../../collections/schema.ts'
+import { DYNAMIC_FIELD_NAME, isUnicodeName, NARROW_FIELDS_MAX } from '../../../collections/schema.ts'
 import { openFile, placeOf, type ReadOptions } from '../readers/open-file.ts'
 import type { FileReader } from '../readers/reader.ts'
 import { invalidInput } from '../source.ts'
@@ -16,9 +16,9 @@ import { ColumnProfile } from './column-profile.ts'
 
 /**
  * The maximum number of columns that get a field; further columns go to the dynamic field. Two fields are reserved for the
- * primary key and the dynamic field.
+ * primary key and the dynamic field. The lower limit gives a file the same schema at every cluster version.
  */
-const COLUMNS_MAX = FIELDS_MAX - 2
+const COLUMNS_MAX = NARROW_FIELDS_MAX - 2
 
 export type Column = {
   /** The name of the collection's field. */
@@ -120,7 +120,7 @@ function createAssigner(
   }
   return (given, names) => {
     if (!assigned.has(given)) {
-      if (seen.size < 2 * FIELDS_MAX) for (const name of names) seen.add(name)
+      if (seen.size < 2 * NARROW_FIELDS_MAX) for (const name of names) seen.add(name)
       const column = assign(given, names)
       // Do not cache columns that get no field, because rows may contain an unbounded number of distinct names.
       if (column === null) return null

@@ -21,9 +21,12 @@ import {
   ANALYZER_REVISION_MAX,
   type AnalyzerRevision,
   DataType,
+  declaredFieldCount,
+  FIELDS_MAX,
   type Field,
   hasLargeValues,
   isVector,
+  NARROW_FIELDS_MAX,
   type Schema,
 } from '../../../collections/schema.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
@@ -78,6 +81,12 @@ export async function creationOf(call: Call, target: OfCollection, wanted: NewCo
       FEATURE_VERSIONS.scalarCollections,
       'a collection without a vector or full-text field',
     )
+  if (declaredFieldCount(schema.fields) > NARROW_FIELDS_MAX)
+    requireVersion(
+      call,
+      FEATURE_VERSIONS.wideTables,
+      `a collection with more than ${NARROW_FIELDS_MAX} fields`,
+    )
   checkName('collection', target.collection_name, 'parameterInvalid')
   const isSharded = shardKeyOf(schema) !== null
   if (isSharded) requireVersion(call, FEATURE_VERSIONS.buckets, 'shardBy')
@@ -122,11 +131,17 @@ export async function addField(call: Call, target: OfCollection, field: Field): 
 export function fieldAddition(
   call: Call,
   field: Field,
-): { readonly kind: 'addField'; readonly field: Field; readonly marksField?: true } {
+): {
+  readonly kind: 'addField'
+  readonly field: Field
+  readonly marksField?: true
+  readonly fieldsMax?: number
+} {
   return {
     kind: 'addField',
     field,
     ...(call.clusterVersion() >= FEATURE_VERSIONS.addedFields && { marksField: true }),
+    ...(call.clusterVersion() >= FEATURE_VERSIONS.wideTables && { fieldsMax: FIELDS_MAX }),
   }
 }
 

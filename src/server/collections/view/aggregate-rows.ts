@@ -3,8 +3,10 @@
 import { toWideJson } from '../../../base/wide-json.ts'
 import { type Column, hasValue } from '../../../collections/column.ts'
 import { compilePath } from '../../../collections/filter/compile-operands.ts'
+import { isTimeZone } from '../../../collections/filter/time-zone.ts'
 import type { Field, ScalarValue } from '../../../collections/schema.ts'
 import type { Task } from '../../../collections/task.ts'
+import { periodKeys } from '../../../collections/values/date-periods.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
 import type { ShardRead } from '../../../collections/view/shard-read.ts'
 import type { AggregateGroup, Aggregation, Measure, Operand, Subtotal, ViewReply } from '../view-messages.ts'
@@ -176,12 +178,15 @@ export class GroupTable {
   }
 }
 
-/** A Timestamptz is returned as microseconds. */
+/** A Timestamptz is returned as microseconds, or as the key of its period. */
 export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): Task<ViewReply> {
   const fields = new Map(read.schema.fields.map((field) => [field.id, field]))
   const ids = [...by, ...measures].map(({ field }) => field)
   if (!ids.every((id) => fields.has(id)))
     return refusal('names a field that was just added or dropped; retry')
+  if (by.some(({ period }) => period !== undefined && !isTimeZone(period.zone)))
+    return refusal('names a time zone that a node does not know; update Node.js on all nodes')
+  const toKeys = by.map(({ period }) => period && periodKeys(period))
   const table = new GroupTable(measures)
   const lookup = yield* read.selectiveLookup()
   for (const [number, { segment, count }] of read.snapshots.entries()) {
@@ -196,7 +201,8 @@ export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): 
           ? integersOf(column, batch)
           : valuesOf(field, compilePath(path), segment.gather(field, batch))
       }
-      const groups = table.addRows(by.map(decode), batch.length)
+      const keys = by.map((key, at) => withKeys(decode(key), toKeys[at]))
+      const groups = table.addRows(keys, batch.length)
       if (groups === null) return refusal('cannot group by a JSON object or list; name one of its keys')
       for (const [at, measure] of measures.entries()) {
         const [column, isSum] = [inPlace(measure.field), measure.kind === 'sum']
@@ -214,6 +220,14 @@ export function* aggregateRows(read: ShardRead, { by, measures }: Aggregation): 
     }
   }
   return { kind: 'aggregates', groups: table.list() }
+}
+
+/** Replaces the dates in `values` with the keys of their periods. */
+function withKeys(values: unknown[], toKey: ReturnType<typeof periodKeys> | undefined): unknown[] {
+  if (toKey !== undefined)
+    for (let row = 0; row < values.length; row++)
+      if (values[row] !== null) values[row] = toKey(values[row] as number | bigint)
+  return values
 }
 
 /** In the unit of `decodedBytes`. */
