@@ -75,6 +75,7 @@ export type {
   ScheduleOptions,
   WorkOptions,
 } from './api/queue-types.ts'
+export type { RuleOptions, Validator } from './api/rule-types.ts'
 export type {
   ExplainOptions,
   FieldType,

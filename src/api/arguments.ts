@@ -1,5 +1,6 @@
 /** Run-time argument checks for JavaScript callers, who get no compiler error for a misspelled option. */
 import { HoldfastError } from './holdfast-error.ts'
+import type { RuleOptions } from './rule-types.ts'
 import type { TypedOptions } from './schema-types.ts'
 
 export function invalidArgument(message: string): HoldfastError {
@@ -32,8 +33,8 @@ export function unknownOptionIn(what: string, options: object, known: readonly s
   return `${what} has no option '${unknown}'; ${known.length === 0 ? 'it takes none' : `its options are ${known.join(', ')}`}`
 }
 
-/** The options of `collections.create()` and `collections.get()`. */
-export const CREATE_OPTIONS: Readonly<Record<keyof TypedOptions, true>> = {
+/** The options of `collections.create()` that the node receives. */
+export const CREATE_OPTIONS: Readonly<Record<Exclude<keyof TypedOptions, keyof RuleOptions>, true>> = {
   dimension: true,
   metric: true,
   id: true,

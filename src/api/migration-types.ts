@@ -32,6 +32,11 @@ export type Migration = {
   readonly run: (step: MigrationStep) => unknown
 }
 
+/** The input of a validator may have another type than the stored value. */
+type NewValues<C> =
+  | Partial<RowOfHandle<C>>
+  | (C extends { upsert(rows: readonly (infer Input)[]): unknown } ? Partial<Input> : never)
+
 export type MigrationStep = {
   /** Aborts if the migration is cancelled, or if another process has taken it over. */
   readonly signal: AbortSignal
@@ -41,7 +46,7 @@ export type MigrationStep = {
    */
   readonly backfill: <C extends string | { readonly name: string }>(
     collection: C,
-    change: (row: RowOfHandle<C>) => Partial<RowOfHandle<C>> | null | Promise<Partial<RowOfHandle<C>> | null>,
+    change: (row: RowOfHandle<C>) => NewValues<C> | null | Promise<NewValues<C> | null>,
     options?: { readonly where?: Where<RowOfHandle<C>> },
   ) => Promise<void>
   /** Calls `run`, unless it has finished in an earlier run of this step. Use it for writes that must not be repeated. */

@@ -1,6 +1,7 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 
 import type { Aggregates } from './aggregate-types.ts'
+import type { RuleOptions, Validator } from './rule-types.ts'
 import type {
   CollectionOptions,
   Explanation,
@@ -70,10 +71,11 @@ export type FieldType = keyof Values | `${keyof Values}?`
 /** A JSON field whose values have the type `T`. At run time it is `'json'` or `'json?'`; only the compiler checks `T`. */
 export type JsonField<T, Type extends 'json' | 'json?' = 'json'> = Type & { readonly '~value': T }
 
-export type TypedOptions = CollectionOptions & {
-  /** The fields besides `id`, `vector` and `text`. Rows can have no others. */
-  readonly schema: Readonly<Record<string, FieldType>>
-}
+export type TypedOptions = CollectionOptions &
+  RuleOptions & {
+    /** The fields besides `id`, `vector` and `text`. Rows can have no others. */
+    readonly schema: Readonly<Record<string, FieldType>>
+  }
 
 type Flatten<T> = { [Name in keyof T]: T[Name] } & {}
 
@@ -91,6 +93,35 @@ type InputOf<Type> = Type extends { readonly '~value': infer T }
       ? JsonInput
       : Readonly<ValueOf<Type>> | ValueOf<Type>
 
+type NullIn<Type> = Type extends `${string}?` ? null : never
+
+/** The type that a rule of `validate` stores in a field. */
+type ValidValue<Type, Rule> = Rule extends readonly (infer Allowed)[]
+  ? Type extends `string[]${string}`
+    ? Allowed[]
+    : Allowed
+  : Rule extends Validator<unknown, infer Output>
+    ? unknown extends Output
+      ? ValueOf<Type>
+      : Type extends 'json' | 'json?'
+        ? WithTextDates<NonNullable<Output>>
+        : [NonNullable<Output>] extends [ValueOf<Type>]
+          ? NonNullable<Output>
+          : ValueOf<Type>
+    : never
+
+/** The type that a rule of `validate` accepts for a field. */
+type ValidInput<Type, Rule> =
+  Rule extends Validator<infer Input, unknown> ? NonNullable<Input> : Readonly<ValidValue<Type, Rule>>
+
+type FieldValue<O, Name extends PropertyKey, Type> = O extends { readonly validate: Record<Name, infer Rule> }
+  ? ValidValue<Type, Rule> | NullIn<Type>
+  : ValueOf<Type>
+
+type FieldInput<O, Name extends PropertyKey, Type> = O extends { readonly validate: Record<Name, infer Rule> }
+  ? ValidInput<Type, Rule> | NullIn<Type>
+  : InputOf<Type>
+
 type OptionalNames<Schema> = {
   [Name in keyof Schema]: Schema[Name] extends `${string}?` ? Name : never
 }[keyof Schema]
@@ -107,23 +138,30 @@ type SearchFields<O, V, Optional = { vector: V | null }> = (O extends { readonly
 /** A row as reads return it. */
 export type RowOf<O extends TypedOptions> = Flatten<
   { id: IdOf<O> } & SearchFields<O, number[]> & {
-      -readonly [Name in keyof O['schema']]: ValueOf<O['schema'][Name]>
+      -readonly [Name in keyof O['schema']]: FieldValue<O, Name, O['schema'][Name]>
     }
 >
 
-type DefaultedNames<O> = O extends { readonly defaults: infer Defaults } ? keyof Defaults : never
+type DefaultedNames<O> =
+  | (O extends { readonly defaults: infer Defaults } ? keyof Defaults : never)
+  | (O extends { readonly onUpdate: infer Updated } ? keyof Updated : never)
 
 type Content<
   O extends TypedOptions,
   Schema = O['schema'],
   Omittable = OptionalNames<Schema> | DefaultedNames<O>,
 > = SearchFields<O, Vector, { vector?: Vector | null | undefined }> & {
-  [Name in Exclude<keyof Schema, Omittable>]: InputOf<Schema[Name]>
-} & { [Name in Omittable & keyof Schema]?: InputOf<Schema[Name]> | undefined }
+  [Name in Exclude<keyof Schema, Omittable>]: FieldInput<O, Name, Schema[Name]>
+} & { [Name in Omittable & keyof Schema]?: FieldInput<O, Name, Schema[Name]> | undefined }
 
 /** A row as `insert` accepts it. */
 export type NewRowOf<O extends TypedOptions> = Flatten<
-  (O extends { readonly id: 'auto' } ? { id?: never } : { id: IdOf<O> }) & Content<O>
+  (O extends { readonly id: 'auto' }
+    ? { id?: never }
+    : O extends { readonly defaults: { readonly id: unknown } }
+      ? { id?: IdOf<O> | undefined }
+      : { id: IdOf<O> }) &
+    Content<O>
 >
 
 /** A row as `upsert` accepts it. */

@@ -51,7 +51,7 @@ export type CollectionOptions = {
   readonly unique?: readonly (string | readonly string[])[]
   /**
    * The values of the fields of `schema` that a new row omits: `{ banned: false }`. Existing rows without a value read a field's first
-   * default too.
+   * constant default too. The handle calls a function for each new row, also for `id`: `{ id: () => crypto.randomUUID() }`.
    */
   readonly defaults?: Readonly<Record<string, unknown>>
   /** A date field of `schema`. A row expires at that time, or never if it is null. */

@@ -24,7 +24,7 @@ export type RowChanges = {
 /** `copy` is applied to each value, if the change is kept after the call has returned. */
 export function rowChanges(
   name: string,
-  { fields, strictFields }: Declaration,
+  { fields, strictFields, rules }: Declaration,
   { isStrict }: HandlePolicy,
   copy?: (value: unknown) => unknown,
 ): RowChanges {
@@ -41,7 +41,11 @@ export function rowChanges(
   }
   return {
     put(method, given, options) {
-      const rows = converted(given)
+      const rows = converted(
+        rules === null || !Array.isArray(given)
+          ? given
+          : given.map((row, at) => rules.apply(method, row, `row ${at}`)),
+      )
       const own =
         method === 'Upsert' && strictFields !== null
           ? { strictFields, ...optionsOf(options) }
@@ -49,8 +53,9 @@ export function rowChanges(
       // The node needs the required names only to judge a missing value.
       return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
     },
-    update(rows, given, options) {
-      if (!isPlainObject(given)) throw invalidArgument('update() takes an object with the new values')
+    update(rows, input, options) {
+      if (!isPlainObject(input)) throw invalidArgument('update() takes an object with the new values')
+      const given = rules?.apply('Update', input, 'the update') ?? input
       const increments: [string, Amount][] = []
       const values: Row = {}
       for (const field of Object.keys(given)) {

@@ -71,7 +71,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     setFields: [2, NONE],
   },
   collections: {
-    get: [1, CREATE_OPTIONS],
+    get: [1, { ...CREATE_OPTIONS, onUpdate: true, validate: true }],
     list: [0, READ],
     aliases: [0, READ],
     drop: [1, NONE],

@@ -18,6 +18,7 @@ import {
   compositeKey,
   valueInKey,
 } from '../../collections/sharding.ts'
+import { declaredFields } from '../collections.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { OutsideWriteError } from '../transactions/outside-writes.ts'
@@ -237,7 +238,7 @@ class Backfill {
       transport: { env },
       step,
     } = this.#context
-    const { handle, change, conditions, renamed, hasNamedPartitions, shardBy = 'id' } = this.#request
+    const { handle, change, conditions, hasNamedPartitions, shardBy = 'id' } = this.#request
     const keyOf = (row: Row): RowKey =>
       shardBy === 'id' ? (row['id'] as Id) : { id: row['id'], [shardBy]: row[shardBy] }
     const ids = found.map(keyOf)
@@ -256,7 +257,7 @@ class Backfill {
     const changes = await mapRows(env, rows, step.signal, change)
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
-      changes[at] === null ? [] : [withChanges(row, changes[at], renamed, shardBy)],
+      changes[at] === null ? [] : [withChanges(row, changes[at], this.#request)],
     )
     const at = Math.max(
       0,
@@ -289,7 +290,12 @@ function storedKey(row: Row, shardBy: string): Id {
   return compositeKey(row['id'] as Id, row[shardBy] as Id)
 }
 
-function withChanges(stored: Row, changes: unknown, renamed: Request['renamed'], shardBy: string): Row {
+function withChanges(stored: Row, result: unknown, { handle, renamed, shardBy = 'id' }: Request): Row {
+  const { rules } = declaredFields(handle)
+  const changes =
+    rules !== null && isPlainObject(result)
+      ? rules.apply('Update', result, `the row with ID ${String(stored['id'])}`)
+      : result
   if (
     !isPlainObject(changes) ||
     (changes['id'] ?? stored['id']) !== stored['id'] ||

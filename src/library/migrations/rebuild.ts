@@ -18,6 +18,8 @@ import { toWideJson } from '../../base/wide-json.ts'
 import { delay } from '../../client/client-env.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { signalOf } from '../abortable.ts'
+import { splitOptions } from '../declaration.ts'
+import type { FieldRules } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { entryOf } from './function-calls.ts'
@@ -39,6 +41,7 @@ type Request = {
   readonly name: string
   readonly options: CreateOptions
   readonly transform: Transform | undefined
+  readonly rules: FieldRules | null
   readonly settings: RebuildOptions
   readonly token: string
 }
@@ -52,6 +55,7 @@ type Copy = {
   readonly target: Collection
   readonly options: CreateOptions
   readonly transform: Transform | undefined
+  readonly rules: FieldRules | null
   readonly signal: AbortSignal
   readonly report: (rows: number) => void
 }
@@ -83,7 +87,8 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
       transport.env.uniqueId().slice(0, TOKEN_CHARS),
       currentStep(),
     ]
-    const request = { transport, get, name, options, transform, settings, token }
+    const { stored, rules } = splitOptions(options, transport.policy)
+    const request = { transport, get, name, options: stored, rules, transform, settings, token }
     await (step === undefined ? rebuild(request, key) : outsideStep(() => rebuildInStep(request, key, step)))
     return handle
   }
@@ -110,7 +115,7 @@ async function rebuildInStep(request: Request, key: string | undefined, step: Ru
 }
 
 async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<void> {
-  const { transport, get, name, options, transform, settings, token } = request
+  const { transport, get, name, options, transform, rules, settings, token } = request
   const { onProgress, allowLoss } = settings
   const key = digestOf(named ?? toWideJson([options, String(transform)]))
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
@@ -152,6 +157,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       options,
       target: get(staging, options),
       transform,
+      rules,
       signal,
       report,
       lose,
@@ -266,10 +272,14 @@ async function copyRows(copy: Copy): Promise<number> {
 }
 
 async function transformRows(
-  { transport, plan, options, transform, signal, lose }: Copy,
+  { transport, plan, options, transform, rules, signal, lose }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
-  if (transform === undefined) return rows
+  // Stored values are not validated again, because a validator may convert its input.
+  const withRules = (result: Row, stored: Row): Row =>
+    rules?.apply('Insert', result, `the row with ${describeRow(plan, stored)}`, stored) ?? result
+  if (transform === undefined)
+    return rules === null ? rows : rows.map((stored) => ({ ...stored, ...withRules({}, stored) }))
   const results = await mapRows(transport.env, rows, signal, (stored) => {
     const row = { ...stored }
     for (const name of plan.dateFields) if (row[name] !== null) row[name] = new Date(row[name] as string)
@@ -283,7 +293,7 @@ async function transformRows(
   ]
   return rows.map((stored, at) => {
     const [result, id] = [results[at], stored['id'] as string]
-    const row: Row | null = isPlainObject(result) ? { id, ...result } : null
+    const row: Row | null = isPlainObject(result) ? { id, ...withRules(result, stored) } : null
     // An ID may change between a number and its digits, which keeps the IDs distinct.
     if (row === null || (row['id'] !== id && String(row['id']) !== String(id)))
       throw invalidArgument(
