@@ -122,6 +122,27 @@ test('after an edit of a finished backfill, a new one of its field runs inside o
   assert.deepEqual([await values(), await values('tax')], [[501], [1]])
 })
 
+for (const [what, before, edited, price] of [
+  ['is extended', cents, [rounded, surcharge], 501],
+  ['moves to a helper', cents, [viaCents, surcharge], 501],
+  ['is inlined', viaCents, [cents, viaSurcharge], 501],
+  ['is extended, and the next has its old shape', cents, [rounded, bundled], 50_000],
+] as const)
+  for (const call of ['backfill', 'rebuild'])
+    test(`another ${call} follows a finished one that ${what}`, async () => {
+      const { name, deploy, interrupt, values } = await setUp()
+      const run =
+        (...changes: (typeof cents)[]) =>
+        async ({ backfill }: MigrationStep) => {
+          for (const change of changes)
+            await (call === 'backfill' ? backfill(name, change) : collections.rebuild(name, PRICES, change))
+        }
+      await interrupt(run(before))
+      await interrupt(run(...edited))
+      await deploy(run(...edited))
+      assert.deepEqual(await values(), [price])
+    })
+
 test('a rebuild that is put first is refused', async () => {
   const { name, deploy, interrupt, values } = await setUp()
   const rebuilds =

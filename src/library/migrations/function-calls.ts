@@ -17,6 +17,8 @@ type FunctionCall = {
 }
 
 const FINGERPRINTS_MAX = 32
+/** A longer digest would reveal the numbers in the code. */
+const TOKEN_DIGEST_CHARS = 3
 
 /** Claims or appends the entry before its first `await`, so that concurrent calls keep their order. */
 export async function entryOf(
@@ -26,8 +28,11 @@ export async function entryOf(
   const { record, block } = step
   const codeDigest = `${code.length} ${digestOf(code)} `
   const digest = codeDigest + digestOf(options)
-  const fingerprints = [digest, digestOf(shapeOf(code) + options)]
-  const identity = { block, digest, fingerprints }
+  const shape = shapeOf(code)
+  const fingerprints = [digest, digestOf(shape.join() + options)]
+  const tokens = shape.map((token) => digestOf(token).slice(0, TOKEN_DIGEST_CHARS))
+  const identity = { block, digest, fingerprints, tokens }
+  const extendsShape = (one: Entry): boolean => (one.tokens ?? []).every((token) => tokens.includes(token))
   const peers = record.entries.filter(
     (one) => one.call === call && one.name === name && one.number !== undefined,
   )
@@ -44,13 +49,19 @@ export async function entryOf(
   if (fingerprints.some(belongsToOther)) throw changedStep(step, call, name)
   const number = 1 + Math.max(0, ...peers.map((one) => one.number ?? 0))
   const claimed = entry ?? record.append({ call, name, number, target: null, ...identity })
-  record.claimants.set(claimed, fingerprints)
+  // A function that extends its entry's shape is an edit, so a later call with the old shape is no evidence.
+  const inherited = extendsShape(claimed) ? (claimed.fingerprints ?? []).filter(isShape) : []
+  record.claimants.set(claimed, [...fingerprints, ...inherited])
   if (entry === undefined || !hasProgress(entry)) {
-    // If an unknown function has claimed a finished entry, this call may be an edit of that entry's function.
+    // If an unknown function has claimed a finished entry, a later call that extends the entry's shape is its edit.
     for (const one of applied) {
       const isReplaced =
         one.isDone && record.claimants.get(one)?.every((own) => !one.fingerprints?.includes(own))
-      if (isReplaced && (differsFrom === undefined || (await differsFrom(one, false)) === false))
+      if (
+        isReplaced &&
+        extendsShape(one) &&
+        (differsFrom === undefined || (await differsFrom(one, false)) === false)
+      )
         throw changedStep(step, call, name)
     }
     return Object.assign(claimed, identity)
@@ -63,12 +74,18 @@ export async function entryOf(
     ? entry
     : Object.assign(entry, {
         digest,
+        tokens,
         fingerprints: [...new Set([...(entry.fingerprints ?? []), ...fingerprints])].slice(-FINGERPRINTS_MAX),
       })
 }
 
+/** The other kind of fingerprint is the digest of the exact code, which has several words. */
+function isShape(fingerprint: string): boolean {
+  return !fingerprint.includes(' ')
+}
+
 /** The property names, numbers and arithmetic operators of the code, which a minifier keeps. */
-function shapeOf(code: string): string {
+function shapeOf(code: string): string[] {
   const tokens =
     code
       .replaceAll(/\/\/.*|\/\*[^]*?\*\//g, '')
@@ -77,9 +94,7 @@ function shapeOf(code: string): string {
     ...new Set(
       tokens.map((token) => (/^\d/.test(token) ? String(Number(token.replaceAll('_', ''))) : token)),
     ),
-  ]
-    .sort()
-    .join()
+  ].sort()
 }
 
 /** How often `source` contains the code of the entry's function. The journal does not store code, which may hold secrets. */

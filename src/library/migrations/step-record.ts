@@ -32,6 +32,8 @@ export type Entry = {
   number?: number
   /** The digest and the shape of each version of the function that has run. */
   fingerprints?: readonly string[]
+  /** A short digest of each token in the shape of the latest such version. */
+  tokens?: readonly string[]
   /** A row that the backfill has passed, and the fields that its function returned for it. */
   sample?: { readonly key: RowKey; readonly fields: readonly string[] } | undefined
   /** Newer rows may be in the new format, so the backfill must not continue. */
