@@ -123,6 +123,8 @@ test('a read that is cancelled through any node stops with its hedged attempt, a
     for (const [at, read] of [
       () => orders.query(OPEN),
       () => orders.aggregate({ sum: ['total'] }),
+      () => orders.get([1]),
+      () => db.transaction((tx) => tx.collection(orders).get([1])),
       () => db.transaction((tx) => tx.collection(orders).query(OPEN)),
       () => db.transaction((tx) => tx.collection(orders).query(OPEN), { readOnly: true }),
     ].entries()) {

@@ -6,6 +6,7 @@ import { inspect } from 'node:util'
 import type { Collection, ConnectOptions, Database } from '../../../src/api/api.ts'
 import { DECLINED } from '../../../src/server/collections/view-messages.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
+import { queryRequest } from '../../workloads/row-messages.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 type Rig = ConnectScenario & {
@@ -261,6 +262,20 @@ scenario(
       'ok 4',
     ])
     assert.equal(scans.length, 3)
+  },
+)
+
+scenario(
+  'max-read-time ends a Milvus read with a permanent error',
+  { node: { maxReadTimeMs: 1_000 } },
+  async ({ cluster, scans, outcome }) => {
+    const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
+    const request = { ...queryRequest('rows', null), expr: SLOW.filter, output_fields: ['n'] }
+    const reply = milvus.call('Query', request, () => undefined)
+    assert.deepEqual([await outcome(reply), scans.map(({ signal }) => signal?.aborted)], ['ok 1', [true]])
+    const { status } = (await reply) as { status: { reason: string; retriable: boolean } }
+    assert.match(status.reason, /max-read-time of 1000 ms/)
+    assert.equal(status.retriable, false)
   },
 )
 

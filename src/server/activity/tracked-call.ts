@@ -125,10 +125,9 @@ export class TrackedCall {
     else if (reply.kind === 'count') this.rowsReturned += 1
   }
 
-  /** A signal that also aborts on `cancel`. A lookup by key takes one step, so it does not pay for one. */
+  /** A signal that also aborts on `cancel`. */
   signalFor(signal: AbortSignal | undefined): AbortSignal | undefined {
     if (!this.isRead || this.id === 0 || signal?.aborted === true) return signal
-    if (this.operation === 'get' && this.#controller === undefined) return signal
     this.#controller ??= new AbortController()
     if (signal !== this.#linked) {
       this.unlink()

@@ -160,6 +160,14 @@ test('a remote read stops when its client cancels it or its gateway disconnects'
   assert.deepEqual(aborted(), [true, true])
 })
 
+test('clients with the same number on different gateways take separate turns', async () => {
+  const { scheduler, nodes } = createWorld([null, null, { reaches: NEXT, laterMs: 0 }])
+  for (const { reader } of nodes)
+    for (const client of [1, 1, 2])
+      await driveUntilSettled(scheduler, () => reader.ask(SHARD, { ...COUNT, client }, true))
+  assert.equal(nodes[2]?.clients.size, 6)
+})
+
 /** `reaches` is the view's initial sequence. The view catches up `laterMs` after the start. */
 type Here = {
   readonly reaches: number
@@ -191,6 +199,7 @@ function createNode(
   let isLoaded = true
   let isConnected = true
   const signals: AbortSignal[] = []
+  const clients = new Set<unknown>()
   let feed = here === null ? null : (feedOf(clock, here) as ShardFeed)
   const transport: Pick<Transport, 'handle' | 'request' | 'isConnected'> = {
     isConnected: () => isConnected,
@@ -212,8 +221,9 @@ function createNode(
     supportsCancellation: () => true,
     collectionNameOf: () => 'notes',
     views: {
-      ask: async (_shard: unknown, _request: unknown, _since: unknown, signal: AbortSignal) => {
+      ask: async (_shard: unknown, request: ViewRequest, _since: unknown, signal: AbortSignal) => {
         signals.push(signal)
+        clients.add(request.client)
         if (here?.searchMs !== undefined) await sleep(clock, here.searchMs)
         if (here?.fails !== undefined) throw new Error(here.fails)
         return { kind: 'count', count: number, ...(here?.plan && { plan: here.plan }) }
@@ -233,6 +243,7 @@ function createNode(
     log,
     clock,
     signals,
+    clients,
     disconnect: () => {
       isConnected = false
     },
