@@ -29,6 +29,10 @@ const OPTIONS = {
   schema: { a: 'integer?', b: 'integer?', c: 'integer' },
   indexes: ['a', ['b', 'c']],
 } as const
+/** Some tables start with these fields, so that the modelled ones lie beyond the 64th. */
+const PADDING = Object.fromEntries(
+  Array.from({ length: 64 }, (_, at) => [`padding${at}`, 'boolean?' as const]),
+)
 const EMPTY: FieldTable = {
   fields: [{ nulls: 'accepted' }, { nulls: 'accepted' }, { nulls: 'refused' }],
   rows: {},
@@ -46,6 +50,7 @@ export class FieldRounds {
   #state = EMPTY
   readonly #history: Call<FieldStep, unknown>[] = []
   #time = 0
+  #tables = 0
   #rounds = 0
 
   constructor(random: SimRandom, prefix: string) {
@@ -58,7 +63,8 @@ export class FieldRounds {
     this.#deployments = [NAMES]
     this.#state = EMPTY
     this.#rounds = 0
-    await collections.create(this.#name, OPTIONS)
+    const schema = { ...(this.#tables++ % 3 === 1 && PADDING), ...OPTIONS.schema }
+    await collections.create(this.#name, { ...OPTIONS, schema })
   }
 
   /** Returns the number of steps checked. If a call rejects, it may still apply, so no further round can follow. */
@@ -193,7 +199,13 @@ export class FieldRounds {
 }
 
 function cellsOf(row: Row, names: readonly string[]): Cells {
-  assert.deepEqual(Object.keys(row).sort(), [...names, 'id'].sort(), 'a row has other fields than its handle')
+  assert.deepEqual(
+    Object.keys(row)
+      .filter((name) => !(name in PADDING))
+      .sort(),
+    [...names, 'id'].sort(),
+    'a row has other fields than its handle',
+  )
   return Object.fromEntries(names.map((name, at) => [at, row[name] as Cell]))
 }
 

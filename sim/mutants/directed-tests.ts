@@ -288,6 +288,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'transactions-counted-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-equality-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-range-unwatched': { file: PROGRAMS, title: 'a filter watches' },
+  'fields-wide-before-upgrade': { file: 'sim/regressions/library/wide-tables.test.ts', title: 'version 7' },
   'claim-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },
