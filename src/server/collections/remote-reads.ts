@@ -99,7 +99,7 @@ export class RemoteReads {
     const { signal } = controller
     const read = { shard: body.byteString(), next: body.varint(), request: readRequest(body), signal }
     // Each gateway numbers its own clients.
-    read.request.client = `${from} ${read.request.client ?? ''}`
+    if (read.request.client !== undefined) read.request.client = `${from} ${read.request.client}`
     // Ids start at 1, so no cancellation names a read that came without one.
     const name = `${from} ${body.remaining > 0 ? body.varint() : 0}`
     const needsWarmView = body.remaining > 0 && body.varint() === 1
