@@ -57,3 +57,19 @@ export function renderRounds(
     ? medians
     : `${medians}\n${table(['Ratio (range)', 'Total CPU time', 'Rate', 'p99'], rows)}`
 }
+
+const WARM_UP_TURNS = 6
+
+/**
+ * Warms the stores up in turns. V8 discards the optimized code of a process that idles for about 30 s, so a store that waited for
+ * the whole warm-up of the others would be measured cold.
+ */
+export async function warmUpInTurns<Store>(
+  stores: readonly Store[],
+  total: number,
+  run: (store: Store, count: number, turn: number) => Promise<unknown>,
+): Promise<void> {
+  console.error('warming up')
+  for (let turn = 0; turn < WARM_UP_TURNS; turn++)
+    for (const store of stores) await run(store, total / WARM_UP_TURNS, turn)
+}

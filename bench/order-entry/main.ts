@@ -14,7 +14,7 @@ import { createSimRandom } from '../../sim/world/random.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { type Figures, RATE, renderRounds, roundFigures } from '../round-ratios.ts'
+import { type Figures, RATE, renderRounds, roundFigures, warmUpInTurns } from '../round-ratios.ts'
 import { checkConsistency } from './consistency.ts'
 import { renderCounts } from './counts.ts'
 import { holdfastStore, postgresStore, type Store } from './stores.ts'
@@ -130,10 +130,12 @@ try {
   for (const name of values.stores.split(',')) {
     const store = await start(name)
     committed.set(store, [])
-    console.error(`loading and warming up ${store.name}`)
+    console.error(`loading ${store.name}`)
     for (const table of TABLE_NAMES) await store.load(table, initial[table])
-    await measure(store, WARM_UP_CALLERS, 'warm-up', (_, ended) => ended >= warmUp)
   }
+  await warmUpInTurns([...committed.keys()], warmUp, (store, count, turn) =>
+    measure(store, WARM_UP_CALLERS, `warm-up ${turn}`, (_, ended) => ended >= count),
+  )
   for (const callers of callerCounts) await compare([...committed.keys()], callers)
   for (const [store, kinds] of committed) {
     if (values.counts && store.pool === undefined)

@@ -16,7 +16,7 @@ import { ConnectionPool } from '../application/connection-pool.ts'
 import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
 import { startTaskProcess, type TaskProcess } from '../application/task-process.ts'
 import { cpuMicroseconds } from '../process-usage.ts'
-import { type Figures, RATE, renderRounds, roundFigures } from '../round-ratios.ts'
+import { type Figures, RATE, renderRounds, roundFigures, warmUpInTurns } from '../round-ratios.ts'
 import type { Done, Setup, Task } from './application-process.ts'
 import { loadHoldfast, NODE_VARIABLES } from './holdfast-store.ts'
 import { loadPostgres } from './postgres-store.ts'
@@ -95,11 +95,12 @@ async function measure({ server, processes, ledgers }: Store, task: Task): Promi
 const stores: Store[] = []
 let poolSize = shape.callers
 for (const name of values.stores.split(',')) {
-  console.error(`loading and warming up ${name}`)
-  const store = await start(name)
-  stores.push(store)
-  await measure(store, { requests: warmUp / PROCESSES, poolSize })
-  if (name === 'postgres')
+  console.error(`loading ${name}`)
+  stores.push(await start(name))
+}
+await warmUpInTurns(stores, warmUp / PROCESSES, (store, requests) => measure(store, { requests, poolSize }))
+for (const store of stores) {
+  if (store.name === 'postgres')
     poolSize = await new ConnectionPool(poolSize).tune(shape.callers, async (size) =>
       Number((await measure(store, { ms: TRIAL_MS, poolSize: size }))[RATE]),
     )

@@ -11,6 +11,7 @@ import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { untilIdle } from '../application/servers.ts'
 import { choose } from '../choose.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { warmUpInTurns } from '../round-ratios.ts'
 import { targetTable } from '../targets.ts'
 import { countCalls, renderTally, sampleThreads, totalOf } from '../thread-profiles.ts'
 import {
@@ -70,22 +71,27 @@ const subjects: Subject[] = []
 const measurements: Measurement[] = []
 
 async function prepare(name: SubjectName, label: string, root: string, results: Cells): Promise<void> {
-  console.error(`${label}: loading and warming up`)
+  console.error(`${label}: loading`)
   const subject = await startSubject(name, root, values.quick ? CALLERS : 4 * CALLERS)
   subjects.push(subject)
-  let isWarm = false
+
   for (const load of loads.filter((each) => subject.calls.includes(LOADS[each].call))) {
-    // A turn warms up all four calls.
-    await subject.run({ ...taskOf(load), calls: isWarm ? warmUpCalls / 50 : warmUpCalls })
-    isWarm ||= LOADS[load].call === 'turn'
     const cell: Cell = { perSecond: [], cpuUs: [] }
-    if (name === 'postgres' && taskOf(load).callers > 1) {
-      await settle(2_000)
-      cell.poolSize = (await subject.run({ ...taskOf(load), ms: SHORT_MS, tunesPool: true })).poolSize
-    }
+
     results[`${name}/${load}`] = cell
     measurements.push({ label: `${label}-${load}`, subject, load, cell })
   }
+}
+
+async function warmUp(): Promise<void> {
+  await warmUpInTurns(subjects, warmUpCalls, async (subject, calls) => {
+    let isWarm = false
+    for (const { load } of measurements.filter((one) => one.subject === subject)) {
+      // A turn warms up all four calls.
+      await subject.run({ ...taskOf(load), calls: Math.ceil(isWarm ? calls / 50 : calls) })
+      isWarm ||= LOADS[load].call === 'turn'
+    }
+  })
 }
 
 /** The CPU time of a write includes the background work that follows it. */
@@ -121,7 +127,11 @@ try {
     if (values.before !== undefined && HANDLES.includes(name))
       await prepare(name, `${name}-before`, checkoutOf(values.before), before)
   }
+  await warmUp()
   await settle(2_000)
+  for (const { label, subject, load, cell } of measurements)
+    if (label.startsWith('postgres') && taskOf(load).callers > 1)
+      cell.poolSize = (await subject.run({ ...taskOf(load), ms: SHORT_MS, tunesPool: true })).poolSize
   for (let round = 1; round <= rounds; round++) {
     console.error(`round ${round}`)
     for (const load of loads)
