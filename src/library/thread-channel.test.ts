@@ -33,7 +33,7 @@ test('encoded and cloned messages keep their order while the ring fills and wrap
   const random = createSimRandom('thread-channel')
   const sent: object[] = []
   for (let id = 0; id < 5_000; id++) {
-    const length = Math.floor(random.next() ** 8 * 40_000)
+    const length = Math.floor(random.next() ** 32 * 320_000)
     const values = ['é'.repeat(length), new Uint8Array(length).fill(id), `値${id}`, new Map([[id, id]])]
     const message = { id, value: values[Math.floor(random.next() * 3.1)] }
     sent.push(message)

@@ -19,8 +19,9 @@ import { Decoder, decodeValue, Encoder, encodeValue } from '../api/wire/value-co
 const [WRITTEN, READ, IS_WAKING] = [0, 1, 2]
 const STATE_BYTES = 16
 /** Frames start below this offset. The last one extends beyond it, so no frame wraps around. */
-const RING_BYTES = 256 * 1024
-const FRAME_BYTES_MAX = 32 * 1024
+const RING_BYTES = 512 * 1024
+/** Enough for a batch of reads that return a page of rows each. */
+const FRAME_BYTES_MAX = 256 * 1024
 const FRAME_HEADER_BYTES = 4
 /** After this many messages the receiver lets its event loop run, as a port does. */
 const TURN_MESSAGES_MAX = 1_000
