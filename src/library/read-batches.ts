@@ -23,12 +23,14 @@ type Waiting = {
 }
 
 const READ_BYTES_MAX = 16 * 1024
-/** Two batches then overlap under load, so that the caller, the node and the views work at the same time. */
-const READS_MAX = BATCHED_READS_MAX / 2
-const HOLD_MS_MAX = 2
+
+const HOLD_MS = { min: 2, max: 25 }
+/** The weight of the latest round trip in their moving average. */
+const ROUND_TRIP_WEIGHT = 1 / 8
 const BACKOFFS_MAX = 1_024
-/** Any other call is sent after the earlier reads of its handle. */
-const UNORDERED: ReadonlySet<string> = new Set(['transact', 'transactGroup', 'command', 'unorderedCommand'])
+const COMMITS: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
+/** Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate. */
+const UNORDERED: ReadonlySet<string> = new Set([...COMMITS, 'search', 'command', 'unorderedCommand'])
 
 export class ReadBatches {
   /** The previews that wait for a batch, or are in one. */
@@ -44,6 +46,9 @@ export class ReadBatches {
   #isClosing = false
   #unanswered = 0
   #hold: Timer | null = null
+  #leastRoundTripMs = Number.POSITIVE_INFINITY
+  /** The average excess of a round trip over the least one. It is near zero unless the node or this process is saturated. */
+  #queueingMs = 0
 
   /** `transport` leads to `node`. */
   constructor(transport: Transport, node: Transport) {
@@ -56,14 +61,16 @@ export class ReadBatches {
     if (this.#isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const read = this.#copyIfShort(call)
     if (read === null) {
-      if (!UNORDERED.has(call[0])) this.#flush()
-      return this.#send(...call)
+      if (!UNORDERED.has(call[0]) && this.#waiting.some((one) => one.read[0] !== 'preview')) this.#flush()
+      const result = this.#send(...call)
+      if (this.#queueingMs > HOLD_MS.min && COMMITS.has(call[0])) this.#holdUntil(result)
+      return result
     }
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
       const count = this.#waiting.push({ read, resolve, reject })
       if (count === 1) afterTick(this.#flushOrHold)
-      else if (count === READS_MAX) this.#flush()
+      else if (count === BATCHED_READS_MAX) this.#flush()
     })
   }
 
@@ -91,16 +98,39 @@ export class ReadBatches {
     return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
   }
 
-  /** Reads wait briefly for the reply to earlier ones, so that callers who are out of step share batches too. */
+  /**
+   * Reads wait for the replies to earlier calls, so that callers who are out of step share batches too. A call costs more CPU time
+   * than a read in it, so they wait longer under load, when they would only queue on the node.
+   */
   readonly #flushOrHold = (): void => {
     if (this.#unanswered === 0) this.#flush()
     else if (this.#waiting.length > 0)
-      this.#hold ??= this.#transport.env.clock.setTimer(HOLD_MS_MAX, () => this.#flush())
+      this.#hold ??= this.#transport.env.clock.setTimer(
+        Math.ceil(Math.min(HOLD_MS.max, Math.max(HOLD_MS.min, 2 * this.#queueingMs))),
+        () => this.#flush(),
+      )
   }
 
-  readonly #onReply = (): void => {
-    this.#unanswered -= 1
-    if (this.#waiting.length > 0) afterTick(() => this.#flush())
+  #holdUntil(reply: Promise<unknown>, batchSize = 0): void {
+    const { clock } = this.#transport.env
+    const sentMs = clock.monotonicMs()
+    const onReply = (): void => {
+      if (batchSize > 0) this.#observe(clock.monotonicMs() - sentMs, batchSize)
+      this.#unanswered -= 1
+      if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
+    }
+    this.#unanswered += 1
+    reply.then(onReply, onReply)
+  }
+
+  /** A single read may be a long scan, so only a batch can raise the average. */
+  #observe(roundTripMs: number, batchSize: number): void {
+    this.#leastRoundTripMs = Math.min(this.#leastRoundTripMs, roundTripMs)
+    const excessMs = Math.min(
+      roundTripMs - this.#leastRoundTripMs,
+      batchSize > 1 ? HOLD_MS.max : this.#queueingMs,
+    )
+    this.#queueingMs += ROUND_TRIP_WEIGHT * (excessMs - this.#queueingMs)
   }
 
   #flush(): void {
@@ -109,10 +139,9 @@ export class ReadBatches {
     this.#waiting = []
     this.#hold?.cancel()
     this.#hold = null
-    this.#unanswered += 1
     if (batch.length === 1) {
       const result = this.#send(...(batch[0] as Waiting).read)
-      result.then(this.#onReply, this.#onReply)
+      this.#holdUntil(result, 1)
       return this.#settle(batch, [result])
     }
     const sent = this.#transport
@@ -137,7 +166,7 @@ export class ReadBatches {
         },
       )
     this.#inFlight.add(sent)
-    void sent.then(this.#onReply)
+    this.#holdUntil(sent, batch.length)
   }
 
   #settle(batch: readonly Waiting[], results: readonly unknown[]): void {

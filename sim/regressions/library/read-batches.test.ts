@@ -196,3 +196,26 @@ scenario('a view with an outdated table executes no statement', async ({ db }, {
   await table.createIndex('text', { unique: true })
   await assert.rejects(table.insert([{ id: 2, text: 'a' }]), { code: 'uniqueViolation' })
 })
+
+scenario(
+  'reads that are out of step share a batch only while the node is slow',
+  async ({ db, batch, wait }, { mock }) => {
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
+    const { nextSequence } = ShardReader.prototype
+    let delayMs = 0
+    mock.method(ShardReader.prototype, 'nextSequence', async function (this: ShardReader, shard: string) {
+      if (delayMs > 0) await wait(delayMs)
+      return nextSequence.call(this, shard)
+    })
+    const sentAfter = async (earlierDelayMs: number, names: readonly string[]): Promise<string[]> => {
+      delayMs = earlierDelayMs
+      for (let round = 0; round < 40; round++) await Promise.all(names.map((name) => read(db, name)))
+      delayMs = 100
+      return (await batch(() => [0, 15, 30].map((ms) => wait(ms).then(() => read(db, 'a'))))).sent
+    }
+    assert.deepEqual(await sentAfter(0, ['a']), ['get', 'get', 'get'])
+    assert.deepEqual(await sentAfter(100, ['a']), ['get', 'get', 'get'], 'a long read is no sign of load')
+    assert.deepEqual(await sentAfter(100, ['a', 'b']), ['get', 'readBatch'])
+    assert.deepEqual(await sentAfter(0, ['a']), ['get', 'get', 'get'])
+  },
+)
