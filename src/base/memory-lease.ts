@@ -40,7 +40,7 @@ export const COPY_COSTS = {
 
 /** The parts of a lease that hold its request: the bytes, the objects of a parsed body, and the decoded values. */
 export const REQUEST_PARTS = ['request', 'parsed', 'values'] as const
-const UNLEASED_VALUES_MAX = 8_192
+export const UNLEASED_VALUES_MAX = 8_192
 const VALUE_BYTES = 160
 
 export interface MemoryLease {

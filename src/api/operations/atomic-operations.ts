@@ -83,7 +83,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
           position,
           ...parsed,
         }
-        const result = collections.commit(commit, bytes)
+        const result = collections.commit(commit, () => bytes)
         return joined === null ? result : result.then(joined.divide)
       }
       // Nothing before this line may await, or a later command would take the position.

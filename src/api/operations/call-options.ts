@@ -12,6 +12,8 @@ export type CallOptions = {
   readonly signal: AbortSignal | undefined
   /** The working memory of the call, which the transport releases. */
   readonly lease?: MemoryLease | undefined
+  /** The size of the encoded arguments of a remote call. It saves traversing them for an estimate. */
+  readonly bytes?: number | undefined
 }
 
 export type AuthenticatedCall = CallOptions & { readonly principal: Principal; readonly origin: Origin }

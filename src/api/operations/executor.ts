@@ -2,6 +2,7 @@
 
 import type { Origin, Principal } from '../../auth/access.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { UNLEASED_VALUES_MAX } from '../../base/memory-lease.ts'
 import { PermissionDenied } from '../../collections/request/request-error.ts'
 import { isError } from '../../kv/reply.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
@@ -63,6 +64,7 @@ class Context implements OperationContext {
   readonly requestId: CallOptions['requestId']
   readonly signal: AbortSignal | undefined
   readonly lease: CallOptions['lease']
+  readonly bytes: number | undefined
   readonly keys: KeySession
   readonly #node: RunningNode
   readonly #admit: RequestWindow
@@ -83,6 +85,7 @@ class Context implements OperationContext {
     this.requestId = options.requestId
     this.signal = options.signal
     this.lease = options.lease
+    this.bytes = options.bytes
     this.keys = caller.keys
     this.#node = caller.node
     this.#admit = admit
@@ -112,7 +115,8 @@ class Context implements OperationContext {
       this,
       this.#admit,
       this.#methods,
-      countValues(this.#args),
+      // Each value takes at least one byte.
+      (this.bytes ?? Number.POSITIVE_INFINITY) <= UNLEASED_VALUES_MAX ? 0 : countValues(this.#args),
     )
   }
 }

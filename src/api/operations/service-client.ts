@@ -43,6 +43,7 @@ export class ServiceClient {
   readonly #service: CallDispatcher
   readonly #context: AuthenticatedContext
   readonly #database: string
+  readonly #bytes: number | undefined
   readonly #admit: RequestWindow
   readonly #methods: readonly string[]
 
@@ -52,7 +53,7 @@ export class ServiceClient {
    */
   constructor(
     service: CallDispatcher,
-    { principal, origin, database, requestId: tag, signal, lease }: AuthenticatedCall,
+    { principal, origin, database, requestId: tag, signal, lease, bytes }: AuthenticatedCall,
     admit: RequestWindow,
     methods: readonly string[],
     valueCount = 0,
@@ -61,6 +62,7 @@ export class ServiceClient {
     this.#service = service
     this.#context = { principal, origin, signal, requestId, lease, valueCount }
     this.#database = database
+    this.#bytes = bytes
     this.#admit = admit
     this.#methods = methods
   }
@@ -100,7 +102,7 @@ export class ServiceClient {
     input: unknown,
   ): Promise<BriefResult[] | null> {
     return this.#admit(
-      sizeOf(input),
+      this.#bytes ?? sizeOf(input),
       () => this.#service.readBriefly(work, this.#context),
       undefined,
       'readBatch',
@@ -122,13 +124,13 @@ export class ServiceClient {
     return this.run('DescribeCollection', name, describedCollection)
   }
 
-  commit(request: CommitRequest, bytes: number): Promise<CommitResult> {
+  commit(request: CommitRequest, estimateBytes: () => number): Promise<CommitResult> {
     const { position, hasFilter = false } = request
     // A closed connection must not cancel the commit: the writes behind it would still execute, and overtake its retry.
     const context = position === undefined ? this.#context : { ...this.#context, signal: undefined }
     const execute = (): Promise<CommitResult> => this.#service.commit(request, context)
     const run = (): Promise<CommitResult> => retryWhileLoading(execute, hasFilter)
-    if (position === undefined) return this.#admit(bytes, run)
+    if (position === undefined) return this.#admit(this.#bytes ?? estimateBytes(), run)
     // Bypass the window: later commits could fill it while they wait for this one. A filter must see the rows of earlier commits.
     return hasFilter ? position.earlierEnded.then(run) : run()
   }

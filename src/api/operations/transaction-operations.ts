@@ -63,7 +63,9 @@ export function transactionOperations(context: OperationContext): TransactionOpe
       const rows = requestsOf(caller, statements, 0, priority === undefined)
       const mode = { kind: 'transaction', isAborted: Boolean(transaction.isAborted), priority } as const
       const commit = { rows, hasFilter: true, tag: context.requestId, mode, ...keys }
-      return withKeyReservations(context, commit, () => caller.commit(commit, sizeOf([commands, statements])))
+      return withKeyReservations(context, commit, () =>
+        caller.commit(commit, () => sizeOf([commands, statements])),
+      )
     },
     transactGroup: (members) => transactGroup(context, caller, members),
   }
@@ -104,7 +106,7 @@ async function transactGroup(
       tag: context.requestId,
       mode: { kind: 'transactionGroup', members, listMembers, meetsReservation },
     },
-    sizeOf(given),
+    () => sizeOf(given),
   )
 }
 

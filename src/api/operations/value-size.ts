@@ -19,10 +19,16 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
   let bytes = VALUE_BYTES
   ancestors.push(value)
   if (Array.isArray(value))
-    for (const item of value) bytes += typeof item === 'number' ? VALUE_BYTES : sizeOf(item, ancestors)
-  else for (const name in value) bytes += sizeOf(value[name as keyof object], ancestors)
+    for (let at = 0; at < value.length; at++) bytes += sizeOfItem(value[at], ancestors)
+  else for (const name in value) bytes += sizeOfItem(value[name as keyof object], ancestors)
   ancestors.pop()
   return bytes
+}
+
+/** V8 inlines this function, but not a recursive call. */
+function sizeOfItem(item: unknown, ancestors: object[]): number {
+  if (typeof item === 'object') return sizeOf(item, ancestors)
+  return typeof item === 'string' ? VALUE_BYTES + item.length : VALUE_BYTES
 }
 
 /** The number of values that become objects when a call executes. */
@@ -30,8 +36,7 @@ export function countValues(value: unknown, ancestors: object[] = []): number {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return 1
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return 1
   // `value[0]` makes V8 deoptimize this function for each new array of integers.
-  if (Array.isArray(value) && typeof Reflect.get(value, 0) === 'number' && value.length <= VECTOR_LENGTH_MAX)
-    return 1
+  if (Array.isArray(value) && typeof value.at(0) === 'number' && value.length <= VECTOR_LENGTH_MAX) return 1
   let count = Array.isArray(value) ? ARRAY_WEIGHT : 1
   ancestors.push(value)
   if (Array.isArray(value))

@@ -51,9 +51,11 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
     return async ({ operation, chunks, requestId, database }, signal, { lease, refusal }) => {
       try {
         if (refusal !== null) throw refusal
+        const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0)
         let result: unknown
         if (Object.hasOwn(OPERATIONS, operation))
-          result = await execute(operation as keyof Operations, decodeArguments(chunks), {
+          result = await execute(operation as keyof Operations, decodeArguments(chunks, bytes), {
+            bytes,
             database,
             requestId,
             signal,
@@ -73,8 +75,7 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
   }
 }
 
-function decodeArguments(chunks: readonly ByteString[]): readonly unknown[] {
-  const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0)
+function decodeArguments(chunks: readonly ByteString[], length: number): readonly unknown[] {
   if (length > CALL_BYTES_MAX) throw invalidArgument(`a call has at most ${CALL_BYTES_MAX} bytes; split it`)
   const bytes = Buffer.allocUnsafe(length)
   let at = 0

@@ -403,8 +403,12 @@ export class Decoder {
   }
 
   #array(depth: number): unknown[] {
+    const length = this.#count()
+    // Most arrays are this short, and the first `push` allocates 17 elements.
+    if (length === 1) return [this.value(depth)]
+    if (length === 2) return [this.value(depth), this.value(depth)]
     const items: unknown[] = []
-    for (let left = this.#count(); left > 0; left--) items.push(this.value(depth))
+    for (let left = length; left > 0; left--) items.push(this.value(depth))
     return items
   }
 

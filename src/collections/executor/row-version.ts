@@ -120,6 +120,7 @@ export function blockOfCells(table: Table, rows: readonly RowVersion[], fields: 
 }
 
 function cellsOfVersions(rows: readonly RowVersion[], field: Field): Cell[] {
+  if (rows.length === 1) return [(rows[0] as RowVersion).cell(field)]
   const cells: Cell[] = []
   for (const row of rows) cells.push(row.cell(field))
   return cells

@@ -119,6 +119,14 @@ export function* rowsWithValues(
   fields: readonly Field[],
 ): Task<RowVersion[]> {
   const { table } = store
+  if (
+    fields.length === 1 &&
+    fields[0]?.id === table.key.id &&
+    table.isLoaded &&
+    !table.hasDroppedPartitions &&
+    rows.length <= PROBE_ROWS.single
+  )
+    return yield* store.get([...new Set(rows.map((row) => row.keyIn(table)))], [table.key.id], false)
   const wanted = rows.filter((row) => fields.every((field) => row.cell(field) !== null))
   const size = fields.length === 1 ? PROBE_ROWS.single : PROBE_ROWS.compound
   const found: RowVersion[] = []

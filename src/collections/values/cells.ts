@@ -55,6 +55,7 @@ export function cellsIn(
   from = 0,
   to: number = values.length,
 ): Cell[] {
+  if (to - from === 1) return [cellAt(field, values, from)]
   const cells: Cell[] = []
   for (let row = from; row < to; row++) cells.push(cellAt(field, values, row))
   return cells
