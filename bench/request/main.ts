@@ -127,6 +127,8 @@ try {
     if (values.before !== undefined && HANDLES.includes(name))
       await prepare(name, `${name}-before`, checkoutOf(values.before), before)
   }
+  // The vector indexes are built first, because a subject that waited for them would lose its optimized code.
+  await settle(2_000)
   await warmUp()
   await settle(2_000)
   for (const { label, subject, load, cell } of measurements)
