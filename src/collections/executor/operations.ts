@@ -139,9 +139,12 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const shared =
     members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
+  // Each row keeps a copy of this array, which would overallocate if it had to grow.
+  const padded = shared.slice()
+  for (const { field } of increments) padded.length = Math.max(padded.length, slotOfField(field) + 1)
   const rows: RowVersion[] = []
   for (const row of stored) {
-    const own = isUniform ? shared : changesTo(table, row, shared, increments, rows.length)
+    const own = isUniform ? shared : changesTo(table, row, padded, increments, rows.length)
     if (rows.push(row.changed(own, partitionFor(table, row, operation))) % STEP_ROWS === 0) yield
   }
   draft.write(
