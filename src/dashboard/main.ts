@@ -1,7 +1,7 @@
 /** Entry point of the dashboard in the browser: the page frame, and the notice shown while the node is unreachable. */
 import { type ComponentChildren, h, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import { activityCard } from './activity-card.ts'
+import { activityCards } from './activity-card.ts'
 import { balancingCard } from './balancing-card.ts'
 import { groupsCard, movesCard, nodesCard } from './cluster-cards.ts'
 import {
@@ -26,11 +26,11 @@ const SECTIONS = [
   'Balancing',
   'Queues',
   'Collections',
-  'Activity',
   'Snapshots',
   'Backups',
+  'Activity',
 ]
-const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Activity', 'Snapshots', 'Backups']
+const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Snapshots', 'Backups', 'Activity']
 
 function App(): ComponentChildren {
   const [isPaused, setPaused] = useState(false)
@@ -66,9 +66,9 @@ function App(): ComponentChildren {
           summary(state),
           alertList(state),
           cards(state, plots(history, theme, state.isEmbedded)),
-          activityCard(state),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
           backupsCard(state),
+          activityCards(state),
         ),
   ]
 }

@@ -21,6 +21,7 @@ test('the dashboard', { timeout: 480_000 }, async (t) => {
   const { page, violations } = await openPage(t, cluster.origin, { httpCredentials, colorScheme: 'light' })
   await page.goto(cluster.origin, { waitUntil: 'commit' })
   await t.test('shows nodes, groups, collections and live traffic', () => showsCluster(page))
+  await t.test('shows the costliest queries', () => showsActivity(page))
   await t.test('shows names and descriptions as text', () => showsText(t, page, cluster))
   await t.test('shows replica moves', () => showsReplicaMoves(page))
   await t.test('works by keyboard, in both themes and on a narrow screen', () => worksByKeyboard(page))
@@ -59,9 +60,17 @@ async function showsCluster(page: Page): Promise<void> {
   }
   await shows(page.locator('#lag .legend div'), /^Replication\d/)
   assert.equal(await page.locator('canvas').count(), 3)
-  // Wait for the plots to fill before taking the screenshot for the README.
+  // Wait for the plots to fill before taking the screenshot.
   if (SCREENSHOTS !== undefined) await sleep(32_000)
   await screenshot(page, 'dashboard', '#snapshots')
+}
+
+async function showsActivity(page: Page): Promise<void> {
+  await shows(rowOf(page, 'Activity', 'orders'), /query.*status == \?.*shop@.*status, total$/)
+  await shows(rowOf(page, 'Load by bucket', 'visits'), /\d m?s$/)
+  for (const title of ['Load by bucket', 'Running calls']) await shows(page.getByRole('heading'), title)
+  await shows(page.locator('#activity th'), 'Slowest client')
+  await screenshot(page, 'activity')
 }
 
 async function showsText(t: TestContext, page: Page, { milvus, nodes, store }: LoadedCluster): Promise<void> {
@@ -144,7 +153,8 @@ type PageGlobals = { readonly document: { readonly body: { readonly scrollWidth:
 
 async function followsFailover(t: TestContext, page: Page, cluster: LoadedCluster): Promise<void> {
   const leaders = page.getByRole('table', { name: 'Groups' }).locator('td:nth-child(2)')
-  await cluster.stopLoad()
+  // The mocked state has left a gap in the plots.
+  if (SCREENSHOTS !== undefined) await page.reload().then(() => sleep(18_000))
   await shows(leaders, /^n2$/)
   const restart = await killNode(t, cluster.nodes[1])
   await shows(rowOf(page, 'Nodes', 'n2'), 'unreachable')
@@ -160,7 +170,10 @@ async function followsFailover(t: TestContext, page: Page, cluster: LoadedCluste
     page.locator('#balancing'),
     /waiting.*n2 has been unreachable.*4 replicas will be rebuilt in \d+ min/,
   )
+  if (SCREENSHOTS !== undefined) await sleep(10_000)
+  await shows(page.locator('#throughput .legend div'), /^Row writes[0-9.]*[1-9]/)
   await screenshot(page, 'degraded', '#collections')
+  await cluster.stopLoad()
   const restartThird = await killNode(t, cluster.nodes[2])
   await shows(page.getByRole('status'), 'Unavailable')
   await shows(rowOf(page, 'Groups', '1'), 'no leader')

@@ -34,7 +34,7 @@ test('an embedded node leads with its tables, whose rows sort by a column', {
   await shows(rowOf(page, 'Tables', 'users'), '60')
   await rowOf(page, 'Queues', 'mail').waitFor()
   await users.count({ where: { credits: 7 } })
-  await shows(rowOf(page, 'Recent queries', 'users'), 'where credits == ?')
+  await shows(rowOf(page, 'Activity', 'users'), 'where credits == ?')
   const titles = await page.locator('section.card > header h2').allTextContents()
   assert.deepEqual(titles.filter((title) => title !== 'Alerts').slice(0, 2), ['Tables', 'Queues'])
   assert.doesNotMatch(await page.locator('main').innerText(), /Vector reads|127\.0\.0\.1:1\b/)

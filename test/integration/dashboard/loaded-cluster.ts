@@ -1,9 +1,10 @@
-/** Three data nodes in three zones and a gateway-only node, with a password, two collections and a steady load through n1. */
+/** Three data nodes in three zones and a gateway-only node, with a password, collections, queues and a steady load through n1. */
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
+import { connect, type Database, increment } from '../../../src/index.ts'
 import { type Running, startOne } from '../counting-clients.ts'
 import { readEndpointsJson, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 import { connectMilvus, milvusAddress, succeeded } from '../milvus-client.ts'
@@ -55,7 +56,17 @@ export async function startLoadedCluster(t: TestContext): Promise<LoadedCluster>
   }
   const stopping = new AbortController()
   t.after(() => stopping.abort())
-  const load = generateLoad(redis, milvus, stopping.signal).catch((error: unknown) => error)
+  const db = await connect(`holdfast://127.0.0.1:${endpoints.redis.port}`, {
+    password: PASSWORD,
+    clientName: 'shop',
+  })
+  const load = Promise.all([
+    generateLoad(redis, milvus, stopping.signal),
+    runShop(db, stopping.signal).finally(() => db.close()),
+  ]).then(
+    () => null,
+    (error: unknown) => error,
+  )
   const stopLoad = async (): Promise<void> => {
     stopping.abort()
     assert.ifError(await load)
@@ -88,4 +99,24 @@ async function generateLoad(redis: Redis, milvus: MilvusClient, signal: AbortSig
       await succeeded(milvus.upsert({ collection_name: 'articles', data: [row(round % 300)] }))
     await sleep(100)
   }
+}
+
+/** An application with two queues, a sharded table, and a query that lacks its index. */
+async function runShop(db: Database, signal: AbortSignal): Promise<void> {
+  const orders = await db.collections.create('orders', { schema: { status: 'string', total: 'integer' } })
+  const visits = await db.collections.create('visits', { shardBy: 'tenant', schema: { tenant: 'string' } })
+  await orders.insert(
+    Array.from({ length: 5_000 }, (_, id) => ({ id, status: id % 100 ? 'paid' : 'open', total: id })),
+  )
+  const [receipts, reminders] = [db.queues.get('receipts'), db.queues.get('reminders')]
+  receipts.work(() => sleep(400), { concurrency: 4 })
+  for (let id = 0; !signal.aborted; id++)
+    await Promise.all([
+      orders.query({ where: { status: 'open' }, orderBy: { total: 'desc' }, limit: 5 }),
+      db.transaction((tx) => tx.collection(orders).update([id], { total: increment(1) })),
+      visits.insert([{ id, tenant: `tenant-${id % 3}` }]),
+      receipts.add({ id }),
+      id % 5 === 0 && reminders.add({ id }, { delayMs: 3_600_000 }),
+      sleep(200),
+    ])
 }
