@@ -39,8 +39,11 @@ const vectors = Object.fromEntries(
   DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(values.results, `vectors-${name}`)]),
 ) as VectorResults
 
+/** Omits the build, which the page's summary gives for each workload. */
 function describeHosts(runs: readonly RunRecord[]): string {
-  const hosts = [...new Set(runs.map(({ environment }) => environment))].join('; ')
+  const hosts = [...new Set(runs.map(({ environment }) => environment.replace(/^Holdfast.*?, /, '')))].join(
+    '; ',
+  )
   const load = Math.max(...runs.map(({ loadAverage }) => loadAverage))
   return `Measured on ${hosts}. The load average at the start of a run was at most ${load.toFixed(1)}.\n`
 }
