@@ -47,23 +47,21 @@ The ${count} commands that a Redis client can call. Replies and errors are those
 byte for byte with a real redis-server in \`test/compatibility/differential/\`. Commands that are not listed return
 \`ERR unknown command\`. Where a reply differs on purpose, \`test/compatibility/differential/known-differences.test.ts\` says how and why.
 
-*Arguments* counts the command's name; "≥" means that more may follow. *Keys* are the positions of the keys
-(first, last, step); -1 is the last argument. *Categories* are those of [ACL rules](../clients/redis-acl.md); **admin role** marks
+\`COMMAND INFO name\` returns a command's arity and key positions.
+*Categories* are those of [ACL rules](../clients/redis-acl.md); **admin role** marks
 the commands that no rule can allow.
 ${sections.join('')}`
 }
 
 function table(entries: readonly CatalogEntry[]): string {
   const rows = entries.flatMap((entry) => [row(entry.info), ...entry.subcommands.map(row)])
-  return `| command | arguments | keys | cost | description | categories |\n|---|---|---|---|---|---|\n${rows.join('')}`
+  return `| command | cost | description | categories |\n|---|---|---|---|\n${rows.join('')}`
 }
 
 function row(info: CommandInfo): string {
-  const { keys, docs } = info
+  const { docs } = info
   const cells = [
     `\`${info.name.toUpperCase().replace('|', ' ')}\``,
-    info.arity < 0 ? `≥ ${-info.arity}` : String(info.arity),
-    keys === null ? '–' : `${keys.first}, ${keys.last}, ${keys.step}`,
     docs.complexity,
     docs.summary,
     categoriesOf(info).join(' ') +
