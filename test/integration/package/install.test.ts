@@ -74,7 +74,10 @@ describe('the installed package', { concurrency: 3 }, () => {
       t.after(() => cluster.destroy())
       const hosts = cluster.nodes.map(({ redis }) => `${redis.host}:${redis.port}`)
       await run(shell, 'node', 'api/main.js', `holdfast://${hosts.join()}`)
-      assert.equal((await run(shell, 'node', 'hello.mjs', `holdfast://${hosts.join()}`)).stdout, 'tomato 2\n')
+      assert.equal(
+        (await run(shell, 'node', 'hello.mjs', 'basil', `holdfast://${hosts.join()}`)).stdout,
+        'basil\n',
+      )
       await cluster.stopAll()
     }
   })
@@ -133,9 +136,9 @@ describe('the installed package', { concurrency: 3 }, () => {
   it('Vitest runs its recipe without configuration', async () => checkVitest(await installed(PINNED)))
 
   it('the quick start', async () => {
-    for (const stdout of ['tomato 2\n', 'tomato 4\n'])
+    for (const [slug, stdout] of Object.entries({ basil: 'basil\n', tomatoes: 'tomatoes, basil\n' }))
       assert.deepEqual(
-        { ...(await run(await installed(OLDEST), 'node', 'hello.mjs')) },
+        { ...(await run(await installed(OLDEST), 'node', 'hello.mjs', slug)) },
         { stdout, stderr: '' },
       )
   })
