@@ -120,11 +120,14 @@ export default {
       },
       {},
     ),
-    // The library tests and TypeDoc have their own package.json, which `npm ci` does not install.
+    // The library tests, TypeDoc and the example's models have their own package.json, which `npm ci` does not install.
     ban(
       'resolves',
       'the import leads nowhere',
-      { pathNot: '^test/compatibility/(adapters|redis-libraries)/.*[.]mjs$|^tools/api-reference/.*[.]js$' },
+      {
+        pathNot:
+          '^test/compatibility/(adapters|redis-libraries)/.*[.]mjs$|^(tools/api-reference|examples/rag/models)/.*[.]js$',
+      },
       { couldNotResolve: true },
     ),
   ],
