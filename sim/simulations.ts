@@ -31,6 +31,7 @@ export const SIMULATION_NAMES = [
   'buckets',
   'rows',
   'fields',
+  'upserts',
   'transactions',
   'library',
   'cluster',
@@ -89,6 +90,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     case 'buckets':
     case 'rows':
     case 'fields':
+    case 'upserts':
     case 'transactions':
       await runLibrary(seed, name)
       return

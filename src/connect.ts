@@ -103,7 +103,14 @@ export type {
 } from './api/transaction-types.ts'
 export type { Explanation } from './api/value-types.ts'
 export type { FieldCondition, FieldValues, GroupCount, Matching, Where } from './api/where-types.ts'
-export type { Changes, InsertOptions, LimitOptions, Returning, WriteOptions } from './api/write-types.ts'
+export type {
+  Changes,
+  InsertOptions,
+  LimitOptions,
+  Returning,
+  UpsertOptions,
+  WriteOptions,
+} from './api/write-types.ts'
 export type {
   GarbageReport,
   RestoreInfo,

@@ -16,6 +16,7 @@ import { RowCallers } from './row-callers.ts'
 import { ShardedTables } from './sharded-tables.ts'
 import { SignUps } from './sign-ups.ts'
 import { Transactions } from './transactions.ts'
+import { Upserts } from './upserts.ts'
 
 /** The time within which a healed cluster must end all calls and jobs. */
 export const LIBRARY_VERIFY_MS = 90_000
@@ -33,6 +34,7 @@ const FOCUSED = {
   fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
   migrations: (world: LibraryWorld) => ({ migrations: new Migrations(world) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
+  upserts: (world: LibraryWorld) => ({ upserts: new Upserts(world) }),
   transactions: (world: LibraryWorld) => ({
     transactions: new Transactions(world),
     signUps: new SignUps(world),

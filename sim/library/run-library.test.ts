@@ -15,3 +15,7 @@ test('fields change under faults, beside writers with earlier schemas', async ()
 test("buckets move under faults without a lost, duplicate or other tenant's row", async () => {
   for (const seed of [1, 2]) assert(((await runLibrary(seed, 'buckets')).counts['buckets'] ?? 0) > 3)
 })
+
+test('concurrent upserts by a unique field keep one row and its ID under faults', async () => {
+  for (const seed of [1, 2]) assert(((await runLibrary(seed, 'upserts')).counts['upserts'] ?? 0) > 0)
+})

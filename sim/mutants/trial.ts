@@ -48,7 +48,15 @@ export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
   if (mutant.name.startsWith('cuts-')) simulations.push('cuts')
   if (mutant.name.startsWith('atomic-')) simulations.push('commits')
   if (mutant.name.startsWith('library-queue-')) simulations.push('ingestion')
-  for (const name of ['interference', 'rows', 'fields', 'migrations', 'buckets', 'transactions'] as const)
+  for (const name of [
+    'interference',
+    'rows',
+    'fields',
+    'upserts',
+    'migrations',
+    'buckets',
+    'transactions',
+  ] as const)
     if (mutant.name.startsWith(`${name}-`)) simulations.push(name)
   if (mutant.extra === 'library') simulations.push('library')
   return [...simulations, 'cluster']

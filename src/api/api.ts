@@ -47,7 +47,14 @@ import type {
   SearchQuery,
 } from './value-types.ts'
 import type { FieldValues, GroupCount, Matching } from './where-types.ts'
-import type { Changes, InsertOptions, LimitOptions, Returning, WriteOptions } from './write-types.ts'
+import type {
+  Changes,
+  InsertOptions,
+  LimitOptions,
+  Returning,
+  UpsertOptions,
+  WriteOptions,
+} from './write-types.ts'
 
 export type { BackupInfo, BackupOptions } from './backup-types.ts'
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
@@ -354,9 +361,9 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   insert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
-  upsert(rows: readonly R[], options: WriteOptions & Returning): Promise<R[]>
-  /** With a `signal`. */
-  upsert(rows: readonly R[], options: WriteOptions | undefined): Promise<Id[]>
+  upsert(rows: readonly R[], options: WriteOptions & Partial<UpsertOptions> & Returning): Promise<R[]>
+  /** With `by`, updates the rows that have the same unique values, and inserts the others. */
+  upsert(rows: readonly R[], options: (WriteOptions & Partial<UpsertOptions>) | undefined): Promise<Id[]>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *

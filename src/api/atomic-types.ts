@@ -3,7 +3,7 @@
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row, RowKey } from './value-types.ts'
-import type { Changes, InsertOptions, LimitOptions, WriteOptions } from './write-types.ts'
+import type { Changes, InsertOptions, LimitOptions, UpsertOptions, WriteOptions } from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
 export type Revision = number | null
@@ -41,6 +41,18 @@ export interface AtomicOperation {
    * does not wait.
    */
   command(name: string, ...args: Argument[]): this
+  /** Inserts or updates rows by a unique constraint, as `upsert` does with `by`. */
+  upsertRows<New extends object = Row, Keyed extends object = Row>(
+    collection:
+      | string
+      | {
+          readonly name: string
+          readonly insert: (rows: readonly New[]) => unknown
+          readonly upsert: (rows: readonly Keyed[]) => unknown
+        },
+    rows: readonly NoInfer<New | Keyed>[],
+    options: UpsertOptions,
+  ): this
   /**
    * Inserts or replaces whole rows, which must have their primary keys. Pass a collection handle instead of a name to have
    * the rows type-checked.

@@ -21,6 +21,7 @@ import type {
   LimitOptions,
   Returned,
   Returning,
+  UpsertOptions,
   WriteOptions,
 } from './write-types.ts'
 
@@ -281,11 +282,25 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
    * budget.
    */
   insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
+  /** With `by`, resolves with the inserted or updated rows, in the order of `rows`. */
+  upsert<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: readonly (NewRowOf<O> | KeyedRowOf<O>)[],
+    options: WriteOptions & UpsertOptions<FieldOf<O>> & Returning<Name>,
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** Resolves with the stored rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
     options: WriteOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
+  /**
+   * Updates the rows that have the same values in the fields of `by`, inserts the others, and resolves with the key of each.
+   *
+   * @throws `parameterInvalid` unless `by` names a unique constraint or the key; `uniqueViolation` for another constraint.
+   */
+  upsert(
+    rows: readonly (NewRowOf<O> | KeyedRowOf<O>)[],
+    options: WriteOptions & UpsertOptions<FieldOf<O>>,
+  ): Promise<IdOf<O>[]>
   /** With a `signal`. */
   upsert(rows: readonly KeyedRowOf<O>[], options: WriteOptions | undefined): Promise<IdOf<O>[]>
   /**

@@ -18,6 +18,14 @@ export type InsertOptions = {
   readonly onConflict?: 'error' | 'ignore' | 'replace' | undefined
 }
 
+export type UpsertOptions<Name extends string = string> = {
+  /**
+   * The field or fields of a unique constraint, or of the key. A stored row with the same values in them takes the given fields, and
+   * keeps its ID and all others. Any other row is inserted.
+   */
+  readonly by: Name | readonly Name[]
+}
+
 /** Makes a write resolve with its rows: whole, or the primary key and the listed fields. */
 export type Returning<Name extends string = string> = { readonly returning: true | readonly Name[] }
 

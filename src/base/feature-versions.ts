@@ -124,6 +124,8 @@ export const FEATURE_VERSIONS = {
   consistentCuts: 8,
   /** The digests of the statement executor, read guards without their predicates, and batches of reads. */
   executor: 8,
+  /** Upserts by a unique constraint. Any gateway may receive the retry of one. */
+  upsertBy: 8,
   /** Lookups of the expired rows of a released collection. */
   expiredLookup: 8,
   /** A first default that leaves existing nulls unchanged. */

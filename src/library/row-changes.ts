@@ -41,6 +41,11 @@ export function rowChanges(
   }
   return {
     put(method, given, options) {
+      if (method === 'Upsert' && isPlainObject(options) && options['by'] !== undefined) {
+        const { rows, generated } = withInsertDefaults(given, rules)
+        const by = [options['by']].flat() as string[]
+        return [method, name, converted(rows), required, { ...optionsOf(options), by, generated }]
+      }
       const rows = converted(
         rules === null || !Array.isArray(given)
           ? given
@@ -78,6 +83,22 @@ export function rowChanges(
   }
 }
 
+/** Applies the rules to the rows of an upsert with `by`, and lists the fields of each that only an insert may set. */
+function withInsertDefaults(
+  given: readonly object[],
+  rules: Declaration['rules'],
+): { readonly rows: readonly object[]; readonly generated: readonly string[][] } {
+  const generated: string[][] = []
+  if (rules === null || !Array.isArray(given)) return { rows: given, generated }
+  const rows = given.map((row, at) => {
+    const changes = rules.apply('Update', row, `row ${at}`)
+    const defaults = rules.apply('Insert', {}, `row ${at}`, changes)
+    generated.push(Object.keys(defaults))
+    return { ...changes, ...defaults }
+  })
+  return { rows, generated }
+}
+
 function hasValues(row: Row, names: readonly string[]): boolean {
   for (const name of names) if ((row[name] ?? null) === null || !Object.hasOwn(row, name)) return false
   return true
@@ -97,7 +118,7 @@ function withLimit(options: unknown): ChangeOptions {
 /** Ignores any other argument. unknown-options.ts has reported it. */
 function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
-  checkOptions('a write', options, ['onConflict', 'returning', 'signal'])
+  checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by'])
   return { ...withoutSignal(options) }
 }
 
@@ -111,11 +132,11 @@ export async function sendChange(
     name,
     rows,
     required,
-    { changes = {}, increments = [], returning, onConflict, limit, strictFields } = {},
+    { changes = {}, increments = [], returning, onConflict, limit, strictFields, by } = {},
   ] = change
   if (
     increments.length > 0 ||
-    [returning, onConflict, limit, strictFields].some((option) => option !== undefined)
+    [returning, onConflict, limit, strictFields, by].some((option) => option !== undefined)
   )
     return transport.call('change', change)
   if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)

@@ -233,7 +233,7 @@ async function checkCommits(t: TestContext, { root, user }: Fixture): Promise<vo
 
 async function checkTransactions(t: TestContext, { root, user }: Fixture): Promise<void> {
   const rows = await root.collections.create('inbox', { schema: { n: 'integer' } })
-  const grants = (['Insert', 'Delete', 'CreateIndex'] as const).map(
+  const grants = (['Insert', 'Upsert', 'Delete', 'CreateIndex'] as const).map(
     (name): GrantSpec => [name, 'default', 'inbox'],
   )
   const url = await user('sender', `${ALL_COMMANDS} ~app:*`, grants)
@@ -250,6 +250,7 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
     (tx) => tx.collection(rows).count(),
     (tx) => tx.collection(rows).update([1], { n: 2 }),
     (tx) => tx.collection(rows).delete([1]),
+    (tx) => tx.collection(rows).upsert([{ id: 1, n: 2 }], { by: 'id' }),
     (tx) => tx.collection('shortcut').get([1]),
     (tx) => tx.keys.get('secret'),
     (tx) => tx.enqueue('secret', 1),
@@ -258,6 +259,15 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
   assert(await isDenied(db.collections.get('inbox').delete([1], { returning: true })))
   assert(await isDenied(db.collections.get('inbox').createIndex('n', { unique: true })))
   assert(await isDenied(db.atomic().updateRows(rows, [1], { n: 2 }).commit()))
+  assert(await isDenied(db.collections.get('inbox').upsert([{ id: 1, n: 2 }], { by: 'id' })))
+  assert(
+    await isDenied(
+      db
+        .atomic()
+        .upsertRows(rows, [{ id: 1, n: 2 }], { by: 'id' })
+        .commit(),
+    ),
+  )
   // The commit checks its statements again.
   await withRawCalls(url, async (call) => {
     for (const statement of [

@@ -76,6 +76,9 @@ test('a retry after a lost reply gets the original result, and does not collide 
     await other.collections.get('rows').delete({ where: { n: 7 } })
     await wait(6_000)
     assert.equal(await rows.count(), 1)
+
+    const upserted = await lost(() => rows.upsert([{ n: 8 }, { n: 3 }], { by: 'n' }))
+    assert.deepEqual(upserted, [(await rows.getBy({ n: 8 }))?.id, id])
   }))
 
 test('queued updates of one row share a write, and each applies once with its own result', ({ mock }) =>
@@ -463,3 +466,30 @@ test('cluster version 5 refuses the new writes, and keys chosen then are not gen
       assert.deepEqual([await rows.count(), await db.collections.list()], [5, ['rows']])
     },
   ))
+
+test('cluster version 7 refuses an upsert by a unique field', () =>
+  runConnected(
+    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
+    async ({ connect }) => {
+      const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
+      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { by: 'n' }), { code: 'clusterVersionTooLow' })
+    },
+  ))
+
+test('an upsert by a unique field is planned again after its match appears, changes or disappears', (t) =>
+  runConnected({ seed: 'upserts', nodes: 1, node }, async ({ connect }) => {
+    const options = { schema: { n: 'integer', note: 'string?' }, unique: ['n'] } as const
+    const rows = await (await connect()).collections.create('rows', options)
+    const same = (await connect()).collections.get('rows', options)
+    for (const [interfere, id, expected] of [
+      [() => same.insert([{ id: 1, n: 1 }]), 2, { id: 1, note: null }],
+      [() => same.update([1], { note: 'kept' }), 2, { id: 1, note: 'kept' }],
+      [() => same.update([1], { n: 5 }), 2, { id: 2, note: null }],
+      [() => same.delete([2]), 3, { id: 3, note: null }],
+    ] as const) {
+      beforeNextWrite(t, interfere)
+      assert.deepEqual(await rows.upsert([{ id, n: 1 }], { by: 'n', returning: ['note'] }), [expected])
+    }
+    beforeNextWrite(t, () => same.insert([{ id: 4, n: 4 }]))
+    await assert.rejects(rows.upsert([{ id: 4, n: 6 }], { by: 'n' }), VIOLATION)
+  }))

@@ -67,7 +67,8 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
         requestOf(collections, change, { kind: 'commit' }),
       )
       const hasFilter = changes.some(
-        ([method, , selection]) => method === 'Insert' || !Array.isArray(selection),
+        ([method, , selection, , options]) =>
+          method === 'Insert' || options?.by !== undefined || !Array.isArray(selection),
       )
       const bytes = sizeOf([given, changes])
       const mode: CommitMode =

@@ -56,6 +56,7 @@ function canJoin(earlier: RowChange, later: RowChange): boolean {
     String(first.required) === String(next.required) &&
     String(first.options?.strictFields) === String(next.options?.strictFields) &&
     first.options?.onConflict === next.options?.onConflict &&
+    (first.options?.by ?? next.options?.by) === undefined &&
     // The result of such an insert does not show which rows it has skipped.
     first.options?.onConflict !== 'ignore'
   )

@@ -175,7 +175,9 @@ async function runPreview(
   const result = plan.summarize(outcome)
   reply.result = request.output?.(collection, result)
   if (statement[0] !== 'Query') reply.written = writtenBy(statement, collection, result)
-  if (statement[0] === 'Insert' && idFieldOf(collection.schema).isAutoId && outcome[0] !== undefined)
+  const mayInsert =
+    statement[0] === 'Insert' || (statement[0] === 'Upsert' && partsOf(statement).options.by !== undefined)
+  if (mayInsert && idFieldOf(collection.schema).isAutoId && outcome[0] !== undefined)
     observed.firstKey = outcome[0].result
   return reply
 }
@@ -194,7 +196,7 @@ function writtenBy(
     skipped,
     hashes: rows === null ? [] : watchableHashes(collection, rows),
   }
-  const keepsFields = method === 'Update' || options.strictFields !== undefined
+  const keepsFields = method === 'Update' || (options.strictFields ?? options.by) !== undefined
   return keepsFields && rows !== null ? { rows: objectsOf(collection, rows, true), ...written } : written
 }
 

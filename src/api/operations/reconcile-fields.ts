@@ -144,7 +144,7 @@ function compareMissing(name: string, schema: Schema, wanted: Field, declared: s
   if (isOptional(wanted)) return null
   throw mismatchError(
     missing,
-    `Declare it as '${declared}?', give it a value in defaults, or call collections.renameField('${name}', oldName, '${wanted.name}') first.`,
+    `Declare it as '${declared}?', give it a constant in defaults, or call collections.renameField('${name}', oldName, '${wanted.name}') first.`,
   )
 }
 

@@ -24,6 +24,7 @@ import { deleteRows } from '../../server/collections/statements/delete-rows.ts'
 import { PlanCache } from '../../server/collections/statements/plan-cache.ts'
 import type { Planner, StatementResult } from '../../server/collections/statements/row-plan.ts'
 import { type UpdateOptions, updateRows } from '../../server/collections/statements/update-rows.ts'
+import { type UpsertByOptions, upsertRowsBy } from '../../server/collections/statements/upsert-by.ts'
 import { upsertDeclared } from '../../server/collections/statements/upsert-declared.ts'
 import { insertRows, type RowSource, upsertRows } from '../../server/collections/statements/write-rows.ts'
 import type { Filter, Id, Row, RowKey } from '../api.ts'
@@ -45,6 +46,10 @@ export type ChangeOptions = InsertOptions &
     readonly changes?: Row
     /** An upsert replaces only these fields. */
     readonly strictFields?: readonly string[]
+    /** An upsert matches stored rows by these fields. */
+    readonly by?: readonly string[]
+    /** With `by`: the fields of each row that only an insert sets. */
+    readonly generated?: readonly (readonly string[])[]
   }
 
 export type RowChange =
@@ -82,7 +87,7 @@ export type Use = Pick<RowRequest, 'expectation' | 'member'> & {
 
 const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Insert', ['returning', 'onConflict']],
-  ['Upsert', ['returning', 'strictFields']],
+  ['Upsert', ['returning', 'strictFields', 'by', 'generated']],
   ['Update', ['returning', 'changes', 'increments', 'limit']],
   ['Delete', ['returning', 'limit']],
 ])
@@ -130,7 +135,7 @@ export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowR
   const { method: kind, collection: name, options } = partsOf(change)
   const what = (use.kind === 'commit' ? COMMIT_METHODS : METHODS)[kind]
   checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
-  const { returning = true, onConflict = 'replace', limit = 1, strictFields = [] } = options
+  const { returning = true, onConflict = 'replace', limit = 1, strictFields = [], by } = options
   if (returning !== true && !isNameList(returning))
     throw invalidArgument('returning must be true or an array of field names')
   if (!['error', 'ignore', 'replace'].includes(onConflict))
@@ -138,6 +143,8 @@ export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowR
   if (!Number.isSafeInteger(limit) || limit < 1)
     throw invalidArgument(`limit must be a positive integer, not ${showValue(limit)}`)
   if (!isNameList(strictFields)) throw invalidArgument('strictFields must be an array of field names')
+  if (by !== undefined && !(isNameList(by) && by.length > 0))
+    throw invalidArgument('by must be a field name or a non-empty array of them')
   const method = kind === 'Update' ? 'UpdateRows' : kind
   const isInTransaction = use.kind === 'preview' || use.kind === 'transaction'
   const { db_name, collection_name } = caller.targetOf(method, name)
@@ -148,13 +155,15 @@ export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowR
     revealsRows:
       kind === 'Delete'
         ? options.returning !== undefined || isInTransaction
-        : options.strictFields !== undefined && isInTransaction,
+        : by !== undefined || (options.strictFields !== undefined && isInTransaction),
     planner: plannerOf(what, change, use),
     output:
       use.kind === 'commit' && !hasCommitResult(change)
         ? undefined
         : (collection, result) => resultOf(change, collection, result),
-    compared: options.returning && ((collection) => comparedOf(outputOf(collection, returning), 0)),
+    compared:
+      (options.returning ?? by) &&
+      ((collection) => comparedOf(outputOf(collection, options.returning ?? []), 0)),
     expectation: use.expectation,
     member: use.member,
   }
@@ -176,6 +185,12 @@ function plannerOf(
       // A misspelt field must fail before the write.
       if (returning !== undefined) outputOf(collection, returning)
       const returned = returnedFields(collection, wanted)
+      if (options.by !== undefined)
+        return upsertRowsBy(rowSource(rows, required), {
+          ...matchingOf(rows, options),
+          firstKey: use.firstKey,
+          returned,
+        })(call, collection)
       const planner =
         kind === 'Upsert'
           ? upsertOf(rows, required, strictFields, returned)
@@ -211,9 +226,11 @@ function plannerOf(
 /** The fields that the executor must return. The gateway has the rows of an insert, but a transaction compares them. */
 function wantedFields(
   method: RowChange[0],
-  { returning, strictFields }: ChangeOptions,
+  { returning, strictFields, by }: ChangeOptions,
   { kind }: Use,
 ): Returned | undefined {
+  // Only the executor knows the IDs of matched rows.
+  if (by !== undefined && kind !== 'commit') return kind === 'preview' || (returning ?? [])
   if (kind === 'single' || kind === 'commit')
     return method === 'Update' || method === 'Delete' ? returning : undefined
   if (kind === 'preview' && (method === 'Update' || strictFields !== undefined)) return true
@@ -249,6 +266,16 @@ function upsertOf(
   return upsertDeclared(source, strictFields, returned)
 }
 
+function matchingOf(rows: readonly Row[], { by = [], generated = [] }: ChangeOptions): UpsertByOptions {
+  if (!Array.isArray(generated) || !generated.every(isNameList))
+    throw invalidArgument('generated must have an array of field names for each row')
+  return {
+    by,
+    generated,
+    given: rows.map((row) => Object.keys(row).filter((name) => row[name] !== undefined)),
+  }
+}
+
 function isNameList(value: unknown): boolean {
   return Array.isArray(value) && value.every((name) => typeof name === 'string')
 }
@@ -259,10 +286,11 @@ export function resultOf(
   { count, rows }: StatementResult,
 ): ChangeResult {
   const { method: kind, options } = partsOf(change)
-  if (options.returning === undefined)
-    return kind === 'Update' || kind === 'Delete' ? count : idsOf(collection, rows)
+  const { returning } = options
+  if (returning === undefined && (kind === 'Update' || kind === 'Delete')) return count
   if (count === 0) return []
-  if (rows !== null) return objectsOf(collection, rows, options.returning)
+  if (rows !== null)
+    return returning === undefined ? idsOf(collection, rows) : objectsOf(collection, rows, returning)
   throw storageError('outcomeUnknown', {
     message: `the write changed ${count} rows, but its reply was lost, and the rows are too large to be returned again`,
     hint: 'Do not repeat the write. Return fewer fields, or use a transaction.',

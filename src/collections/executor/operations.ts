@@ -1,18 +1,16 @@
 /** Runs one operation on a draft. An operation that throws has written nothing. */
 
-import { Buffer } from 'node:buffer'
-import { joinObject, splitObject } from '../json-object.ts'
 import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
 import { DECODED_BYTES_MAX } from '../values/assemble-rows.ts'
 import { type Cell, type Key, valuesBytes } from '../values/cells.ts'
-import { checkJson } from '../values/json-values.ts'
 import { blockBytes, EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
 import { isOptional } from '../values/spread-column.ts'
 import type { Draft } from './draft.ts'
 import { incremented } from './increments.ts'
-import type { ArrayOperation, Effect, OperationOf, Placement, RowOperation } from './program.ts'
+import { mergeObjects, partitionFor } from './kept-values.ts'
+import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
 import {
   blockOfVersions,
@@ -24,6 +22,7 @@ import {
 } from './row-version.ts'
 import { fieldIn, idsOfFields, type Table } from './table.ts'
 import { conflictingRows } from './unique-rows.ts'
+import { upsertBy } from './upsert-by.ts'
 
 const ALL = (): boolean => true
 const NONE = (): boolean => false
@@ -42,6 +41,8 @@ export function* runOperation(draft: Draft, operation: RowOperation): Task<Effec
       return yield* put(draft, operation)
     case 'merge':
       return yield* merge(draft, operation)
+    case 'upsertBy':
+      return yield* upsertBy(draft, operation)
     case 'update':
       return yield* update(draft, operation)
     case 'delete': {
@@ -120,14 +121,6 @@ function* select(
 /** The fields whose stored values a write of `given` needs. The dynamic field is merged key by key. */
 export function keptFields({ storedFields, dynamicField }: Table, given: readonly unknown[]): number[] {
   return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
-}
-
-function partitionFor(
-  { partitions }: Table,
-  stored: RowVersion,
-  { partition, keepsPartitions }: Placement,
-): number {
-  return keepsPartitions && partitions.includes(stored.partition) ? stored.partition : partition
 }
 
 function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
@@ -227,17 +220,6 @@ function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {
   })
   draft.write(rows, ALL)
   return effectOf(draft, rows, operation.returned)
-}
-
-function mergeObjects(field: Field, stored: Cell, given: Cell, position: number): Cell {
-  if (given === '{}') return stored
-  const object = joinObject(
-    new Map([stored, given].flatMap((text) => [...splitObject(Buffer.from((text ?? '') as string))])),
-  )
-  checkJson(field, object, (what) => {
-    throw new RequestError('parameterInvalid', `row ${position}, merged with its stored values: ${what}`)
-  })
-  return Buffer.from(object).toString()
 }
 
 type Items = readonly Cell[] | null

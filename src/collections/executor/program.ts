@@ -64,6 +64,14 @@ export type RowOperation = { readonly draft: number } & (
         readonly kind: 'merge'
         readonly arrays: readonly (readonly [field: number, operation: ArrayOperation])[]
       })
+  /** A stored row that equals a given one in the fields `by` takes that row's `assigned` fields. The other given rows are inserted. */
+  | (GivenRows &
+      Placement & {
+        readonly kind: 'upsertBy'
+        readonly by: readonly number[]
+        readonly assigned: readonly (readonly number[])[]
+        readonly firstKey: number | undefined
+      })
   | (SelectedRows &
       Placement & {
         readonly kind: 'update'

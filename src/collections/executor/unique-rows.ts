@@ -72,8 +72,7 @@ export function* conflictingRows(
   const checks: { readonly fields: readonly Field[]; readonly taken: Set<Tuple> }[] = []
   for (const ids of [[table.key.id], ...table.unique]) {
     const fields = ids.map((id) => fieldIn(table, id))
-    const own = draft.own.candidates([watchOf(rows, fields)]).filter((row) => draft.isVisible(row))
-    const rivals = own.concat(yield* storedRivals(draft, rows, fields))
+    const rivals = yield* rivalsOf(draft, rows, fields)
     checks.push({ fields, taken: new Set(rivals.map((row) => tupleOf(row, fields))) })
   }
   const conflicting = new Set<RowVersion>()
@@ -85,6 +84,16 @@ export function* conflictingRows(
     else conflicting.add(row)
   }
   return conflicting
+}
+
+/** The stored and own rows that equal one of `rows` in `fields`. A hash collision may add other own rows. */
+export function* rivalsOf(
+  draft: Draft,
+  rows: readonly RowVersion[],
+  fields: readonly Field[],
+): Task<RowVersion[]> {
+  const own = draft.own.candidates([watchOf(rows, fields)]).filter((row) => draft.isVisible(row))
+  return own.concat(yield* storedRivals(draft, rows, fields))
 }
 
 /** The stored rows that equal one of `rows` in `fields`, unless the draft replaces them. */
@@ -171,13 +180,17 @@ export function everyRow(
   return { expression, values, partitions: hasDroppedPartitions ? partitions : null }
 }
 
-function tupleOf(row: RowVersion, fields: readonly Field[]): Tuple {
+export function tupleOf(row: RowVersion, fields: readonly Field[]): Tuple {
   if (fields.length === 1) return row.cell(fields[0] as Field)
   const cells = fields.map((field) => row.cell(field))
   return cells.includes(null) ? null : JSON.stringify(cells.map(String))
 }
 
-function violation({ name, schema, key }: Table, row: RowVersion, checked: readonly Field[]): Rejection {
+export function violation(
+  { name, schema, key }: Table,
+  row: RowVersion,
+  checked: readonly Field[],
+): Rejection {
   const isComposite = hasCompositeKey(schema) && checked.length === 1 && checked[0]?.id === key.id
   const fields = isComposite ? [shardKeyOf(schema) as Field, idFieldOf(schema)] : checked
   const pairs = fields.map(

@@ -52,7 +52,11 @@ export function upsertDeclared(
 }
 
 /** Each shard has its rows in the order of the request. */
-function inRequestOrder(collection: Collection, given: RowBlock, effects: readonly Effect[]): RowBlock {
+export function inRequestOrder(
+  collection: Collection,
+  given: RowBlock,
+  effects: readonly Effect[],
+): RowBlock {
   const parts = effects.map(({ rows }) => rows as RowBlock)
   if (parts.length === 1) return parts[0] as RowBlock
   const positions = routeRows(collection, given).byShard.flatMap((own) => [...own])

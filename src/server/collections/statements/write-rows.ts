@@ -85,7 +85,7 @@ type Put = OperationOf<'put'>
 
 const NO_OPERATIONS: ArrayOperations = new Map()
 /** A write of more rows does not queue behind other writes of the same rows. */
-const FOOTPRINT_KEYS_MAX = 64
+export const FOOTPRINT_KEYS_MAX = 64
 
 export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
   return (call, collection) => {

@@ -1,0 +1,30 @@
+/** The partition and the dynamic keys that a stored row keeps when a write changes some of its fields. */
+
+import { Buffer } from 'node:buffer'
+import { joinObject, splitObject } from '../json-object.ts'
+import { RequestError } from '../request/request-error.ts'
+import type { Field } from '../schema.ts'
+import type { Cell } from '../values/cells.ts'
+import { checkJson } from '../values/json-values.ts'
+import type { Placement } from './program.ts'
+import type { RowVersion } from './row-version.ts'
+import type { Table } from './table.ts'
+
+export function partitionFor(
+  { partitions }: Table,
+  stored: RowVersion,
+  { partition, keepsPartitions }: Placement,
+): number {
+  return keepsPartitions && partitions.includes(stored.partition) ? stored.partition : partition
+}
+
+export function mergeObjects(field: Field, stored: Cell, given: Cell, position: number): Cell {
+  if (given === '{}') return stored
+  const object = joinObject(
+    new Map([stored, given].flatMap((text) => [...splitObject(Buffer.from((text ?? '') as string))])),
+  )
+  checkJson(field, object, (what) => {
+    throw new RequestError('parameterInvalid', `row ${position}, merged with its stored values: ${what}`)
+  })
+  return Buffer.from(object).toString()
+}

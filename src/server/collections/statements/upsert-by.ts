@@ -1,0 +1,136 @@
+/** Plans an upsert by a unique constraint or by the key. It validates and routes the rows, and generates their IDs, as an insert does. */
+
+import assert from 'node:assert/strict'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { type RowVersion, versionsOf } from '../../../collections/executor/row-version.ts'
+import { idsOfFields } from '../../../collections/executor/table.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import {
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  primaryKeyOf,
+  type Schema,
+} from '../../../collections/schema.ts'
+import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
+import { blockBytes, type RowBlock } from '../../../collections/values/row-block.ts'
+import type { Planner } from './row-plan.ts'
+import { routeRows } from './shard-routing.ts'
+import { inRequestOrder } from './upsert-declared.ts'
+import {
+  FOOTPRINT_KEYS_MAX,
+  type InsertOptions,
+  insertRows,
+  type RowSource,
+  upsertRows,
+} from './write-rows.ts'
+
+type Names = readonly string[]
+
+export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
+  readonly by: Names
+  /** The fields that each row has. */
+  readonly given: readonly Names[]
+  /** The fields of each row that only an insert sets. */
+  readonly generated: readonly Names[]
+}
+
+export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
+  const { by: names, given, generated, returned } = options
+  return (call, collection) => {
+    if (call.clusterVersion() < FEATURE_VERSIONS.upsertBy)
+      throw storageError('clusterVersionTooLow', {
+        message: `an upsert with by requires cluster version ${FEATURE_VERSIONS.upsertBy}, but the cluster is at version ${call.clusterVersion()}`,
+      })
+    const { schema, hasPartitionKey, partitions } = collection
+    const fields = names.map(
+      (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
+    )
+    const by = constraintOn(collection, fields)
+    const id = idFieldOf(schema)
+    const hasIds = [names, ...given].some((list) => list.includes(id.name))
+    const plan = (hasIds ? upsertRows(source) : insertRows(source, options))(call, collection)
+    const message = `collection '${collection.name}' has no unique constraint on (${names.join(', ')}), which by requires`
+    // Generated IDs choose the shards of this collection, so each of its constraints includes the ID.
+    if (plan.sharedFirstKey !== undefined) refuse(message)
+    const block = plan.summarize([]).rows as RowBlock
+    // A field without a constraint may have a type that has no hash.
+    const checked = by === undefined ? [] : versionsOf(block)
+    const hashes = checked.map((row) => row.hash(fields) ?? refuseNull(row, fields))
+    const assigned = given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
+    const { byShard } = routeRows(collection, block)
+    return {
+      ...plan,
+      content: () => ({ parameters: ['UpsertBy', names], rows: plan.content().rows }),
+      footprint: {
+        collection: collection.id,
+        rows: block.count > FOOTPRINT_KEYS_MAX ? [] : hashes.map((hash) => `by ${hash}`),
+        bytes: blockBytes(block),
+      },
+      async operationIn(attempt) {
+        const { draft, number } = attempt
+        // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
+        if (by === undefined) return { kind: 'reject', draft, message }
+        const put = await plan.operationIn(attempt)
+        assert(put.kind === 'put', 'a write of whole rows is a put')
+        const { rows, partition, firstKey } = put
+        const positions = byShard[number]
+        return {
+          kind: 'upsertBy',
+          draft,
+          rows,
+          positions,
+          partition,
+          firstKey,
+          returned,
+          by,
+          keepsPartitions: !hasPartitionKey && partitions.length > 1,
+          assigned:
+            positions === undefined ? assigned : Array.from(positions, (at) => assigned[at] as number[]),
+        }
+      },
+      summarize: (effects) => ({
+        count: block.count,
+        rows: effects.every(({ rows }) => rows !== undefined)
+          ? inRequestOrder(collection, block, effects)
+          : null,
+      }),
+    }
+  }
+}
+
+/** The stored key, or the constraint, that has exactly these fields in any order. */
+function constraintOn(collection: Collection, fields: readonly Field[]): readonly number[] | undefined {
+  const { schema } = collection
+  const wanted = new Set(idsOfFields(fields))
+  const matches = (ids: readonly number[]): boolean =>
+    ids.length === wanted.size && ids.every((id) => wanted.has(id))
+  if (matches(idsOfFields(declaredSchema(schema).fields.filter(isKeyField)))) return [primaryKeyOf(schema).id]
+  return constraintsOf(collection).unique.find((one) => one.isValid && matches(one.fields))?.fields
+}
+
+function assignedFields(schema: Schema, given: Names, generated: Names): number[] {
+  const assigned = new Set<number>()
+  for (const name of given) {
+    const field = fieldNamed(schema, name) ?? dynamicFieldOf(schema)
+    if (field === null || isKeyField(field)) continue
+    if (!generated.includes(name)) assigned.add(field.id)
+    else if (field.isDynamic)
+      refuse(
+        `an upsert with by cannot keep the generated field '${name}', because the collection has no column for it`,
+      )
+  }
+  return [...assigned]
+}
+
+function refuseNull(row: RowVersion, fields: readonly Field[]): never {
+  const { name } = fields.find((field) => row.cell(field) === null) as Field
+  return refuse(`row ${row.at} has no value in '${name}', which by requires`)
+}
+
+function refuse(message: string): never {
+  throw new RequestError('parameterInvalid', message)
+}
