@@ -20,7 +20,7 @@ export type Predicate =
   | { readonly team: { readonly gte: number } }
 
 export type RowStatement = { readonly table: number } & (
-  | { readonly kind: 'query' | 'count' | 'delete'; readonly where: Predicate }
+  | { readonly kind: 'query' | 'count' | 'aggregate' | 'delete'; readonly where: Predicate }
   /** Also increments `serial` by `SERIAL_STEP`. */
   | {
       readonly kind: 'update'
@@ -112,7 +112,7 @@ function anomalyOf(stale: Statement): string {
 }
 
 export function isRead({ kind }: Statement): boolean {
-  return kind === 'query' || kind === 'count' || kind === 'getKey'
+  return kind === 'query' || kind === 'count' || kind === 'aggregate' || kind === 'getKey'
 }
 
 function replay(
@@ -148,6 +148,7 @@ function execute({ tables, keys }: Contents, statement: Statement): unknown {
     tables[statement.table] = rows.map((row) =>
       found.includes(row) ? { ...row, ...statement.changes, serial: row.serial + SERIAL_STEP } : row,
     )
+  if (statement.kind === 'aggregate') return found.reduce((sum, { serial }) => sum + serial, 0)
   return statement.kind === 'query' ? found : found.length
 }
 

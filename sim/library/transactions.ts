@@ -173,7 +173,7 @@ export class Transactions implements LibraryWorkload {
 
   /** The transactions of such a burst make the same kind of read and then replace a row, so a single guard must order them. */
   #drawSkew(random: SimRandom): () => Statement[] {
-    const kind = random.pick(['query', 'count'] as const)
+    const kind = random.pick(['query', 'count', 'aggregate'] as const)
     const team = random.below(3)
     const where = random.pick([{ team }, { team }, { team }, { team: { gte: team } }])
     return () => {
@@ -191,6 +191,7 @@ export class Transactions implements LibraryWorkload {
       'query',
       'query',
       'count',
+      'aggregate',
       'insert',
       'insert',
       'insert',
@@ -254,6 +255,7 @@ async function execute(tx: Handle, statement: Statement): Promise<unknown> {
     return rows.update(selection, { ...statement.changes, serial: increment(SERIAL_STEP) })
   if (statement.kind === 'delete') return rows.delete(selection)
   if (statement.kind === 'count') return rows.count({ where })
+  if (statement.kind === 'aggregate') return (await rows.aggregate({ where, sum: 'serial' })).sum.serial
   return 'id' in where ? rows.get([where.id]) : rows.query({ where })
 }
 

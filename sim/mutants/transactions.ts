@@ -21,6 +21,20 @@ function bug(
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
+    'transactions-aggregate-omits-own-rows',
+    "an aggregate sees its transaction's rows",
+    DRAFT,
+    '[stored, blockOfCells(table, own, fields)]',
+    '[stored]',
+  ),
+  bug(
+    'transactions-aggregate-unchecked',
+    'a commit compares the result of an aggregate',
+    'src/collections/executor/digest.ts',
+    'text += toWideJson(groups)',
+    'void groups',
+  ),
+  bug(
     'interference-guard-ignores-catalog',
     'a read is executed again after a change to the catalog',
     READ_GUARDS,

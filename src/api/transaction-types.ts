@@ -19,7 +19,8 @@ export type ReadOnlyCollection<C> = Pick<
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') & keyof C
+  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'aggregate' | 'insert' | 'upsert' | 'update' | 'delete') &
+    keyof C
 >
 
 /** As the methods of `db.keys`. Reads see the transaction's own writes. */

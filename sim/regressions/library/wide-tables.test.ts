@@ -29,11 +29,12 @@ test('every node serves a table of 512 fields, and refuses another field', () =>
       assert.deepEqual(await (await connect(host)).collections.get('wide').get([1]), [{ ...row, f510: -1 }])
   }))
 
-test('cluster version 7 refuses a 65th field and date periods', () =>
+test('cluster version 7 refuses a 65th field, date periods and aggregates in a transaction', () =>
   runConnected(
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
     async ({ connect }) => {
-      const { collections } = await connect()
+      const db = await connect()
+      const { collections } = db
       await assert.rejects(collections.create('wide', tableOf(65)), /64 fields requires cluster version 8/)
       await collections.create('sharded', {
         schema: { ...tableOf(63).schema, tenant: 'string' },
@@ -42,6 +43,10 @@ test('cluster version 7 refuses a 65th field and date periods', () =>
       await collections.create('wide', tableOf(63))
       await collections.addField('wide', 'at', 'date?')
       await assert.rejects(collections.addField('wide', 'more', 'date?'), /limit of 64 fields/)
+      await assert.rejects(
+        db.transaction((tx) => tx.collection('wide').aggregate()),
+        /requires cluster version 8/,
+      )
       await assert.rejects(collections.rebuild('wide', tableOf(65)), /requires cluster version 8/)
       await assert.rejects(
         collections.get('wide').aggregate({ groupBy: { field: 'at', unit: 'day' } }),

@@ -1,9 +1,10 @@
 /** `aggregate()`: validates its options, and merges and orders the groups of a collection's shards. */
+
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { checkTimeZone, timeZoneOf } from '../../collections/request/property-values.ts'
-import { withTimeZone } from '../../collections/request/read-plans.ts'
+import { type Filter, withTimeZone } from '../../collections/request/read-plans.ts'
 import {
   DataType,
   FIELDS_MAX,
@@ -14,16 +15,23 @@ import {
 import { DATE_UNITS, periodStart } from '../../collections/values/date-periods.ts'
 import { narrow } from '../../collections/values/exact-json.ts'
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
+import {
+  type AggregateGroup,
+  type Aggregation,
+  compareValues,
+  type GroupKey,
+  GroupTable,
+  type Measure,
+  type Subtotal,
+} from '../../collections/view/group-table.ts'
 import { type Call, requireVersion } from '../../server/collections/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../server/collections/service/read-rows.ts'
-import { compareValues, GroupTable } from '../../server/collections/view/aggregate-rows.ts'
-import type { AggregateGroup, GroupKey, Measure, Subtotal } from '../../server/collections/view-messages.ts'
 import type { Aggregate, AggregateOptions, DatePeriod } from '../aggregate-types.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { Row } from '../value-types.ts'
 import type { Matching } from '../where-types.ts'
 import { resolveName } from './lower-where.ts'
-import { filterOf } from './read-options.ts'
+import { FILTER_OPTIONS, filterOf } from './read-options.ts'
 
 export type AggregateQuery = AggregateOptions &
   Matching & { readonly groupBy?: string | DatePeriod | readonly (string | DatePeriod)[] }
@@ -37,7 +45,7 @@ type Output = {
   readonly operand: GroupKey
 }
 
-export const AGGREGATE_FUNCTIONS = ['sum', 'avg', 'min', 'max'] as const
+const AGGREGATE_FUNCTIONS = ['sum', 'avg', 'min', 'max'] as const
 const SUMMED_TYPES: readonly DataType[] = [
   DataType.int8,
   DataType.int16,
@@ -48,11 +56,31 @@ const SUMMED_TYPES: readonly DataType[] = [
   DataType.json,
 ]
 
+type Prepared = {
+  readonly filter: Filter
+  readonly aggregation: Aggregation
+  /** Merges the groups of all shards. */
+  readonly resultOf: (groups: readonly AggregateGroup[]) => AggregateResult
+}
+
+export function checkAggregateOptions(options: AggregateQuery): void {
+  checkOptions('aggregate()', options, [...FILTER_OPTIONS, ...AGGREGATE_FUNCTIONS, 'groupBy'])
+}
+
 export async function aggregate(
   call: Call,
   collection: Collection,
   options: AggregateQuery,
 ): Promise<AggregateResult> {
+  const { filter, aggregation, resultOf } = prepareAggregate(call, collection, options)
+  const choice = choiceOf(call, collection, filter, [])
+  const replies = await askAll(call, collection, { kind: 'aggregate', choice, ...aggregation }, true)
+  return resultOf(
+    replies.flatMap((reply) => (reply.kind === 'aggregates' ? reply.groups : assert.fail(reply.kind))),
+  )
+}
+
+export function prepareAggregate(call: Call, collection: Collection, options: AggregateQuery): Prepared {
   const { schema, properties } = collection
   const zone = timeZoneOf(properties)
   const keys = keysOf(schema, options, zone)
@@ -63,7 +91,6 @@ export async function aggregate(
   if (keys.some(({ operand }) => operand.period))
     requireVersion(call, FEATURE_VERSIONS.datePeriods, 'grouping by a date period')
   requireLoaded(collection)
-  const choice = choiceOf(call, collection, withTimeZone(filterOf(schema, options), zone), [])
   const by = keys.map(({ operand }) => operand)
   const measures = outputs.map(
     ({ option, operand }): Measure => ({
@@ -71,16 +98,7 @@ export async function aggregate(
       ...operand,
     }),
   )
-  const table = new GroupTable(measures)
-  if (by.length === 0) table.groupOf([])
-  for (const reply of await askAll(call, collection, { kind: 'aggregate', choice, by, measures }, true)) {
-    assert(reply.kind === 'aggregates')
-    for (const [values, count, subtotals] of reply.groups) {
-      const group = table.groupOf(values)
-      group.count += count
-      for (const [at, subtotal] of subtotals.entries()) group.totals[at]?.merge(subtotal)
-    }
-  }
+  const aggregation = { by, measures }
   const entry = (
     { name, type, operand: { period } }: Output,
     value: ScalarValue | null,
@@ -90,10 +108,8 @@ export async function aggregate(
       ? formatTimestamp(period ? periodStart(period, Number(value)) : BigInt(value), zone)
       : value,
   ]
-  const results = table
-    .list()
-    .sort(compareGroups)
-    .map(([values, count, subtotals]) => {
+  const resultOf: Prepared['resultOf'] = (groups) => {
+    const results = mergeGroups(aggregation, groups).map(([values, count, subtotals]) => {
       const of = (option: Option): Row =>
         Object.fromEntries(
           outputs.flatMap((one, at) =>
@@ -110,7 +126,20 @@ export async function aggregate(
         max: of('max'),
       }
     })
-  return (options.groupBy === undefined ? results[0] : results) as AggregateResult
+    return (options.groupBy === undefined ? results[0] : results) as AggregateResult
+  }
+  return { filter: withTimeZone(filterOf(schema, options), zone), aggregation, resultOf }
+}
+
+function mergeGroups(aggregation: Aggregation, groups: readonly AggregateGroup[]): AggregateGroup[] {
+  const table = new GroupTable(aggregation)
+  if (aggregation.by.length === 0) table.groupOf([])
+  for (const [values, count, subtotals] of groups) {
+    const group = table.groupOf(values)
+    group.count += count
+    for (const [at, subtotal] of subtotals.entries()) group.totals[at]?.merge(subtotal)
+  }
+  return table.list().sort(compareGroups)
 }
 
 function listOf(options: AggregateQuery, option: Option): (string | DatePeriod)[] {

@@ -1,5 +1,6 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { sliceRows } from '../../collections/gather-rows.ts'
 import { parseOrderBy } from '../../collections/request/order-by.ts'
@@ -9,17 +10,28 @@ import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collect
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
 import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
-import type { Action, Call } from '../../server/collections/service/call.ts'
+import { type Action, type Call, requireVersion } from '../../server/collections/service/call.ts'
 import { queryRows, requireCursors, withSeed } from '../../server/collections/service/query-rows.ts'
 import { PlanCache } from '../../server/collections/statements/plan-cache.ts'
-import { planLookup, planRowQuery, runRead } from '../../server/collections/statements/read-statements.ts'
+import {
+  planAggregate,
+  planLookup,
+  planRowQuery,
+  runRead,
+} from '../../server/collections/statements/read-statements.ts'
 import type { RowPlan } from '../../server/collections/statements/row-plan.ts'
 import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { type MayPack, packBlock, packRows, type ResultRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
-import { AGGREGATE_FUNCTIONS, type AggregateQuery, type AggregateResult, aggregate } from './aggregate.ts'
+import {
+  type AggregateQuery,
+  type AggregateResult,
+  aggregate,
+  checkAggregateOptions,
+  prepareAggregate,
+} from './aggregate.ts'
 import { countBy, type GroupOptions } from './grouped-counts.ts'
 import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
@@ -112,7 +124,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
     },
 
     aggregate(name, options) {
-      checkOptions('aggregate()', options, [...FILTER_OPTIONS, ...AGGREGATE_FUNCTIONS, 'groupBy'])
+      checkAggregateOptions(options)
       return caller.read('Query', name, (call, collection) => aggregate(call, collection, options), options)
     },
     countBy(name, field, options) {
@@ -127,7 +139,7 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
   }
 }
 
-/** A `get`, `query` or `count` with checked options. Single calls and transactions plan it alike. */
+/** A read with checked options. Single calls and transactions plan it alike. */
 export type RowRead = { readonly [Name in 'planner' | 'output' | 'compared']: NonNullable<RowRequest[Name]> }
 /** Returns the seed of a random sample. */
 type DrawSeed = (call: Call) => number
@@ -162,6 +174,21 @@ export function countRead(options: Filter, drawSeed?: DrawSeed): RowRead {
   return {
     ...queryRead({ fields: ['count(*)'], ...options }, false, drawSeed),
     output: (_, { count }) => count,
+  }
+}
+
+export function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): RowRead {
+  checkAggregateOptions(options)
+  let prepared: ReturnType<typeof prepareAggregate>
+  return {
+    planner(call, collection) {
+      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
+      prepared = prepareAggregate(call, collection, options)
+      const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
+      return planAggregate(call, collection, filter, prepared.aggregation)
+    },
+    output: (_, { groups = [] }) => prepared.resultOf(groups),
+    compared: () => undefined,
   }
 }
 

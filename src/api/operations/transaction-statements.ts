@@ -6,12 +6,12 @@ import type { Expectation, RowRequest } from '../../server/collections/commits/r
 import type { Call } from '../../server/collections/service/call.ts'
 import { invalidArgument } from '../arguments.ts'
 import { isVersion7Digest, STAGED_ROWS_MAX } from '../staged-writes.ts'
-import { countRead, lookupRead, queryRead } from './row-operations.ts'
+import { aggregateRead, countRead, lookupRead, queryRead } from './row-operations.ts'
 import type { ReadClient } from './service-client.ts'
 import { version7Digest } from './version-7-digests.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
 
-const READS = ['get', 'query', 'count'] as const
+const READS = ['get', 'query', 'count', 'aggregate'] as const
 
 export type Statement =
   | RowChange
@@ -52,7 +52,7 @@ export function statementRequest(
       ? lookupRead(args[0], args[1], args[2] === true && 'formerNames')
       : operation === 'query'
         ? queryRead(args[0], args[1], drawSeed)
-        : countRead(args[0], drawSeed)
+        : (operation === 'count' ? countRead : aggregateRead)(args[0], drawSeed)
   const { db_name, collection_name } = caller.targetOf(method, name)
   return {
     db_name,

@@ -4,6 +4,7 @@
  */
 
 import { sha256Hex } from '../../base/checksum.ts'
+import { toWideJson } from '../../base/wide-json.ts'
 import { DataType, type Field } from '../schema.ts'
 import { type Cell, cellAt } from '../values/cells.ts'
 import { stringifyJson } from '../values/deep-json.ts'
@@ -24,8 +25,9 @@ export function digestOf(table: Table, compared: Compared | undefined, outcome: 
   let text = String(table.id)
   if (outcome instanceof Rejection) text += `!${outcome.message}`
   else
-    for (const { result, skipped, rows } of outcome) {
+    for (const { result, skipped, rows, groups } of outcome) {
       text += `;${result}${skipped === undefined ? '' : ` ${skipped.join()}`}`
+      if (groups !== undefined) text += toWideJson(groups)
       if (compared === undefined || rows === undefined) continue
       for (const id of compared.fields) {
         const field = fieldIn(table, id)

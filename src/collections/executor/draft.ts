@@ -114,6 +114,17 @@ export class Draft {
     return toBlock(gatherRows(all, firstRows(all.count, limit, compare)))
   }
 
+  /** All stored matches, and then the draft's own. Each block is in key order. */
+  *matches(filter: RowFilter, fields: readonly number[]): Task<RowBlock[]> {
+    const { table } = this
+    const compiled = this.#watchFilter(filter)
+    const stored = yield* this.#queryUnwritten({ filter, fields, limit: Number.MAX_SAFE_INTEGER }, compiled)
+    const own = this.#ownMatches(compiled).sort((left, right) =>
+      left.keyIn(table) < right.keyIn(table) ? -1 : 1,
+    )
+    return [stored, blockOfCells(table, own, fields)]
+  }
+
   *count(filter: RowFilter): Task<number> {
     if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.count(filter)
     const compiled = this.#watchFilter(filter)

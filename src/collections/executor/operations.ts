@@ -7,6 +7,7 @@ import { DECODED_BYTES_MAX } from '../values/assemble-rows.ts'
 import { type Cell, type Key, valuesBytes } from '../values/cells.ts'
 import { blockBytes, EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
 import { isOptional } from '../values/spread-column.ts'
+import { aggregateDraft } from './aggregate-draft.ts'
 import type { Draft } from './draft.ts'
 import { incremented } from './increments.ts'
 import { mergeObjects, partitionFor } from './kept-values.ts'
@@ -37,6 +38,8 @@ export function* runOperation(draft: Draft, operation: RowOperation): Task<Effec
     }
     case 'count':
       return { result: yield* draft.count(operation.filter) }
+    case 'aggregate':
+      return yield* aggregateDraft(draft, operation)
     case 'put':
       return yield* put(draft, operation)
     case 'merge':

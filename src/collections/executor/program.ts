@@ -11,6 +11,7 @@ import type { Watches } from '../shard/watches.ts'
 import type { Task } from '../task.ts'
 import type { Key } from '../values/cells.ts'
 import type { RowBlock } from '../values/row-block.ts'
+import type { AggregateGroup, Aggregation } from '../view/group-table.ts'
 import type { OrderKey } from '../view/row-order.ts'
 import type { RejectionFields } from './rejection.ts'
 import type { CellChanges, RowVersion } from './row-version.ts'
@@ -50,6 +51,7 @@ export type RowOperation = { readonly draft: number } & (
   | { readonly kind: 'get'; readonly keys: readonly Key[]; readonly fields: readonly number[] }
   | ({ readonly kind: 'query' } & RowQuery)
   | { readonly kind: 'count'; readonly filter: RowFilter }
+  | ({ readonly kind: 'aggregate'; readonly filter: RowFilter } & Aggregation)
   /** Writes whole rows. `onTakenKey` applies to generated keys that a client may have chosen too. */
   | (GivenRows & {
       readonly kind: 'put'
@@ -120,11 +122,12 @@ export type Program = {
 
 /** What a statement has done in one shard. The receipt of the request keeps it for retries. */
 export type Effect = {
-  /** The first generated key, or else the number of rows. */
+  /** The first generated key, or else the number of rows or groups. */
   readonly result: number
   /** The positions in the request of the rows that were not inserted. */
   readonly skipped?: readonly number[] | undefined
   readonly rows?: RowBlock | undefined
+  readonly groups?: readonly AggregateGroup[]
 }
 
 export type Conclusion =

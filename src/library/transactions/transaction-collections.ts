@@ -49,6 +49,7 @@ export class TransactionCollections {
       getBy: bind('getBy'),
       query: bind('query'),
       count: bind('count'),
+      aggregate: bind('aggregate'),
       insert: bind('insert'),
       upsert: bind('upsert'),
       update: bind('update'),

@@ -86,7 +86,7 @@ export class TrackedCall {
     const last = members[0]?.statements.at(-1)?.operations[0]
     if (last === undefined) return
     if (last.kind === 'query') this.#setShape(last.kind, last.filter, last.orderBy)
-    else if (last.kind === 'count') this.#setShape(last.kind, last.filter)
+    else if (last.kind === 'count' || last.kind === 'aggregate') this.#setShape(last.kind, last.filter)
     else if (last.kind === 'get') this.#setShape(last.kind, null)
     else
       this.#setShape(

@@ -8,9 +8,8 @@ import { type MemoryLease, TOO_LARGE } from '../../base/memory-lease.ts'
 import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
 import type { Rows } from '../../collections/column.ts'
 import { decodeRows } from '../../collections/rows-codec.ts'
+import { aggregateBytes, GROUP_BYTES } from '../../collections/view/group-table.ts'
 import { decodedBytes, VALUE_BYTES } from '../../collections/view/result-size.ts'
-import { aggregateBytes } from './view/aggregate-rows.ts'
-import { GROUP_BYTES } from './view/count-groups.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */

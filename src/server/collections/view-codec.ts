@@ -13,8 +13,9 @@ import { toWideJson } from '../../base/wide-json.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import { decodeRows, encodeRows } from '../../collections/rows-codec.ts'
 import type { TermStatistics } from '../../collections/text/bm25.ts'
+import type { AggregateGroup } from '../../collections/view/group-table.ts'
 import type { ReadPlan } from '../../collections/view/read-plan.ts'
-import type { AggregateGroup, Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
+import type { Groups, RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEYS_FIELD = 0
 /** Encodes a null `expansion`. Nodes before release 0.5 ignore the flag and need a number, which is their default. */

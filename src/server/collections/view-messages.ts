@@ -13,7 +13,7 @@ import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
 import type { ScalarIndexDefinition } from '../../collections/scalar-index/scalar-index.ts'
 import type { Field, ScalarValue, Schema } from '../../collections/schema.ts'
 import type { TermStatistics } from '../../collections/text/bm25.ts'
-import type { Period } from '../../collections/values/date-periods.ts'
+import type { AggregateGroup, Aggregation } from '../../collections/view/group-table.ts'
 import type { ReadPlan } from '../../collections/view/read-plan.ts'
 import type { OrderKey } from '../../collections/view/row-order.ts'
 import type { SparseSearch } from '../../collections/view/search-segment.ts'
@@ -174,19 +174,6 @@ type RowsQuestion =
     }
 
 export type Groups = readonly (readonly [value: ScalarValue | null, count: number])[]
-
-export type Operand = Pick<OrderKey, 'field' | 'path'>
-export type Measure = Operand & { readonly kind: 'sum' | 'min' | 'max' }
-/** `period` requires cluster version 8. */
-export type GroupKey = Operand & { readonly period?: Period }
-export type Aggregation = { readonly by: readonly GroupKey[]; readonly measures: readonly Measure[] }
-/** A sum has `count` values, and an exact and a floating-point part. The latter is text, because JSON lacks Infinity. */
-export type Subtotal = readonly [count: number, integer: bigint, float: string, extreme: ScalarValue | null]
-export type AggregateGroup = readonly [
-  values: readonly (ScalarValue | null)[],
-  count: number,
-  subtotals: readonly Subtotal[],
-]
 
 export type Hits = { readonly counts: readonly number[]; readonly scores: Float32Array; readonly rows: Rows }
 

@@ -108,6 +108,69 @@ export const AGGREGATE_CASES: Cases = {
     await assert.rejects(sales.aggregate({ groupBy: { ...month, timezone: 'UTC' } }), /no option/)
   },
 
+  async 'aggregate in a transaction sees its own writes'(db) {
+    const schema = { shop: 'string', kilos: 'number?', at: 'date', meta: 'json' } as const
+    for (const shardBy of [undefined, 'shop'] as const) {
+      const name = `aggregated_own_${shardBy}`
+      await db.collections.create(name, { schema, ...(shardBy && { shardBy }) })
+      const sales = db.collections.get(name)
+      const sale = (id: number) => ({ id, shop: 'a', kilos: 0.5, at: day(1 + (id % 40)), meta: { id } })
+      await sales.insert(Array.from({ length: 5_000 }, (_, id) => sale(id)))
+      const where = { shop: 'a' }
+      const report = {
+        where,
+        groupBy: { field: 'at', unit: 'month' },
+        sum: 'kilos',
+        max: 'meta["id"]',
+      } as const
+      const seen = await db.transaction(async (tx) => {
+        assert.equal(tx.attempt, 1)
+        const own = tx.collection(sales)
+        for (let id = 5_012; id > 5_000; id--) await own.insert([sale(id)])
+        await own.update({ where: { ...where, id: 0 } }, { kilos: null, at: day(70) })
+        await own.delete({ where: { ...where, id: { in: [1, 5_012] } } })
+        const { count, sum } = await own.aggregate({ where, sum: 'kilos' })
+        assert.deepEqual([count, sum], [5_010, { kilos: 2_504.5 }])
+        assert.deepEqual(await own.aggregate({ where: { ...where, id: -1 } }), { count: 0, ...NONE })
+        await assert.rejects(own.aggregate({ where, groupBy: 'meta' }), /cannot group by a JSON object/)
+        if (shardBy) await assert.rejects(own.aggregate(), { code: 'crossShard' })
+        return own.aggregate(report)
+      })
+      assert.deepEqual(seen, await sales.aggregate(report))
+    }
+  },
+
+  async 'a commit reproduces a floating-point sum whose rows were rewritten'(db) {
+    const terms = await db.collections.create('aggregated_terms', {
+      schema: { value: 'number', note: 'string?' },
+    })
+    await terms.insert([1, 1e17, -1e17].map((value, id) => ({ id, value })))
+    const [read, rewritten] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const attempts = db.transaction(async (tx) => {
+      const { sum } = await tx.collection(terms).aggregate({ sum: 'value' })
+      read.resolve()
+      await rewritten.promise
+      await tx.collection(terms).insert([{ id: 3, value: sum.value }])
+      return tx.attempt
+    })
+    await Promise.race([read.promise, attempts])
+    await terms.update([0], { note: 'now stored last' })
+    rewritten.resolve()
+    assert.equal(await attempts, 1)
+  },
+
+  async 'concurrent transactions keep a sum within its budget'(db) {
+    const costs = await db.collections.create('aggregated_costs', { schema: { cents: 'integer' } })
+    await costs.insert([0, 2, 4, 6].map((id) => ({ id, cents: 0 })))
+    const spend = (id: number) =>
+      db.transaction(async (tx) => {
+        const { sum } = await tx.collection(costs).aggregate({ sum: 'cents' })
+        if (sum.cents + 30 <= 100) await tx.collection(costs).upsert([{ id, cents: 30 }])
+      })
+    await Promise.all(Array.from({ length: 8 }, (_, id) => spend(id)))
+    assert.equal((await costs.aggregate({ sum: 'cents' })).sum.cents, 90)
+  },
+
   async 'integer sums are exact beyond 64 bits'(db) {
     const ledger = await db.collections.create('aggregated_ledger', {
       schema: { wide: 'bigint', safe: 'integer' },

@@ -6,8 +6,9 @@ import type { Execution, RowOperation } from '../../../collections/executor/prog
 import { tableOf, withKeyField } from '../../../collections/executor/table.ts'
 import { consecutiveRows } from '../../../collections/gather-rows.ts'
 import type { OutputFields } from '../../../collections/request/output-fields.ts'
-import type { QueryRequest } from '../../../collections/request/read-plans.ts'
+import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import { gatherBlock } from '../../../collections/values/row-block.ts'
+import type { Aggregation } from '../../../collections/view/group-table.ts'
 import { type Call, requireVersion3 } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import { mergeEffects, type RowPlan, type StatementResult } from './row-plan.ts'
@@ -69,6 +70,25 @@ export function planRowQuery(call: Call, collection: Collection, request: QueryR
             : gatherBlock(rows, consecutiveRows(offset, Math.max(0, rows.count - offset))),
       }
     },
+  }
+}
+
+/** Only a transaction plans an aggregate as a statement. The filter must have its seed. */
+export function planAggregate(
+  call: Call,
+  collection: Collection,
+  filter: Filter,
+  aggregation: Aggregation,
+): RowPlan {
+  return {
+    ...routeValues(collection, valuesOfFilter(collection.schema, filter)),
+    content: NO_CONTENT,
+    footprint: null,
+    operationIn({ draft, collection: current }) {
+      requireLoaded(current)
+      return { kind: 'aggregate', draft, filter: rowFilterOf(call, current, filter), ...aggregation }
+    },
+    summarize: (effects) => ({ count: 0, rows: null, groups: effects.flatMap(({ groups = [] }) => groups) }),
   }
 }
 

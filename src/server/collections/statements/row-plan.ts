@@ -3,6 +3,7 @@
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Effect, RowOperation } from '../../../collections/executor/program.ts'
 import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
+import type { AggregateGroup } from '../../../collections/view/group-table.ts'
 import type { OrderKey } from '../../../collections/view/row-order.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
 import type { Footprint } from '../conflict-loop.ts'
@@ -17,6 +18,8 @@ export type StatementResult = {
   /** The inserted rows in the order of the request, or else the rows of the effects, merged. */
   readonly rows: RowBlock | null
   readonly skipped?: readonly number[]
+  /** The groups of an aggregate, one shard after another. */
+  readonly groups?: readonly AggregateGroup[]
 }
 
 /** Its route is the same in every attempt. */

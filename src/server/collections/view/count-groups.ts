@@ -1,22 +1,13 @@
 /** Counts the chosen rows of a shard for each value of a field or JSON path. Its memory is proportional to the groups. */
-import assert from 'node:assert/strict'
-import { Buffer } from 'node:buffer'
+
 import { rowsOfBits } from '../../../collections/bitmap.ts'
-import { type Column, hasValue } from '../../../collections/column.ts'
 import { compilePath } from '../../../collections/filter/compile-operands.ts'
-import { findJson, type JsonPath, skipJson } from '../../../collections/filter/read-json.ts'
 import { consecutiveRows } from '../../../collections/gather-rows.ts'
-import { DataType, type Field, type ScalarValue } from '../../../collections/schema.ts'
+import type { Field, ScalarValue } from '../../../collections/schema.ts'
 import type { Task } from '../../../collections/task.ts'
-import { parseStoredJson } from '../../../collections/values/exact-json.ts'
-import { storedValues } from '../../../collections/values/stored-values.ts'
+import { GROUP_BYTES, GROUPS_MAX, VALUE_CHARS_MAX, valuesOf } from '../../../collections/view/group-table.ts'
 import type { ShardRead } from '../../../collections/view/shard-read.ts'
 import type { ViewReply } from '../view-messages.ts'
-
-/** In the unit of `decodedBytes`. */
-export const GROUP_BYTES = 32
-export const GROUPS_MAX = 100_000
-export const VALUE_CHARS_MAX = 8_000_000
 
 /** A Timestamptz is returned as microseconds. */
 export function* countGroups(
@@ -59,18 +50,4 @@ function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
 
 function refusal(reason: string): ViewReply {
   return { kind: 'refused', message: `countBy() ${reason}` }
-}
-
-export function valuesOf(field: Field, path: JsonPath, column: Column): unknown[] {
-  if (field.type === DataType.timestamptz)
-    return storedValues({ type: DataType.int64, elementType: null }, column)
-  if (path.length === 0) return storedValues(field, column)
-  assert(column.kind === 'texts', 'only a JSON field has paths')
-  const { offsets, values, validity, length } = column
-  const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
-  return Array.from({ length }, (_, row) => {
-    const end = offsets[row + 1] as number
-    const at = hasValue(validity, row) ? findJson(bytes, offsets[row] as number, end, path) : -1
-    return at < 0 ? null : parseStoredJson(bytes.toString('utf8', at, skipJson(bytes, at, end)))
-  })
 }

@@ -136,7 +136,9 @@ test('a lookup watches its present and absent keys', () => {
 })
 
 test('a filter watches the rows that stop or start to match', () => {
-  for (const read of [query, count])
+  const aggregate = (filter: string) =>
+    ({ ...count(filter), kind: 'aggregate', by: [], measures: [] }) as RowOperation
+  for (const read of [query, count, aggregate])
     for (const filter of ['n == 2', 'n > 1'])
       assert.deepEqual(conflicts(read(filter), [2, 0], [9, 2], [1, 0]), [true, true, false], filter)
 })
