@@ -41,6 +41,7 @@ import { SNAPSHOT_MUTANTS } from './snapshots.ts'
 import { STORAGE_MUTANTS } from './storage.ts'
 import { TRANSACTION_MUTANTS } from './transactions.ts'
 import { UPGRADE_MUTANTS } from './upgrades.ts'
+import { UPSERT_MUTANTS } from './upserts.ts'
 
 export const MUTANTS: readonly Mutant[] = [
   ...ELECTION_MUTANTS,
@@ -68,6 +69,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BUCKET_MUTANTS,
   ...REBUILD_MUTANTS,
   ...FIELD_MUTANTS,
+  ...UPSERT_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...LIBRARY_MUTANTS,
   ...SCRIPTED_MUTANTS,

@@ -1,0 +1,24 @@
+/** Bugs in upserts by a unique field, which the `upserts` simulation must find. */
+import { edit, type Mutant } from './mutant.ts'
+
+const PLANNER = 'src/server/collections/statements/upsert-by.ts'
+
+export const UPSERT_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'upserts-values-unwatched',
+    source: 'an upsert conflicts with a concurrent insert of its unique values',
+    edits: [edit('src/collections/executor/unique-rows.ts', '  watch(draft, rows, fields)\n', '')],
+  },
+  {
+    name: 'upserts-default-overwrites',
+    source: 'a matched row keeps its generated fields',
+    edits: [edit(PLANNER, '!generated.includes(name)', 'true')],
+  },
+  {
+    name: 'upserts-ids-uncompared',
+    source: 'a transaction is stale if its upsert matches another row than in the preview',
+    edits: [
+      edit('src/api/operations/write-operations.ts', '(options.returning ?? by) &&', 'options.returning &&'),
+    ],
+  },
+]
