@@ -44,7 +44,13 @@ export interface SchemaChanges {
   alterField(
     name: string,
     field: string,
-    changes: { readonly optional?: boolean; readonly default?: unknown; readonly keepNulls?: boolean },
+    changes: {
+      readonly optional?: boolean
+      readonly default?: unknown
+      readonly keepNulls?: boolean
+      /** Whether the date field holds times finer than a `Date`. A `Date` in `where` then matches its whole millisecond. */
+      readonly microseconds?: boolean
+    },
   ): Promise<void>
   /**
    * Makes each row expire at the time in a date field. Null turns expiry off. Rows that have already expired stay deleted.

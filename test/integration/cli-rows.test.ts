@@ -39,6 +39,17 @@ test('every --filter applies, and other repeated flags warn of a lost value', as
   assert.deepEqual(await rows.query({ fields: [], limit: 9 }), [{ id: 2 }, { id: 3 }, { id: 4 }])
 })
 
+test('a row that --set gives microseconds matches its own date', async (t) => {
+  const { db, run } = await startCliNode(t)
+  const events = await db.collections.create('events', { schema: { at: 'date?', n: 'integer?' } })
+  await events.insert([{ id: 1 }])
+  const at = '2026-01-05T10:00:00.123456Z'
+  assert.equal((await run(['collections', 'update', 'events', '1', `--set=at=${at}`, '--yes'])).err, '')
+  assert.equal(await events.count({ where: { at: new Date(at) } }), 1)
+  assert.deepEqual(await db.collections.get('events').get([1]), [{ id: 1, at, n: null }])
+  await assert.rejects(db.collections.alterField('events', 'n', { microseconds: true }), /date field/)
+})
+
 test('rows are changed only after their count is confirmed', async (t) => {
   const { db, run } = await startCliNode(t)
   const users = await db.collections.create('users', {

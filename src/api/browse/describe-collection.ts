@@ -3,7 +3,7 @@
 import { aliasesOf, type Collection, fieldWithId } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
 import { maxLengthLimit } from '../../collections/request/schema-rules.ts'
-import { DataType, type Field, isComparable, isVector } from '../../collections/schema.ts'
+import { DataType, type Field, hasMicroseconds, isComparable, isVector } from '../../collections/schema.ts'
 import { declaredSchema } from '../../collections/sharding.ts'
 import { typeName } from '../../collections/type-names.ts'
 import { formatTimestamp } from '../../collections/values/timestamps.ts'
@@ -20,6 +20,8 @@ export type FieldDescription = {
   /** The type as `schema` declares it, such as `string?`. Absent before release 0.7, as are the other optional members. */
   readonly declaredType?: string
   readonly isSortable?: boolean
+  /** Absent before release 0.8. */
+  readonly hasMicroseconds?: true
   readonly isVector: boolean
   /** For example `primary key` or `nullable`. */
   readonly attributes: readonly string[]
@@ -91,6 +93,7 @@ function describeField(collection: Collection, field: Field, showsIndex: boolean
     type: `${typeName(type)}${elementType === null ? '' : `<${typeName(elementType)}>`}${size > 0 ? `(${size})` : ''}`,
     declaredType: declaredType(field).replace(/\??$/, showsSize ? `(${size})$&` : '$&'),
     isSortable: isComparable(type) && type !== DataType.json && type !== DataType.array,
+    ...(hasMicroseconds(field) && { hasMicroseconds: true }),
     isVector: isVector(type),
     attributes: [...attributes, ...defaults.map((value) => `default ${value}`)],
     declaredAttributes: [...attributes, ...defaults.map((value) => `default ${showDefault(value)}`)],

@@ -13,6 +13,7 @@ import {
   type Field,
   fieldNamed,
   isDropped,
+  MICROSECONDS_HINT,
   namesOf,
 } from '../../collections/schema.ts'
 import { declaredSchema, shardKeyOf } from '../../collections/sharding.ts'
@@ -80,8 +81,8 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         altering('ChangeField', (call, found) => renameField(call, found, checked(from), checked(to))),
       ),
     alterField(name, field, changes) {
-      checkOptions('alterField()', changes, ['optional', 'default', 'keepNulls'])
-      for (const flag of ['optional', 'keepNulls'] as const)
+      checkOptions('alterField()', changes, ['optional', 'default', 'keepNulls', 'microseconds'])
+      for (const flag of ['optional', 'keepNulls', 'microseconds'] as const)
         if (changes[flag] !== undefined && typeof changes[flag] !== 'boolean')
           throw invalidArgument(`${flag} must be a boolean`)
       if (changes.keepNulls === true && changes.default === undefined)
@@ -214,6 +215,8 @@ async function alterField(
 ): Promise<void> {
   const field = resolve(found, name)
   if (field === null) return
+  if (changes.microseconds !== undefined && field.type !== DataType.timestamptz)
+    throw invalidArgument(`microseconds applies to a date field, but '${name}' is '${declaredType(field)}'`)
   const collection =
     changes.default === undefined
       ? found
@@ -226,6 +229,11 @@ async function alterField(
   if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
   if (changes.optional === false)
     await requireField(call, collection, fieldWithId(collection, field.id) ?? field)
+  if (changes.microseconds === undefined) return
+  const { database, name: current } = newestVersion(call, collection)
+  const hints = { set: { [MICROSECONDS_HINT]: String(changes.microseconds) }, remove: [] }
+  const change = { field: field.name, maxLength: null, maxCapacity: null, hints }
+  await call.catalog.change({ kind: 'alterField', database, collection: current, ...change })
 }
 
 /** An empty property records that expiry was turned off, so that `create()` does not restore it. */

@@ -14,6 +14,7 @@ import type { CallOperation } from '../../api/operations/table.ts'
 import { COMPOSITE_KEY_NAME } from '../../collections/sharding.ts'
 import { parseExactJson } from '../../collections/values/exact-json.ts'
 import { INTEGER_TEXT } from '../../collections/values/scalar-values.ts'
+import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import type { CommandContext } from '../command-context.ts'
 import { toBase64Value, toIsoDate } from '../import/files/declared-text.ts'
 import { rowsText } from '../progress-bar.ts'
@@ -47,10 +48,30 @@ export async function changeRows(
     const now = await call('count', name, selection)
     if (now !== count) throw invalidArgument(`the selection now has ${rowsText(now)}; nothing was changed`)
   }
+  if (changes !== null) await markMicroseconds(call, name, fields, changes, context)
   const rows =
     (await (changes === null ? call('delete', name, selection) : call('update', name, selection, changes))) ??
     count
   return { json: { rows }, text: `${verb}d ${rowsText(rows)}\n` }
+}
+
+/** Without the mark, a row would not match the `Date` that is read from it. A refusal does not stop the update. */
+async function markMicroseconds(
+  call: CallOperation,
+  collection: string,
+  fields: readonly FieldDescription[],
+  changes: Row,
+  context: CommandContext,
+): Promise<void> {
+  for (const { name, type, hasMicroseconds } of fields) {
+    const time = type === 'Timestamptz' && !hasMicroseconds ? parseTimestamp(String(changes[name])) : null
+    if (time === null || time % 1_000n === 0n) continue
+    await call('alterField', collection, name, { microseconds: true }).catch((error: unknown) =>
+      context.writeError(
+        `warning: field '${name}': a Date in where will not equal a time with microseconds: ${(error as Error).message}\n`,
+      ),
+    )
+  }
 }
 
 function selectionOf(fields: readonly FieldDescription[], { ids, filter }: ChangeFlags): Filter {
