@@ -1,10 +1,11 @@
 /** A node process, with a library handle on it and a way to run commands against it in the test's own process. */
 import assert from 'node:assert/strict'
+import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import type { CommandContext } from '../../src/cli/command-context.ts'
 import { runProgram } from '../../src/cli/program.ts'
-import { connect, type Database } from '../../src/index.ts'
+import { type Collection, connect, type Database } from '../../src/index.ts'
 import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 export type CliResult = { code: number; out: string; err: string }
@@ -25,6 +26,25 @@ export async function startCliNode(t: TestContext, flags: readonly string[] = []
   const run: CliNode['run'] = (words, context) =>
     runCli([...words, '--data-dir', dataDir], { environment: { XDG_STATE_HOME: directory }, ...context })
   return { db, directory, dataDir, run }
+}
+
+/** Runs the declarations that a database import has printed. */
+export async function openDeclared<Name extends string>(
+  db: Database,
+  declarations: string,
+): Promise<Record<Name, Collection>> {
+  const url = `data:text/javascript,${encodeURIComponent(stripTypeScriptTypes(declarations))}`
+  return ((await import(url)) as { openTables(db: Database): Promise<never> }).openTables(db)
+}
+
+/** Runs `holdfast import`, which must succeed. `summary` is the closing list in `err`. */
+export async function importTables<Name extends string>(
+  { db, run }: CliNode,
+  ...words: string[]
+): Promise<Record<Name, Collection> & { err: string; summary: string }> {
+  const { code, out, err } = await run(['import', ...words])
+  assert.equal(code, 0, err)
+  return { ...(await openDeclared<Name>(db, out)), err, summary: err.split('These differences')[1] ?? '' }
 }
 
 export async function runCli(

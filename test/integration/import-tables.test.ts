@@ -107,6 +107,38 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     )
   },
 
+  async '--date-format resolves the dates of a spreadsheet'({ db, load }) {
+    const sheet = await db.collections.create('sheet', { schema: { day: 'date' } })
+    for (const [cell, format, day] of [
+      ['03.02.2024', 'dmy', '2024-02-03'],
+      ['2/3/2024', 'mdy', '2024-02-03'],
+      ['2/3/2024', 'excel,dmy', '2024-03-02'],
+      ['2/3/24 1:05 PM', 'mdy', '2024-02-03T13:05Z'],
+      ['31-12-99', 'dmy', '1999-12-31'],
+      ['45325', 'excel', '2024-02-03'],
+      ['45325,4166666667', 'dmy,excel', '2024-02-03T10:00Z'],
+      ['43863.5', 'excel-1904', '2024-02-03T12:00Z'],
+    ] as const) {
+      const content = `id;day\n1;${cell}\n`
+      assert.match(
+        (await load('sheet.csv', content)).err,
+        /line 2, field 'day': .* ambiguous.* --date-format/,
+      )
+      const { code, err } = await load('sheet.csv', content, `--date-format=${format}`)
+      assert.equal(code, 0, err)
+      assert.deepEqual(await sheet.get([1]), [{ id: 1, day: new Date(day) }], cell)
+    }
+    await load('sheet.jsonl', '{"id":2,"day":45325}', '--date-format=excel')
+    assert.deepEqual(await sheet.get([2]), [{ id: 2, day: new Date('2024-02-03') }])
+    for (const [cell, format, message] of [
+      ['13/2/2024', 'mdy', /expected a date in the format mdy/],
+      ['45,325', 'excel', /expected a timestamp/],
+      ['2/3/2024', 'dmy,mdy', /Use dmy or mdy/],
+    ] as const)
+      assert.match((await load('sheet.csv', `id;day\n3;${cell}\n`, `--date-format=${format}`)).err, message)
+    assert.equal(await sheet.count(), 2)
+  },
+
   async 'a new collection keeps microseconds, finds them by Date, and accepts long strings'({ db, load }) {
     const times = ['00.122999', '00.123456', '00.124'].map((seconds) => `2026-01-05T10:00:${seconds}Z`)
     await load(

@@ -1,11 +1,11 @@
 /** `holdfast import sqlite` and `export sqlite`. */
 import assert from 'node:assert/strict'
 import { readdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { test } from 'node:test'
 import { increment, open } from '../../src/index.ts'
-import { type CliNode, startCliNode } from './cli-node.ts'
+import { type CliNode, importTables, startCliNode } from './cli-node.ts'
 import { runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 function createFile({ directory }: CliNode, name: string, sql: string): string {
@@ -39,7 +39,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     for (const note of [
       'CHECK',
       'collation',
-      'CURRENT_TIMESTAMP',
+      'at: () => new Date()',
       'foreign key (a)',
       'virtual table words',
       'size: its numbers are stored as text',
@@ -111,6 +111,140 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       await succeed(node, 'import', 'sqlite', path),
       /id: 'integer'.*\['__proto__'\]: 1.*new rows need an explicit ID/s,
     )
+  },
+
+  async 'rows keep their IDs, and a child takes the ID of its parent'(node) {
+    const path = createFile(
+      node,
+      'my ids.db',
+      `
+      CREATE TABLE log (rowid TEXT); INSERT INTO log VALUES ('a'), ('b'), ('c'); DELETE FROM log WHERE rowid = 'a';
+      CREATE TABLE versions (id INT, version INT, PRIMARY KEY (id, version)); INSERT INTO versions VALUES (2, 1), (3, 1);
+      CREATE TABLE users (id INTEGER PRIMARY KEY); CREATE TABLE profiles (user INTEGER PRIMARY KEY REFERENCES users)`,
+    )
+    const { log, versions, users, profiles } = await importTables<'log' | 'versions' | 'users' | 'profiles'>(
+      node,
+      'sqlite',
+      `file:./${relative('.', path)}?connection_limit=1`,
+    )
+    assert.deepEqual(await log.get([1, 2]), [{ id: 2, rowid: 'b' }])
+    assert(Number(await log.insert([{ rowid: 'd' }])) > 3)
+    await versions.insert([{ id_2: 2, version: 2 }])
+    assert.deepEqual(await versions.get([2]), [{ id: 2, id_2: 2, version: 1 }])
+    const [id] = await users.insert([{}])
+    assert.deepEqual(await profiles.insert([{ id }]), [id])
+  },
+
+  async 'the suggested types convert values and defaults'(node) {
+    const path = createFile(
+      node,
+      'orm.db',
+      `
+      CREATE TABLE t (id INTEGER PRIMARY KEY, createdAt INTEGER DEFAULT (unixepoch()), seen TEXT, done INTEGER DEFAULT false,
+        meta TEXT DEFAULT '{}', price DECIMAL(9,2) DEFAULT 0.07, quantity INTEGER, phone INTEGER);
+      INSERT INTO t VALUES (1, 1706695200, '2024-01-31 10:00:00.000001', 1, '[1]', 1.15, 1, 1706695200)`,
+    )
+    const [notes = '', summary = ''] = (await succeed(node, 'import', 'sqlite', path, '--dry-run')).split(
+      'These differences',
+    )
+    const types = ['t.createdAt=date', 't.seen=date', 't.done=boolean', 't.meta=json', 't.price=scaled:2']
+    for (const text of [notes, summary])
+      assert.deepEqual(text.match(/(?<=--type )[\w.=:]+/g)?.sort(), types.toSorted())
+    const { t, summary: after } = await importTables<'t'>(
+      node,
+      'sqlite',
+      path,
+      ...types.map((type) => `--type=${type}`),
+    )
+    assert.equal(after, '')
+    const [at, start] = [new Date('2024-01-31T10:00Z'), Date.now()]
+    assert.deepEqual(await t.getBy({ seen: at }), {
+      id: 1,
+      createdAt: at,
+      seen: at,
+      done: true,
+      meta: [1],
+      price: 115,
+      quantity: 1,
+      phone: 1_706_695_200,
+    })
+    const [{ createdAt, done, meta, price } = {}] = await t.insert([{}], { returning: true })
+    assert.deepEqual([Number(createdAt) >= start, done, meta, price], [true, false, {}, 7])
+  },
+
+  async '--type refuses a value that does not convert, and reports rounding'(node) {
+    const path = createFile(
+      node,
+      'types.db',
+      `CREATE TABLE t (k TEXT PRIMARY KEY, n, at INT); INSERT INTO t VALUES ('a', -1.005, 1706695200), ('a ', '1e15', 1706695200000)`,
+    )
+    for (const [type, message] of Object.entries({
+      't.k=trimmed': /two rows would have the primary key "a"/,
+      't.k=json': /--type t.k=json: expected JSON, found "a"/,
+      't.k=number': /expected a finite number/,
+      't.k=date': /expected a time/,
+      't.n=boolean': /expected a boolean/,
+      't.n=integer': /expected an integer/,
+      't.n=scaled:4': /exceeds 64 bits/,
+      't.at=date': /unit of 1706695200000 is ambiguous; use date:seconds/,
+      't.at=date:seconds': /years 1 to 9999/,
+      't.n=money': /type is unknown/,
+      'n=number': /no column 'n'/,
+    }))
+      assert.match((await node.run(['import', 'sqlite', path, '--type', type])).err, message)
+    assert.deepEqual(await node.db.collections.list(), [])
+    const { t, summary } = await importTables<'t'>(
+      node,
+      'sqlite',
+      path,
+      '--type=*.n=scaled:2',
+      '--type=t.at=date:milliseconds',
+    )
+    assert.match(summary, /rounded values: t.n\n/)
+    assert.deepEqual(await t.query({ limit: 9 }), [
+      { id: 'a', n: -101n, at: new Date(1_706_695_200) },
+      { id: 'a ', n: 10n ** 17n, at: new Date(1_706_695_200_000) },
+    ])
+  },
+
+  async 'the declarations keep computed defaults, allowed values and unique indexes without nulls'(node) {
+    const path = createFile(
+      node,
+      'rules.db',
+      `
+      CREATE TABLE t (id TEXT PRIMARY KEY DEFAULT (lower(hex(randomblob(16)))), text TEXT DEFAULT CURRENT_TIMESTAMP, day TEXT DEFAULT (date('now')),
+        iso TEXT DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ', 'now')), s INT DEFAULT (strftime('%s', 'now')), ms INT DEFAULT (unixepoch() * 1000),
+        later TEXT DEFAULT (datetime('now', '+1 day')), state TEXT CHECK (state IN ('it''s', 'a), (b')),
+        loose TEXT CHECK (loose IN ('a') OR loose > 'x'), phone TEXT, code TEXT);
+      CREATE UNIQUE INDEX "where" ON t (phone) WHERE "t"."PHONE" is not null; CREATE UNIQUE INDEX codes ON t (code) WHERE phone IS NOT NULL;
+      INSERT INTO t (id, phone, code) VALUES ('old', '1', 'c')`,
+    )
+    const { t, summary } = await importTables<'t'>(node, 'sqlite', path)
+    assert.match(summary, /source computed: t.later\n.*not enforced: t\n/)
+    const [added = {}] = await t.insert([{ state: "it's", loose: 'y', code: 'c' }, { state: 'a), (b' }], {
+      returning: true,
+    })
+    const [old = {}] = await t.get(['old'])
+    for (const name of ['text', 'day', 'iso', 's', 'ms']) {
+      assert.equal(String(added[name]).replace(/\d/g, '0'), String(old[name]).replace(/\d/g, '0'))
+      assert(String(added[name]) >= String(old[name]), name)
+    }
+    assert.match(String(added['id']), /^[\da-f]{32}$/)
+    await assert.rejects(t.insert([{ state: 'a' }]), { fields: ['state'] })
+    await assert.rejects(t.insert([{ phone: '1' }]), { code: 'uniqueViolation' })
+  },
+
+  async 'the internal tables of sqlite-vec are copied only by name'(node) {
+    const path = join(node.directory, 'vec.db')
+    using file = new DatabaseSync(path, { defensive: false } as object)
+    for (const suffix of ['info', 'chunks', 'rowids', 'vector_chunks00', 'notes'])
+      file.exec(`CREATE TABLE v_${suffix} (n INT)`)
+    file.exec(
+      "PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES ('table', 'v', 'v', 0, 'CREATE VIRTUAL TABLE v USING vec0(e float[2])')",
+    )
+    assert.match(await succeed(node, 'import', 'sqlite', path, '--ignore=v_info'), /Rows are missing.*: v\n/)
+    await succeed(node, 'import', 'sqlite', path, '--table=v_rowids')
+    assert.deepEqual((await node.db.collections.list()).sort(), ['v_notes', 'v_rowids'])
   },
 
   async 'bad input creates no table'(node) {

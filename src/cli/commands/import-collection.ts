@@ -70,7 +70,12 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
     {
       usage: 'postgres <URL>',
       name: 'a PostgreSQL database',
-      open: async (url: string) => (await import('../import/sql/postgres-database.ts')).openPostgres(url),
+      options: [
+        repeatable('--schema <SCHEMA>', 'copy only the tables of this schema; repeatable', 'all'),
+        repeatable('--ignore-schema <SCHEMA>', 'do not copy the tables of this schema; repeatable'),
+      ],
+      open: async (url: string, flags: DatabaseImportFlags) =>
+        (await import('../import/sql/postgres-database.ts')).openPostgres(url, flags),
     },
     {
       usage: 'sqlite <FILE>',
@@ -79,8 +84,10 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
         (await import('../import/sql/sqlite-database.ts')).openSqlite(expandHome(path, context.environment)),
     },
   ]
-  for (const { usage, name, open } of sources)
-    withOfflineFlag(withNodeFlags(parent.command(usage)))
+  for (const { usage, name, open, options = [] } of sources) {
+    const command = withOfflineFlag(withNodeFlags(parent.command(usage)))
+    for (const option of options) command.addOption(option)
+    command
       .summary(`copy the tables of ${name}`)
       .description(
         `Copies the tables of ${name} from one snapshot, with their IDs, defaults, unique constraints and indexes. ` +
@@ -89,6 +96,12 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       .addOption(repeatable('--table <TABLE>', 'copy this table; repeatable', 'all'))
       .addOption(repeatable('--ignore <TABLE[.COLUMN]>', 'do not copy a table or column; repeatable', 'none'))
       .addOption(pairs('--rename <TABLE[.COLUMN]=NAME>', 'rename a table or column; repeatable'))
+      .addOption(
+        pairs(
+          '--type <TABLE.COLUMN=TYPE>',
+          'convert a column to date, boolean, json, number, integer, scaled:DIGITS, string or trimmed; TABLE may be *; repeatable',
+        ),
+      )
       .option('--database <NAME>', 'database that receives the tables', 'default')
       .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
       .option('--dry-run', 'read and check every row, and write nothing')
@@ -96,8 +109,9 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       .option('--no-load', 'do not load the new tables')
       .action(async (location: string, flags: DatabaseImportFlags) => {
         const { importDatabase } = await import('../import/sql/import-database.ts')
-        finish(await importDatabase(() => open(location), flags, context))
+        finish(await importDatabase(() => open(location, flags), flags, context))
       })
+  }
 }
 
 function withTargetFlags(command: Command): Command {
@@ -140,6 +154,11 @@ function withFileFlags(command: Command): Command {
         ['.', ','],
       ),
     )
+    .option(
+      '--date-format <FORMAT>',
+      'read 03.02.2024 in date fields as dmy or mdy, and 45325 as excel or excel-1904; dmy,excel reads both',
+      parseDateFormat,
+    )
     .addOption(pairs('--rename <COLUMN=FIELD>', 'store a column in a field of another name; repeatable'))
     .addOption(repeatable('--ignore <COLUMN>', 'do not import a column; repeatable', 'none'))
 }
@@ -161,4 +180,11 @@ function addPair(text: string, pairs: ReadonlyMap<string, string>): Map<string, 
 function parseCount(text: string): number {
   if (/^\d{1,15}$/.test(text)) return Number(text)
   throw new InvalidArgumentError('Use a whole number.')
+}
+
+function parseDateFormat(text: string): string[] {
+  const formats = text.toLowerCase().split(',')
+  const kinds = [/^(dmy|mdy)$/, /^excel(-1904)?$/].filter((kind) => formats.some((one) => kind.test(one)))
+  if (kinds.length === formats.length) return formats
+  throw new InvalidArgumentError('Use dmy or mdy, excel or excel-1904, or one of each, such as dmy,excel.')
 }

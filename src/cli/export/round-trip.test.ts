@@ -145,7 +145,11 @@ test(`an export as SQLite imports as the same rows (seed ${SEED})`, async () => 
   tables.add({ createdMs: 0, collection: 'c', definition, fields: schema.fields }).insert(rowsOf(values))
   tables.finish(() => {})
   const database = await openSqlite(path)
-  const plan = await planTable(database, await database.describe('c'), 'c', { rename: new Map(), ignore: [] })
+  const plan = await planTable(database, await database.describe('c'), 'c', {
+    rename: new Map(),
+    ignore: [],
+    type: new Map(),
+  })
   const imported: Rows[] = []
   for await (const { columns, count } of tableSource(database, plan, '').batches(
     { ...definition, exists: false },

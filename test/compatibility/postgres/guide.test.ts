@@ -13,8 +13,8 @@ import { MAIN } from '../../support/cli-main.ts'
 
 const PAGE = readFileSync(new URL('../../../docs/guide/sql-databases.md', import.meta.url), 'utf8')
 const BLOG = `
-  CREATE TABLE users (user_id serial PRIMARY KEY, email text NOT NULL UNIQUE, role text NOT NULL DEFAULT 'member',
-    joined timestamptz NOT NULL DEFAULT now());
+  CREATE TABLE users (user_id serial PRIMARY KEY, email text NOT NULL UNIQUE, role text NOT NULL DEFAULT 'member'
+    CHECK (role IN ('member', 'admin')), credit numeric(10,2),    joined timestamptz NOT NULL DEFAULT now());
   INSERT INTO users (email, joined) VALUES ('a@example.com', '2025-01-01 12:00Z'), ('b@example.com', '2025-02-01 12:00Z')`
 
 const shown = (pattern: RegExp) => pattern.exec(PAGE)?.[1] ?? assert.fail(`the page has no ${pattern}`)

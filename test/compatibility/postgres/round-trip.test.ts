@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'pg'
 import { postgresServer } from '../../../bench/application/servers.ts'
 import type { Collection, Database } from '../../../src/index.ts'
-import { type CliNode, startCliNode } from '../../integration/cli-node.ts'
+import { type CliNode, openDeclared, startCliNode } from '../../integration/cli-node.ts'
 import { type HoldfastProcess, startHoldfast } from '../../integration/holdfast-process.ts'
 import { ordersSql, REPORT_PEAK } from '../../support/import/postgres-orders.ts'
 import { COLUMN_CASES } from './column-cases.ts'
@@ -80,14 +80,10 @@ test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
     { day: '2025-01-01', coupon: 'C1', total: 0.01 },
   )
 
-  await writeFile(join(first.directory, 'tables.mts'), declarations)
-  const { openTables } = (await import(join(first.directory, 'tables.mts'))) as {
-    openTables: (db: Database) => Promise<Tables>
-  }
   for (const [name, { db, run }] of Object.entries({ first, second }))
     await t.test(`the ${name} import has the values and rules of the source`, async () => {
       const before = await run(['collections', 'list', '--json'])
-      const tables = await openTables(db)
+      const tables = await openDeclared<keyof Tables>(db, declarations)
       assert.deepEqual(
         await run(['collections', 'list', '--json']),
         before,
@@ -152,7 +148,6 @@ async function checkDryRun({ db, run }: CliNode, url: string): Promise<void> {
     /not copied: constraint .* CHECK/,
     /not copied: CREATE UNIQUE INDEX lower_mail/,
     /plain index on all rows: CREATE UNIQUE INDEX some_likes/,
-    /not copied: the default now\(\) of column seen/,
     /not copied: CREATE INDEX local_index/,
     /not copied: constraint .* of partition log_all/,
     /not copied: view mails/,
@@ -187,7 +182,8 @@ async function checkTables({ types, user, docs, log, shop_Order_Lines: lines }: 
     assert.deepEqual([full[`c${at}`], empty[`c${at}`]], [value, null], `c${at} ${type}`)
     if (declared === 'date') assert.equal(await types.count({ where: { [`c${at}`]: value as Date } }), 1)
   }
-  const [id] = await user.insert([{ E_Mail: 'b@example.com' }])
+  const [{ id, seen } = {}] = await user.insert([{ E_Mail: 'b@example.com' }], { returning: true })
+  assert(seen instanceof Date)
   assert(Number(id) >= 5_000_000)
   assert.deepEqual(await user.query({ limit: 9 }), [
     { id: 7, E_Mail: 'a@example.com', select: null, _like: 3, a: null, tags: null, Tags: null, seen: null },
@@ -199,7 +195,7 @@ async function checkTables({ types, user, docs, log, shop_Order_Lines: lines }: 
       a: { a: [] },
       tags: [],
       Tags: new Date('2020-02-02'),
-      seen: null,
+      seen,
     },
   ])
   assert.deepEqual((await user.listIndexes()).sort(), ['E_Mail', '_like', 'tags'])

@@ -21,6 +21,7 @@ import {
   parseEmbedded,
 } from './cells.ts'
 import { toBase64Value, toIsoDate } from './declared-text.ts'
+import { fromSpreadsheetDate } from './spreadsheet-dates.ts'
 
 export type Conversion = {
   readonly reader: FileReader
@@ -28,6 +29,7 @@ export type Conversion = {
   readonly isExport: boolean
   /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
   readonly escapesFormulas: boolean
+  readonly dateFormat?: readonly string[] | undefined
   /** Reports a change once for each subject and message. */
   readonly notify: (subject: string, message: string) => void
 }
@@ -44,7 +46,7 @@ export function toFieldValue(field: Field, given: unknown, conversion: Conversio
     if (Number.isNaN(value)) return missing(notify)
     if (value !== null && fromMilvusField(field).type === DataType.bytes)
       return toBase64Value(value, conversion.isExport ? () => {} : notify)
-    if (field.type === DataType.timestamptz && typeof value === 'string') return toTimestamp(value, notify)
+    if (field.type === DataType.timestamptz) return toTimestamp(value, conversion, notify)
     if (field.type === DataType.json) return value instanceof Uint8Array ? value : toJsonValue(value, notify)
     if (field.type !== DataType.array && !isVector(field.type))
       return toScalarValue(field.type, value, notify)
@@ -99,7 +101,11 @@ function interpret(field: Field, text: string, conversion: Conversion, notify: N
   return value
 }
 
-function toTimestamp(text: string, notify: Notify): string {
+function toTimestamp(value: unknown, { dateFormat = [] }: Conversion, notify: Notify): unknown {
+  if (typeof value === 'number' || typeof value === 'bigint' || value instanceof Decimal)
+    return fromSpreadsheetDate(String(value), dateFormat, notify) ?? value
+  if (typeof value !== 'string') return value
+  const text = fromSpreadsheetDate(value.trim(), dateFormat, notify) ?? value
   if (/\.\d{6}0*[1-9]/.test(text)) notify('timestamps are truncated to microseconds')
   return toIsoDate(text)
 }

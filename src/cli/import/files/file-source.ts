@@ -1,7 +1,7 @@
 /** `holdfast import FILE...`: turns the rows of files into batches for a collection. */
 import type { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
-import { primaryKeyOf } from '../../../collections/schema.ts'
+import { DataType, primaryKeyOf } from '../../../collections/schema.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
 import { ColumnBuilder, columnMessage, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
@@ -30,7 +30,9 @@ import { columnUses, createRowMapper, type MappingRules } from './row-mapper.ts'
 
 const NOTICES_MAX = 1_000
 
-export type FileOptions = ReadOptions & NamingOptions & SchemaOptions & { readonly partition?: string }
+export type FileOptions = ReadOptions &
+  NamingOptions &
+  SchemaOptions & { readonly partition?: string; readonly dateFormat?: readonly string[] }
 export type FileImportFlags = ImportFlags & FileOptions & { readonly showSchema?: boolean }
 
 export async function importFiles(
@@ -71,6 +73,7 @@ export async function openFiles(
     header: header === false ? header : undefined,
     headerLine,
     quotes,
+    dateFormat: options.dateFormat,
   }).filter(([, value]) => value !== undefined)
   const settings = [
     ...reading,
@@ -152,6 +155,11 @@ async function openInput(
   await verifyChecksum(file)
   const { isExport = false, exportedFields, escapesFormulas = false } = file
   const fields = writableFields(target.schema)
+  if (options.dateFormat !== undefined && fields.every(({ type }) => type !== DataType.timestamptz))
+    notify(
+      '--date-format',
+      'no field holds dates; in a new collection, choose one with --type FIELD=Timestamptz',
+    )
   const isFieldName = (column: string): boolean => {
     const name = renameColumn(column, [], options)
     return name === null || findNamed(fields, name) !== undefined
@@ -167,6 +175,7 @@ async function openInput(
     isExport,
     exportedFields,
     escapesFormulas,
+    dateFormat: options.dateFormat,
     notify,
   }
   return { reader, rules }

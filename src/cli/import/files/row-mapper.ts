@@ -28,7 +28,7 @@ const NAMES_MAX = 1_000
 type Slot = number | string | null
 
 export type MappingRules = NamingOptions &
-  Pick<Conversion, 'isExport' | 'escapesFormulas' | 'notify'> & {
+  Pick<Conversion, 'isExport' | 'escapesFormulas' | 'dateFormat' | 'notify'> & {
     readonly fields: readonly Field[]
     /** A row of an export omits these only if they are null, so they get no default. */
     readonly exportedFields?: readonly string[] | undefined

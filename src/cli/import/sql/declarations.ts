@@ -1,12 +1,20 @@
 /** Prints the TypeScript that opens the imported tables. */
 import { inspect } from 'node:util'
 import { showJson } from '../../../api/browse/display.ts'
-import type { TablePlan } from './plan-table.ts'
 
 const LINE_CHARS = 100
 
+/** A default that the handle computes for each row, as a TypeScript expression. */
+export class Generated {
+  readonly expression: string
+
+  constructor(expression: string) {
+    this.expression = expression
+  }
+}
+
 /** The handles are properties, because a table may have the name of a reserved word. */
-export function showDeclarations(plans: readonly TablePlan[]): string {
+export function showDeclarations(plans: readonly { collection: string; options: object | null }[]): string {
   const lines = plans.flatMap(({ collection, options }) => {
     if (options === null) return []
     const used = Object.entries(options).filter(
@@ -25,6 +33,7 @@ function propertyName(name: string): string {
 }
 
 function literal(value: unknown, indent: string): string {
+  if (value instanceof Generated) return `() => ${value.expression}`
   if (value instanceof Date) return `new Date('${value.toISOString()}')`
   if (typeof value === 'string') return /^[\p{L}\w ?[\].-]*$/u.test(value) ? `'${value}'` : showJson(value)
   if (typeof value !== 'object' || value === null) return inspect(value)

@@ -15,19 +15,20 @@ import { decodeRows } from '../../../milvus/rows-decoder.ts'
 import type { CommandContext } from '../../command-context.ts'
 import { type Reporter, rowsText } from '../../progress-bar.ts'
 import { type Checkpoint, removeCheckpoint, startCheckpoint } from '../checkpoint.ts'
-import type { NamingOptions } from '../files/column-names.ts'
 import { isTemporary } from '../milvus-connection.ts'
 import { discard, type ImportFlags, type Opened, open, type Run, runCommand, write } from '../run-import.ts'
 import { invalidInput, type Source } from '../source.ts'
 import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } from '../staging.ts'
 import { locateRefusal } from '../write-batches.ts'
 import { showDeclarations } from './declarations.ts'
-import { planTable, type TablePlan } from './plan-table.ts'
-import { BAD_ROW_HINT, claimName, type SqlDatabase, type SqlTable } from './sql-database.ts'
+import { type Note, summarize } from './notes.ts'
+import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
+import { BAD_ROW_HINT, claimName, type SchemaFlags, type SqlDatabase, type SqlTable } from './sql-database.ts'
 import { tableSource } from './table-source.ts'
 
 export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
-  NamingOptions & { readonly table: readonly string[] }
+  PlanOptions &
+  SchemaFlags & { readonly table: readonly string[] }
 
 const TAG_DIGITS = 4
 
@@ -43,6 +44,8 @@ export function importDatabase(
     const database = await openDatabase()
     try {
       const plans = await planTables(database, flags, reporter)
+      const notes = databaseNotes(database, flags)
+      for (const { text } of notes) reporter.warn(showText(text))
       const [connection, snapshot] = [await connect(), randomUUID()]
       const tables = plans.map((plan) => ({
         plan,
@@ -60,6 +63,13 @@ export function importDatabase(
       if (flags.dryRun === true)
         for (const table of tables) await checkRows(table.plan, table.source, table.reporter)
       else await publish(interrupted ?? (await stage(runs, database)))
+      const summary = summarize([
+        ...notes,
+        ...plans.flatMap((plan) =>
+          plan.notes.map((note) => ({ ...note, subject: note.subject ?? plan.table.name })),
+        ),
+      ])
+      if (summary !== null) reporter.warn(summary)
       return showDeclarations(plans)
     } finally {
       await database.close()
@@ -67,30 +77,78 @@ export function importDatabase(
   })
 }
 
-async function planTables(
-  database: SqlDatabase,
-  flags: DatabaseImportFlags,
-  reporter: Reporter,
-): Promise<TablePlan[]> {
-  const { rename, ignore } = flags
+function databaseNotes({ notes, collation }: SqlDatabase, { table }: DatabaseImportFlags): readonly Note[] {
+  const objects = table.length === 0 ? notes : []
+  if (collation === undefined) return objects
+  const subject = `the default collation ${collation}`
+  return [...objects, { text: `not copied: ${subject}`, effect: 'collation', subject }]
+}
+
+async function selectTables(database: SqlDatabase, flags: DatabaseImportFlags): Promise<SqlTable[]> {
+  const { rename, ignore, type, schema = [] } = flags
   const chosen = flags.table.map((name) =>
     database.tables.includes(name) ? name : name.replace(/^public\./, ''),
   )
   const tables: SqlTable[] = []
   for (const name of database.tables)
-    if ((chosen.length === 0 || chosen.includes(name)) && !ignore.includes(name))
+    if (
+      (chosen.length === 0 ? !database.internalTables?.includes(name) : chosen.includes(name)) &&
+      !ignore.includes(name)
+    )
       tables.push(await database.describe(name))
   const columns = tables.flatMap((table) => table.columns.map(({ name }) => `${table.name}.${name}`))
-  const unknown = [
-    ...chosen,
-    ...[...ignore, ...rename.keys()].filter((name) => !columns.includes(name)),
-  ].find((name) => !database.tables.includes(name))
+  const children = tables.flatMap((table) => table.children ?? []).map(({ name }) => name)
+  const wildcards = tables.flatMap((table) => table.columns.map(({ name }) => `*.${name}`))
+  const isKnown = (name: string): boolean =>
+    columns.includes(name) ||
+    children.includes(name) ||
+    database.internalTables?.some((table) => name.startsWith(`${table}.`)) === true
+  const unknown = [...chosen, ...[...ignore, ...rename.keys()].filter((name) => !isKnown(name))].find(
+    (name) => !database.tables.includes(name),
+  )
   if (unknown !== undefined || tables.length === 0)
     throw storageError('invalidConfiguration', {
       message:
         unknown === undefined ? 'there is no table to import' : `there is no table or column '${unknown}'`,
       hint: `The tables are: ${showText(database.tables.join(', ')) || 'none'}.`,
     })
+  const untyped = [...type.keys()].find((name) => !columns.includes(name) && !wildcards.includes(name))
+  if (untyped !== undefined)
+    throw invalidInput(
+      `--type: there is no column '${untyped}'`,
+      'Write TABLE.COLUMN or *.COLUMN, with the names of the source.',
+    )
+  if (chosen.length + schema.length > 0)
+    for (const table of tables)
+      await requireChildren(database, table, [...tables.map(({ name }) => name), ...ignore])
+  return tables
+}
+
+/** SELECT shows the rows of a table's children too, so a copy without them would silently lack rows. */
+async function requireChildren(
+  database: SqlDatabase,
+  { name, children = [] }: SqlTable,
+  named: readonly string[],
+): Promise<void> {
+  const omitted: string[] = []
+  for (const child of children.filter((one) => !named.includes(one.name))) {
+    const [hasRows] = await database.aggregate(`SELECT EXISTS (SELECT FROM ${child.from})`)
+    if (hasRows === 1) omitted.push(child.name)
+  }
+  if (omitted.length > 0)
+    throw invalidInput(
+      showText(`${name} has rows in the tables that inherit from it: ${omitted.join(', ')}`),
+      'Copy each of them too, with --table or --schema, or omit its rows with --ignore TABLE.',
+    )
+}
+
+async function planTables(
+  database: SqlDatabase,
+  flags: DatabaseImportFlags,
+  reporter: Reporter,
+): Promise<TablePlan[]> {
+  const { rename } = flags
+  const tables = await selectTables(database, flags)
   const taken = new Set([...database.tables, ...rename.values()])
   const plans: TablePlan[] = []
   for (const [at, table] of tables.entries()) {
@@ -108,11 +166,13 @@ async function planTables(
       throw invalidInput(`two tables would be named ${collection}`, 'Correct --rename.')
     reporter.progress(`${collection}: choosing the types`, at / tables.length)
     const plan = await planTable(database, table, collection, flags)
-    const notes = [...(collection === name ? [] : [`becomes the table ${collection}`]), ...plan.notes]
+    const notes = [
+      ...(collection === name ? [] : [`becomes the table ${collection}`]),
+      ...plan.notes.map(({ text }) => text),
+    ]
     if (notes.length > 0) reporter.warn([`${name}:`, ...notes].map(showText).join('\n  '))
     plans.push(plan)
   }
-  if (chosen.length === 0) for (const note of database.notes) reporter.warn(showText(note))
   return plans.some(({ collection }) => collection === MIGRATION_JOURNAL)
     ? plans.map(withCreationTime)
     : plans

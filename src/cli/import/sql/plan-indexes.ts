@@ -4,6 +4,7 @@ import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
 import { DataType, type Field, isComparable, isVector } from '../../../collections/schema.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import type { IndexDefinition } from '../source.ts'
+import type { Note } from './notes.ts'
 import type { SqlTable } from './sql-database.ts'
 
 type IndexPlan = {
@@ -13,7 +14,7 @@ type IndexPlan = {
 }
 
 /** `fields` has the field of each imported column. */
-export function planIndexes(table: SqlTable, fields: ReadonlyMap<string, Field>, notes: string[]): IndexPlan {
+export function planIndexes(table: SqlTable, fields: ReadonlyMap<string, Field>, notes: Note[]): IndexPlan {
   const [unique, plain] = [new Map<string, Field[]>(), new Map<string, Field[]>()]
   const metrics = new Map<string, string>()
   for (const { name, columns, isUnique, metric } of table.indexes) {
@@ -25,7 +26,10 @@ export function planIndexes(table: SqlTable, fields: ReadonlyMap<string, Field>,
     }
     const problem = indexed.length < columns.length ? 'a column is ignored' : findProblem(indexed, isUnique)
     if (problem !== null)
-      notes.push(`not copied: ${isUnique ? 'unique ' : ''}index ${name}, because ${problem}`)
+      notes.push({
+        text: `not copied: ${isUnique ? 'unique ' : ''}index ${name}, because ${problem}`,
+        effect: isUnique ? 'unique' : null,
+      })
     else if (key !== 'id') (isUnique ? unique : plain).set(key, indexed)
   }
   for (const key of unique.keys()) plain.delete(key)

@@ -19,11 +19,17 @@ import { encodeSchema } from '../../../milvus/schema-codec.ts'
 import { AUTO_ID_MIN_LIMIT } from '../../../server/collections/statements/auto-ids.ts'
 import { fieldNameFor, type NamingOptions } from '../files/column-names.ts'
 import { type Definition, invalidInput } from '../source.ts'
+import { chooseMappings } from './choose-mappings.ts'
+import { convertColumn, convertDefault, TEXT_FIELD } from './convert-columns.ts'
+import { Generated } from './declarations.ts'
+import type { Note } from './notes.ts'
 import { planIndexes } from './plan-indexes.ts'
+import { type KeyPlan, planKey } from './plan-key.ts'
 import {
   type ColumnRead,
   claimName,
   type ExportedTable,
+  type Mapped,
   type Mapping,
   quoteName,
   type SqlColumn,
@@ -31,6 +37,7 @@ import {
   type SqlRow,
   type SqlTable,
 } from './sql-database.ts'
+import { generatorOf } from './sql-expressions.ts'
 
 export type TablePlan = {
   readonly table: SqlTable
@@ -41,43 +48,60 @@ export type TablePlan = {
   readonly rowCount: number
   /** Generated IDs start above it. */
   readonly keyMax: number
-  readonly notes: readonly string[]
+  readonly notes: readonly Note[]
   /** The options of `collections.create()`. Null for an exported collection, which its application declares. */
   readonly options: object | null
 }
 
-type Mapped = SqlColumn & Mapping
+export type PlanOptions = NamingOptions & { readonly type: ReadonlyMap<string, string> }
+
 type Named = Mapped & { readonly field: string }
 
 export async function planTable(
   database: SqlDatabase,
   table: SqlTable,
   collection: string,
-  naming: NamingOptions,
+  { ignore, rename, type }: PlanOptions,
 ): Promise<TablePlan> {
-  const pathOf = ({ name }: SqlColumn): string => `${table.name}.${name}`
-  const kept = table.columns.filter((column) => !naming.ignore.includes(pathOf(column)))
+  const renamed = ({ name }: SqlColumn): string | undefined => rename.get(`${table.name}.${name}`)
+  const kept: SqlColumn[] = []
+  for (const column of table.columns) {
+    const path = `${table.name}.${column.name}`
+    if (ignore.includes(path)) continue
+    const chosen = type.get(path) ?? type.get(`*.${column.name}`)
+    kept.push(chosen === undefined ? column : await convertColumn(database, table, column, chosen))
+  }
   const { exported } = table
   const notes = [...table.notes]
   if (exported !== undefined) {
-    if (
-      kept.map((column) => naming.rename.get(pathOf(column)) ?? column.name).join() ===
-      exported.columns.join()
-    )
+    const hasSameNames =
+      kept.map((column) => renamed(column) ?? column.name).join() === exported.columns.join()
+    if (hasSameNames && kept.every((column) => table.columns.includes(column)))
       return planExported(database, table, collection, exported)
-    notes.push('the exported definition is not used, because the columns differ from it')
+    notes.push({ text: 'the exported definition is not used, because the columns differ from it' })
   }
-  const { mapped, rowCount } = await chooseMappings(database, table, kept)
-  const columns = nameFields(table, mapped, (column) => naming.rename.get(pathOf(column)), notes)
+  const chosen = await chooseMappings(database, table, kept, notes)
+  const key = await planKey(database, table, chosen, renamed, notes)
+  const columns = nameFields(key.column, chosen.mapped, renamed, notes)
+  const declared = await declareTable(database, table, collection, { columns, ...key }, notes)
+  return { table, collection, notes, rowCount: chosen.rowCount, keyMax: key.keyMax ?? 0, ...declared }
+}
+
+async function declareTable(
+  database: SqlDatabase,
+  table: SqlTable,
+  collection: string,
+  { columns, select, keyMax }: KeyPlan & { readonly columns: readonly Named[] },
+  notes: Note[],
+): Promise<Pick<TablePlan, 'reads' | 'definition' | 'options'>> {
   const [key, vector] = ['id', 'vector'].map((name) => columns.find(({ field }) => field === name))
   if (columns.length + Number(key === undefined) > FIELDS_MAX)
     throw invalidInput(
       `${table.name} has ${columns.length} columns, but a table has at most ${FIELDS_MAX} fields, including id`,
       'Omit columns with --ignore TABLE.COLUMN, or the table with --ignore TABLE.',
     )
-  const keyMax = key === undefined ? rowCount : await lastGeneratedKey(database, table, key)
-  if (keyMax === null && key?.lastGenerated !== undefined)
-    notes.push('new rows need an explicit ID, because only an integer sequence below 2^48 is continued')
+  const defaulted = columns.filter((column) => column !== key || keyMax === null)
+  const defaults = await readDefaults(database, table, defaulted, notes)
   const scalars = columns.filter((column) => column !== key && !isVectorColumn(column))
   const base = {
     id: keyMax !== null ? 'auto' : key?.type === 'string' ? 'string' : 'integer',
@@ -86,16 +110,15 @@ export async function planTable(
     schema: Object.fromEntries(
       scalars.map(({ field, type, isNullable }) => [field, isNullable ? `${type}?` : type]),
     ),
-    defaults: await readDefaults(
-      database,
-      columns.filter((column) => column !== key || keyMax === null),
-      notes,
+    defaults: Object.fromEntries(
+      Object.entries(defaults).filter(([, value]) => !(value instanceof Generated)),
     ),
   } as const
   const declared = schemaOf(collection, parseDefinition(base), FEATURE_VERSIONS.schemaChanges).fields
   const reads = columns.map((column) => ({
     column: column.name,
     select: column.select,
+    convert: column.convert,
     field: fieldOf(column, declared),
   }))
   const fields = [
@@ -108,15 +131,13 @@ export async function planTable(
     notes,
   )
   const schema = encodeSchema({ name: collection, description: '', schema: { fields } })
+  const validate = Object.fromEntries(
+    scalars.filter(isValidated).map(({ field, allowed }) => [field, allowed?.values]),
+  )
   return {
-    table,
-    collection,
-    reads,
-    rowCount,
-    notes,
-    keyMax: keyMax ?? 0,
+    reads: select === undefined ? reads : [...reads, { select, field: declared[0] as Field }],
     definition: { schema, ...indexing },
-    options: { ...base, ...options },
+    options: { ...base, defaults, validate, ...options },
   }
 }
 
@@ -137,67 +158,15 @@ async function planExported(
   return { table, collection, definition, reads, rowCount, keyMax, notes: table.notes, options: null }
 }
 
-/** Gives each column its first mapping that fits every row. One scan tests the next mapping of all undecided columns. */
-async function chooseMappings(
-  database: SqlDatabase,
-  { from, indexes, primaryKey }: SqlTable,
-  columns: readonly SqlColumn[],
-): Promise<{ mapped: Mapped[]; rowCount: number }> {
-  const count = (conditions: readonly string[]): Promise<number[]> =>
-    database.aggregate(
-      `SELECT ${conditions.map((one, at) => `count(*) FILTER (WHERE ${one}) AS c${at}`).join()} FROM ${from}`,
-    )
-  const candidates = columns.map((column) => {
-    const isIndexed = indexes.some((index) => index.columns.includes(column.name))
-    return {
-      column,
-      left: column.mappings.filter(
-        (one, at, { length }) => one.type !== 'bytes' || !isIndexed || at === length - 1,
-      ),
-    }
-  })
-  const needsTest = ({ left }: (typeof candidates)[number]): boolean => left[0]?.fits !== undefined
-  for (
-    let undecided = candidates.filter(needsTest);
-    undecided.length > 0;
-    undecided = undecided.filter(needsTest)
-  ) {
-    const misfits = await count(
-      undecided.map(({ column, left }) => `${quoteName(column.name)} IS NOT NULL AND NOT (${left[0]?.fits})`),
-    )
-    undecided = undecided.filter((_, at) => misfits[at] !== 0)
-    for (const { left } of undecided) left.shift()
-  }
-  // SQLite allows nulls in a primary key.
-  const [rowCount = 0, ...nulls] = await count([
-    '1 = 1',
-    ...primaryKey.map((name) => `${quoteName(name)} IS NULL`),
-  ])
-  const mapped = candidates.map(({ column, left: [mapping] }) => ({
-    ...column,
-    ...(mapping as Mapping),
-    isNullable:
-      column.isNullable || mapping?.isOptional === true || Boolean(nulls[primaryKey.indexOf(column.name)]),
-  }))
-  return { mapped, rowCount }
-}
-
 /** The library calls the primary key `id` and the vector `vector`, so other columns cannot keep those names. */
 function nameFields(
-  { primaryKey }: SqlTable,
+  key: Mapped | undefined,
   columns: readonly Mapped[],
   renamed: (column: Mapped) => string | undefined,
-  notes: string[],
+  notes: Note[],
 ): Named[] {
   const wanted = (column: Mapped): string =>
     renamed(column) ?? fieldNameFor(column.name)?.replace(/^__proto__$/, '_proto') ?? 'column'
-  const key = columns.find(
-    ({ name, type, isNullable }) =>
-      primaryKey.length === 1 &&
-      name === primaryKey[0] &&
-      !isNullable &&
-      ['integer', 'bigint', 'string'].includes(type),
-  )
   const vectors = columns.filter(({ type }) => type === 'vector')
   const vector = vectors.find((column) => wanted(column) === 'vector') ?? vectors[0]
   const names = new Map([
@@ -208,41 +177,28 @@ function nameFields(
   const unchanged = columns.filter((column) => wanted(column) === column.name && !taken.has(column.name))
   for (const column of [...unchanged, ...columns])
     if (!names.has(column)) names.set(column, claimName(taken, wanted(column)))
-  if (key === undefined)
-    notes.push('the rows get generated IDs, because the table has no primary key of one integer or string')
-  if (key?.type === 'bigint')
-    notes.push('IDs beyond 2^53 are read as bigints, although their TypeScript type is number')
   return columns.map((column) => {
     const field = names.get(column) as string
     const remarks = [
       field !== column.name && `becomes the field ${field}`,
-      column.note,
+      column.allowed !== undefined &&
+        !isValidated({ ...column, field }) &&
+        'its allowed values are not enforced',
       isVectorColumn(column) &&
         column !== vector &&
         'a declaration has one dense vector, so use this one through a handle without a schema',
     ].filter(Boolean)
-    if (remarks.length > 0) notes.push(`column ${column.name}: ${remarks.join('; ')}`)
+    if (remarks.length > 0) notes.push({ text: `column ${column.name}: ${remarks.join('; ')}` })
     return { ...column, field }
   })
 }
 
-function isVectorColumn({ type }: Mapping): boolean {
-  return type === 'vector' || type === 'sparse'
+function isValidated({ field, type, allowed, convert }: Named): boolean {
+  return field !== 'id' && type === allowed?.type && convert === undefined
 }
 
-/** Null if the database does not generate the key, or if Holdfast cannot continue from it. */
-async function lastGeneratedKey(
-  database: SqlDatabase,
-  { from }: SqlTable,
-  { name, type, lastGenerated }: Mapped,
-): Promise<number | null> {
-  if (lastGenerated === undefined || type !== 'integer') return null
-  const last = Math.max(
-    0,
-    lastGenerated,
-    ...(await database.aggregate(`SELECT max(${quoteName(name)}) FROM ${from}`)),
-  )
-  return last < AUTO_ID_MIN_LIMIT ? last : null
+function isVectorColumn({ type }: Mapping): boolean {
+  return type === 'vector' || type === 'sparse'
 }
 
 function fieldOf(
@@ -265,8 +221,9 @@ function fieldOf(
 
 async function readDefaults(
   database: SqlDatabase,
+  table: SqlTable,
   columns: readonly Named[],
-  notes: string[],
+  notes: Note[],
 ): Promise<Record<string, unknown>> {
   const defaults: Record<string, unknown> = {}
   for (const column of columns) {
@@ -274,8 +231,17 @@ async function readDefaults(
     const { text, constant } = column.default
     const isAllowed =
       constant !== null && column.field !== 'id' && column.type !== 'bytes' && !isVectorColumn(column)
-    const value = isAllowed ? await evaluate(database, column, constant) : undefined
-    if (value === undefined) notes.push(`not copied: the default ${text} of column ${column.name}`)
+    const code = constant === null ? generatorOf(text, column.type) : undefined
+    const value = isAllowed ? await evaluate(database, column, constant) : code && new Generated(code)
+    if (
+      value === undefined ||
+      (typeof value === 'string' && column.allowed?.values.includes(value) === false)
+    )
+      notes.push({
+        text: `not copied: the default ${text} of column ${column.name}`,
+        effect: 'default',
+        subject: `${table.name}.${column.name}`,
+      })
     else if (value !== null) defaults[column.field] = value
   }
   return defaults
@@ -284,15 +250,17 @@ async function readDefaults(
 /** Reads a constant as the only row of a table, so that it is converted like a stored value. Undefined if it does not fit the field. */
 async function evaluate(
   database: SqlDatabase,
-  { name, type, select, fits = 'true' }: Mapped,
+  { name, type, select, convert, fits = 'true' }: Mapped,
   constant: string,
 ): Promise<unknown> {
   const [declared] = parseSchema({ value: type })
   const field = { ...makeDynamicField(0), ...declared, isDynamic: false }
   const from = `(SELECT ${constant} AS ${quoteName(name)}) AS t WHERE ${quoteName(name)} IS NULL OR (${fits}) IS NOT FALSE`
   const rows: SqlRow[] = []
-  for await (const block of database.rows(from, [{ select, field }])) rows.push(...block)
-  const scalar = rows[0]?.[0]
+  for await (const block of database.rows(from, [{ select, field: convert ? TEXT_FIELD : field }]))
+    rows.push(...block)
+  const read = rows[0]?.[0]
+  const scalar = convert && read ? convertDefault(read as Uint8Array, convert) : read
   if (scalar === null || scalar === undefined) return scalar
   if (type === 'date' && (scalar as bigint) % 1_000n !== 0n) return undefined
   const [value] = storedValues(field, columnOf(field, [scalar]))

@@ -1,13 +1,16 @@
 /** Reads the definitions of tables from the system catalogs of PostgreSQL 12 or later. */
 import { invalidInput } from '../source.ts'
-import { type PostgresType, postgresMappings } from './postgres-types.ts'
+import type { Note } from './notes.ts'
+import { type PostgresType, postgresMappings, postgresText } from './postgres-types.ts'
 import { quoteName, type SqlColumn, type SqlIndex, type SqlTable } from './sql-database.ts'
+import { omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>
 export type Relation = {
   readonly oid: number
   readonly name: string
   readonly from: string
+  readonly schema: string
   readonly kind: string
 }
 
@@ -16,10 +19,13 @@ type ColumnRow = PostgresType & {
   readonly isNullable: boolean
   readonly expression: string | null
   readonly sequence: string | null
+  readonly isReference: boolean
+  readonly labels: readonly string[] | null
+  readonly checks: readonly string[]
 }
 type IndexRow = Omit<SqlIndex, 'metric'> & {
   readonly isPrimary: boolean
-  readonly isPartial: boolean
+  readonly predicate: string | null
   readonly hasExpression: boolean
   readonly operators: string
   readonly method: string
@@ -28,7 +34,7 @@ type IndexRow = Omit<SqlIndex, 'metric'> & {
 
 /** A partitioned table is copied whole, and an inheriting table by itself. The objects of extensions are omitted. */
 export const RELATIONS = `
-  SELECT o.oid, CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || name AS name,
+  SELECT o.oid, nspname AS schema, CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || name AS name,
     format('%s%I.%I', CASE code WHEN 'r' THEN 'ONLY ' END, nspname, name) AS "from",
     CASE WHEN code IN ('r', 'p') THEN 'table' WHEN code IN ('v', 'm') THEN 'view' WHEN code = 'f' THEN 'foreign table'
       WHEN code = 'S' THEN 'sequence' ELSE 'function' END AS kind
@@ -49,6 +55,10 @@ const COLUMNS = `
   )
   SELECT attname AS name, NOT required AS "isNullable", format_type(type, modifier) AS declared, modifier,
     t.typcategory = 'A' AS "isArray",
+    EXISTS (SELECT FROM pg_constraint WHERE conrelid = $1 AND contype = 'f' AND confrelid <> $1 AND conkey = ARRAY[r.attnum]) AS "isReference",
+    (SELECT array_agg(enumlabel::text ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = item.oid) AS labels,
+    ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'c' AND t.typname IN ('text', 'varchar')
+      AND (conrelid = $1 AND conkey = ARRAY[r.attnum] OR contypid = atttypid) ORDER BY conname) AS checks,
     CASE item.typtype WHEN 'e' THEN 'enum' WHEN 'c' THEN 'composite' ELSE item.typname END AS base,
     CASE attgenerated WHEN '' THEN coalesce(pg_get_expr(adbin, adrelid), own.typdefault) END AS expression,
     coalesce(pg_get_serial_sequence(attrelid::regclass::text, attname),
@@ -61,7 +71,7 @@ const COLUMNS = `
   ORDER BY r.attnum`
 
 const INDEXES = `
-  SELECT relname AS name, indisunique AS "isUnique", indisprimary AS "isPrimary", indpred IS NOT NULL AS "isPartial",
+  SELECT relname AS name, indisunique AS "isUnique", indisprimary AS "isPrimary", pg_get_expr(indpred, indrelid) AS predicate,
     indexprs IS NOT NULL AS "hasExpression", opcname AS operators, amname AS method, pg_get_indexdef(indexrelid) AS sql,
     ARRAY(SELECT attname::text FROM generate_series(0, indnkeyatts - 1) k
       JOIN pg_attribute ON attrelid = $1 AND attnum = indkey[k] ORDER BY k) AS columns
@@ -69,19 +79,31 @@ const INDEXES = `
   WHERE indrelid = $1 AND indisvalid ORDER BY relname`
 
 const OTHER_FEATURES = `
-  SELECT format('constraint %I, %s', conname, pg_get_constraintdef(oid)) AS feature FROM pg_constraint
+  SELECT format('constraint %I, %s', conname, pg_get_constraintdef(oid)) AS text, 'rule' AS effect FROM pg_constraint
     WHERE contype IN ('c', 'f', 'x') AND (conrelid = $1 OR contypid IN (SELECT atttypid FROM pg_attribute WHERE attrelid = $1 AND NOT attisdropped))
-  UNION ALL SELECT pg_get_indexdef(indexrelid) FROM pg_partition_tree($1) JOIN pg_index ON indrelid = relid
+    AND pg_get_constraintdef(oid) <> ALL ($2)
+  UNION ALL SELECT pg_get_indexdef(indexrelid), CASE WHEN indisunique THEN 'unique' END FROM pg_partition_tree($1) JOIN pg_index ON indrelid = relid
     JOIN pg_class c ON c.oid = indexrelid WHERE level > 0 AND NOT relispartition
-  UNION ALL SELECT format('constraint %I of partition %s, %s', conname, relid, pg_get_constraintdef(oid))
+  UNION ALL SELECT format('constraint %I of partition %s, %s', conname, relid, pg_get_constraintdef(oid)), 'rule'
     FROM pg_partition_tree($1) JOIN pg_constraint ON conrelid = relid WHERE level > 0 AND contype IN ('c', 'f') AND coninhcount = 0
-  UNION ALL SELECT format('trigger %I', tgname) FROM pg_trigger WHERE tgrelid = $1 AND NOT tgisinternal
-  UNION ALL SELECT format('row security policy %I', polname) FROM pg_policy WHERE polrelid = $1
-  UNION ALL SELECT format('the inheritance from %s', inhparent::regclass) FROM pg_inherits WHERE inhrelid = $1
-  UNION ALL SELECT format('the expression of the generated column %I; its values are copied', attname) FROM pg_attribute
+  UNION ALL SELECT format('trigger %I', tgname), 'rule' FROM pg_trigger WHERE tgrelid = $1 AND NOT tgisinternal
+  UNION ALL SELECT format('row security policy %I', polname), 'rule' FROM pg_policy WHERE polrelid = $1
+  UNION ALL SELECT format('the inheritance from %s', inhparent::regclass), NULL FROM pg_inherits WHERE inhrelid = $1
+  UNION ALL SELECT format('the expression of the generated column %I; its values are copied', attname), 'default' FROM pg_attribute
     WHERE attrelid = $1 AND attgenerated <> ''
-  UNION ALL SELECT format('the collation %I of column %I', collname, attname) FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation
+  UNION ALL SELECT format('the collation %I of column %I', collname, attname), 'collation' FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation
     WHERE attrelid = $1 AND NOT attisdropped AND collname NOT IN ('default', 'C', 'POSIX')`
+
+const CHILDREN = `
+  WITH RECURSIVE tree AS (SELECT $1::oid AS id UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
+  SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname AS name,
+    format('%s WHERE tableoid = %s', $1::regclass, id) AS "from"
+  FROM tree JOIN pg_class c ON c.oid = id JOIN pg_namespace n ON n.oid = relnamespace WHERE id <> $1 AND NOT relispartition ORDER BY 1`
+
+/** The names of the locale columns depend on the release, so the query reads them from JSON. */
+export const COLLATION = `
+  SELECT name FROM pg_database d, to_jsonb(d) j, coalesce(j ->> 'datlocale', j ->> 'daticulocale', datcollate::text) name
+  WHERE datname = current_database() AND name !~ '^(C|POSIX|PG_UNICODE_FAST)([.]|$)'`
 
 const METRICS: Readonly<Record<string, SqlIndex['metric']>> = { cosine: 'COSINE', ip: 'IP', l2: 'L2' }
 const CONSTANT_PARTS =
@@ -96,22 +118,32 @@ export async function describeTable(query: Query, { oid, name, from }: Relation)
   )
   if (current?.isSame === false)
     throw invalidInput(`${name} was rewritten after the snapshot began`, 'Run the same command again.')
-  const notes = (await query<{ feature: string }>(OTHER_FEATURES, oid)).map(
-    ({ feature }) => `not copied: ${feature}`,
-  )
+  const columnRows = await query<ColumnRow>(COLUMNS, oid)
+  const copiedChecks = columnRows.flatMap(({ checks }) => checks.find(parseAllowedValues) ?? [])
+  const notes = (await query<Note>(OTHER_FEATURES, oid, copiedChecks)).map((note) => ({
+    ...note,
+    text: `not copied: ${note.text}`,
+  }))
+  const children = await query<Pick<Relation, 'name' | 'from'>>(CHILDREN, oid)
+  if (children.length > 0)
+    notes.push({
+      text: `its copy lacks the rows of its children: ${children.map((child) => child.name).join(', ')}`,
+      effect: 'rows',
+    })
   const columns: SqlColumn[] = []
-  for (const row of await query<ColumnRow>(COLUMNS, oid))
-    columns.push(await describeColumn(query, from, row, notes))
+  for (const row of columnRows) columns.push(await describeColumn(query, from, row, notes))
   const rows = await query<IndexRow>(INDEXES, oid)
   const indexes = rows.flatMap((index) => {
-    const { isUnique, isPartial, operators, sql } = index
+    const { isUnique, predicate, operators, sql } = index
+    const isPartial = predicate !== null && !omitsOnlyNulls(predicate, index.columns)
+    const note = (text: string): number => notes.push({ text, effect: isUnique ? 'unique' : null })
     const metric = METRICS[/_(\w+)_ops$/.exec(operators)?.[1] ?? '']
     const isCopied =
       !index.hasExpression &&
       (['btree', 'hash', 'brin'].includes(index.method) || operators === 'array_ops' || metric !== undefined)
-    if (!isCopied) notes.push(`not copied: ${sql}`)
-    else if (isPartial) notes.push(`copied as a plain index on all rows: ${sql}`)
-    else if (sql.includes('NULLS NOT DISTINCT')) notes.push(`index ${index.name}: nulls become distinct`)
+    if (!isCopied) note(`not copied: ${sql}`)
+    else if (isPartial) note(`copied as a plain index on all rows: ${sql}`)
+    else if (sql.includes('NULLS NOT DISTINCT')) note(`index ${index.name}: nulls become distinct`)
     return isCopied ? { ...index, isUnique: isUnique && !isPartial, metric } : []
   })
   return {
@@ -120,33 +152,41 @@ export async function describeTable(query: Query, { oid, name, from }: Relation)
     columns,
     indexes,
     notes,
+    children,
     primaryKey: rows.find(({ isPrimary }) => isPrimary)?.columns ?? [],
   }
 }
 
-async function describeColumn(
-  query: Query,
-  from: string,
-  row: ColumnRow,
-  notes: string[],
-): Promise<SqlColumn> {
-  const { name, isNullable, expression, sequence, declared } = row
+async function describeColumn(query: Query, from: string, row: ColumnRow, notes: Note[]): Promise<SqlColumn> {
+  const { name, isNullable, isReference, expression, sequence, declared, labels, checks } = row
   const column = quoteName(name)
-  const value = async (sql: string, ...values: unknown[]): Promise<number> =>
-    Number((await query<{ value: unknown }>(sql, ...values))[0]?.value)
+  const value = async (sql: string, ...args: unknown[]): Promise<number> =>
+    Number((await query<{ value: unknown }>(sql, ...args))[0]?.value)
   const modifier =
     row.modifier < 0 && !row.isArray && ['vector', 'halfvec'].includes(row.base)
       ? await value(
           `SELECT CASE min(size) WHEN max(size) THEN min(size) END AS value FROM (SELECT cardinality(${column}::float4[]) AS size FROM ${from}) sizes`,
         )
       : row.modifier
-  const described = { name, isNullable, mappings: postgresMappings(column, { ...row, modifier }) }
+  const values = labels ?? checks.map(parseAllowedValues).find(Boolean)?.values
+  const described = {
+    name,
+    isNullable,
+    isReference,
+    asText: postgresText(column, row),
+    allowed: values && ({ type: row.isArray ? 'string[]' : 'string', values } as const),
+    mappings: postgresMappings(column, { ...row, modifier }),
+  }
   if (sequence === null) {
     const constant = expression?.replace(CONSTANT_PARTS, '') === '' ? `(${expression})::${declared}` : null
-    return { ...described, default: expression === null ? null : { text: expression, constant } }
+    if (expression === null) return { ...described, default: null }
+    // PostgreSQL omits the cast with which a date column truncates now().
+    const isTruncated = declared === 'date' && /^(now\(\)|CURRENT_TIMESTAMP)$/.test(expression)
+    return { ...described, default: { text: isTruncated ? 'CURRENT_DATE' : expression, constant } }
   }
   const isReadable = (await value("SELECT has_sequence_privilege($1, 'SELECT') AS value", sequence)) === 1
-  if (!isReadable) notes.push(`not copied: the position of ${sequence}, which the user may not read`)
+  if (!isReadable)
+    notes.push({ text: `not copied: the position of ${sequence}, which the user may not read` })
   const lastGenerated = isReadable
     ? await value(`SELECT last_value - (NOT is_called)::int AS value FROM ${sequence}`)
     : 0

@@ -4,9 +4,10 @@
  * Failure model: any error of the server or the connection ends the import. No message quotes the URL, which may hold a password.
  */
 import { storageError } from '../../../base/errors/errors.ts'
-import { describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
+import { showText } from '../../../base/show-bytes.ts'
+import { COLLATION, describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
 import { decodeCopy } from './postgres-rows.ts'
-import type { SqlDatabase } from './sql-database.ts'
+import type { SchemaFlags, SqlDatabase } from './sql-database.ts'
 
 const CONNECT_TIMEOUT_MS = 30_000
 /** With `row_security` off, a policy that would hide rows causes an error. SET LOCAL leaves a pooled session unchanged. */
@@ -20,9 +21,31 @@ const SETTINGS = [
   'statement_timeout = 0',
   'idle_in_transaction_session_timeout = 0',
   'jit = off',
+  'standard_conforming_strings = on',
+]
+/** The setting exists since PostgreSQL 17. */
+const NO_TRANSACTION_TIMEOUT =
+  "SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) IS NOT NULL"
+
+/** The hints for failed connections, by the error's code and message. */
+const TLS_HINTS: readonly (readonly [RegExp, string])[] = [
+  [
+    /^\w*(CERT|UNABLE_TO_VERIFY)/,
+    "The server's TLS certificate failed verification. Unlike psql, the importer verifies it with sslmode=require too. " +
+      'Add sslrootcert=FILE with its CA certificate to the URL, and use a host name that the certificate lists. ' +
+      'sslmode=no-verify encrypts without authenticating the server.',
+  ],
+  [
+    /does not support SSL/,
+    'The server has no TLS. Enable it there, or connect unencrypted with sslmode=disable in the URL.',
+  ],
+  [
+    /no encryption|SSL off|(SSL|TLS).* required|connection is insecure/,
+    'The server refused an unencrypted connection. If it requires TLS, add ?sslmode=verify-full to the URL; otherwise check pg_hba.conf.',
+  ],
 ]
 
-export async function openPostgres(url: string): Promise<SqlDatabase> {
+export async function openPostgres(url: string, flags: SchemaFlags): Promise<SqlDatabase> {
   // An unescaped / ? or # in the password would move its parts into the port or the database name, which errors quote.
   if (!/^postgres(ql)?:\/\/[^/?#]*(\/[^@?#]*)?(\?\w+=[^#]*)?$/.test(url))
     throw storageError('invalidConfiguration', {
@@ -48,7 +71,8 @@ export async function openPostgres(url: string): Promise<SqlDatabase> {
   try {
     await client.connect().catch(fail)
     await query(['BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY', ...SETTINGS].join('; SET LOCAL '))
-    const { tables = [], others = [] } = Object.groupBy(await query<Relation>(RELATIONS), ({ kind }) =>
+    await query(NO_TRANSACTION_TIMEOUT)
+    const { tables = [], others = [] } = Object.groupBy(await listRelations(query, flags), ({ kind }) =>
       kind === 'table' ? 'tables' : 'others',
     )
     const largeObjects = await query('SELECT FROM pg_largeobject_metadata LIMIT 1')
@@ -56,9 +80,10 @@ export async function openPostgres(url: string): Promise<SqlDatabase> {
       identity: JSON.stringify([client.host, client.port, client.database]),
       tables: tables.map(({ name }) => name),
       notes: [
-        ...others.map(({ kind, name }) => `not copied: ${kind} ${name}`),
-        ...largeObjects.map(() => 'not copied: large objects'),
+        ...others.map(({ kind, name }) => ({ text: `not copied: ${kind} ${name}` })),
+        ...largeObjects.map(() => ({ text: 'not copied: large objects' })),
       ],
+      collation: (await query<{ name: string }>(COLLATION))[0]?.name,
       describe: (table) => describeTable(query, tables.find(({ name }) => name === table) as Relation),
       aggregate: async (text) =>
         (await client.query<unknown[]>({ text, rowMode: 'array' }).catch(fail)).rows.flat().map(Number),
@@ -81,10 +106,30 @@ export async function openPostgres(url: string): Promise<SqlDatabase> {
   }
 }
 
+async function listRelations(
+  query: Query,
+  { schema = [], ignoreSchema = [] }: SchemaFlags,
+): Promise<Relation[]> {
+  const known = (await query<{ nspname: string }>('SELECT nspname FROM pg_namespace ORDER BY 1')).map(
+    (row) => row.nspname,
+  )
+  const unknown = [...schema, ...ignoreSchema].find((name) => !known.includes(name))
+  if (unknown !== undefined)
+    throw storageError('invalidConfiguration', {
+      message: `there is no schema '${unknown}'`,
+      hint: `The schemas are: ${showText(known.join(', '))}.`,
+    })
+  return (await query<Relation>(RELATIONS)).filter(
+    (one) => (schema.length === 0 || schema.includes(one.schema)) && !ignoreSchema.includes(one.schema),
+  )
+}
+
 function fail(error: unknown): never {
   const { message, code } = error as NodeJS.ErrnoException
   throw storageError('requestRefused', {
     message: `PostgreSQL: ${message || code}`,
-    hint: 'Check the URL, the password (PGPASSWORD) and that the user may read every row. Then run the same command again.',
+    hint:
+      TLS_HINTS.find(([cause]) => cause.test(`${code} ${message}`))?.[1] ??
+      'Check the URL, the password (PGPASSWORD) and that the user may read every row. Then run the same command again.',
   })
 }

@@ -1,7 +1,7 @@
 /** Maps PostgreSQL's types to field types. Each `select` casts to one of the few types that postgres-rows.ts decodes. */
 import { MAX_CAPACITY_MAX } from '../../../collections/request/schema-rules.ts'
 import { SHORT_STRING_BYTES_MAX } from '../../../collections/schema.ts'
-import { HEX_NOTE, type Mapping, SAFE_INTEGERS } from './sql-database.ts'
+import { HEX_NOTE, type Mapping, SAFE_INTEGERS, suggestScale } from './sql-database.ts'
 
 export type PostgresType = {
   /** The name in `pg_type` below any domain, or `enum` or `composite`. For an array, that of its items. */
@@ -24,9 +24,39 @@ const ARRAY_TYPES: Partial<Record<Mapping['type'], readonly [Mapping['type'], st
 export function postgresMappings(column: string, type: PostgresType): Mapping[] {
   const typed = type.isArray ? arrayMappings(column, type) : scalarMappings(column, type)
   const reason = typed.length === 0 ? '' : ', because no other type holds all its values'
-  // Unlike a cast, format() gives the text that clients see: it keeps the padding of char(n), and adds no mask to inet.
-  const select = `CASE WHEN num_nulls(${column}) = 0 THEN format('%s', ${column}) END`
-  return [...typed, { type: 'string', select, note: `${type.declared} is stored as text${reason}` }]
+  const text = {
+    type: 'string',
+    select: formatted(column),
+    note: `${type.declared} is stored as text${reason}`,
+  } as const
+  if (type.isArray) return [...typed, text]
+  if (type.base === 'bpchar')
+    return [
+      { ...text, fits: `octet_length(${column}) = octet_length(${column}::text)` },
+      {
+        ...text,
+        note: `${type.declared} keeps its padding`,
+        suggestions: [{ type: 'trimmed', effect: 'padding' }],
+      },
+    ]
+  const suggestions =
+    type.base === 'numeric'
+      ? [{ type: 'number', effect: 'text', fits: `abs(${column}) < 1e300` } as const]
+      : []
+  return [
+    ...typed,
+    { ...text, suggestions, effect: typed.length > 0 || type.base === 'interval' ? 'text' : undefined },
+  ]
+}
+
+/** The text that `--type` converts. The usual text of money depends on the locale. */
+export function postgresText(column: string, { base, isArray }: PostgresType): string {
+  return base === 'money' && !isArray ? `${column}::numeric::text` : formatted(column)
+}
+
+/** Unlike a cast, format() gives the text that clients see: it keeps the padding of char(n), and adds no mask to inet. */
+function formatted(column: string): string {
+  return `CASE WHEN num_nulls(${column}) = 0 THEN format('%s', ${column}) END`
 }
 
 function scalarMappings(column: string, type: PostgresType): Mapping[] {
@@ -69,14 +99,20 @@ function scalarMappings(column: string, type: PostgresType): Mapping[] {
       ]
     case 'citext':
       return [
-        { type: 'string', select: text, note: 'comparisons and unique constraints become case-sensitive' },
+        {
+          type: 'string',
+          select: text,
+          note: 'comparisons and unique constraints become case-sensitive',
+          effect: 'collation',
+        },
       ]
     case 'enum':
       return [
         {
           type: 'string',
           select: text,
-          note: `the values and the order of the enum ${declared} are not enforced`,
+          note: `the order of the enum ${declared} is not kept`,
+          effect: 'order',
         },
       ]
     case 'bytea':
@@ -147,6 +183,8 @@ function decimalMappings(value: string, declared: string): Mapping[] {
       select: `${value}::float8`,
       fits,
       note: `${declared} becomes a floating-point number; every value keeps its digits, but arithmetic can round`,
+      effect: 'decimal',
+      suggestions: suggestScale(value, declared),
     },
   ]
 }

@@ -3,6 +3,7 @@ import type { FieldType } from '../../../api/schema-types.ts'
 import type { Field } from '../../../collections/schema.ts'
 import type { Scalar } from '../../../collections/values/scalar-values.ts'
 import type { Definition } from '../source.ts'
+import type { Effect, Note } from './notes.ts'
 
 /** One way to store a column. */
 export type Mapping = {
@@ -13,15 +14,35 @@ export type Mapping = {
   readonly fits?: string
   /** How the field differs from the column. */
   readonly note?: string | undefined
+  readonly effect?: Effect | undefined
+  /** The values of `--type` that may suit the column better, in order of preference. */
+  readonly suggestions?: readonly Suggestion[]
+  /** Converts the text that `select` reads. Throws `BadValue`. */
+  readonly convert?: ((text: string) => Scalar) | undefined
   readonly dimension?: number
   readonly hasMicroseconds?: true
   /** The column holds JSON's `null`, which only an optional field can return. */
   readonly isOptional?: true
 }
 
+export type Suggestion = {
+  readonly type: string
+  readonly effect: Effect
+  /** A SQL condition that every sampled value must meet. */
+  readonly fits?: string
+  /** Only the values suggest the type, so a column without any gets no suggestion. */
+  readonly needsValues?: boolean
+}
+
 export type SqlColumn = {
   readonly name: string
   readonly isNullable: boolean
+  /** The column is by itself a foreign key to another table. */
+  readonly isReference: boolean
+  /** The SQL expression that reads the value for a string field. */
+  readonly asText: string
+  /** The strings that an enum type or a check allows. They apply to a field of this type. */
+  readonly allowed?: { readonly type: 'string' | 'string[]'; readonly values: readonly string[] } | undefined
   /** In order of preference. */
   readonly mappings: readonly Mapping[]
   /** `constant` is an expression that is safe to evaluate, or null if the default is computed for each row. */
@@ -29,6 +50,8 @@ export type SqlColumn = {
   /** Present if the database generates the column's values: the highest that it has issued. */
   readonly lastGenerated?: number | undefined
 }
+
+export type Mapped = SqlColumn & Mapping
 
 export type SqlIndex = {
   readonly name: string
@@ -54,11 +77,15 @@ export type SqlTable = {
   readonly primaryKey: readonly string[]
   readonly indexes: readonly SqlIndex[]
   /** The table's features that have no equivalent. */
-  readonly notes: readonly string[]
+  readonly notes: readonly Note[]
+  /** The name under which a query reads SQLite's implicit key. */
+  readonly rowId?: string | undefined
+  /** The tables that inherit from this one. `from` selects a child's rows with only the privileges on this table. */
+  readonly children?: readonly { readonly name: string; readonly from: string }[]
   readonly exported?: ExportedTable | undefined
 }
 
-export type ColumnRead = { readonly select: string; readonly field: Field }
+export type ColumnRead = Pick<Mapping, 'select' | 'convert'> & { readonly field: Field }
 /** A timestamp is a bigint of microseconds since 1970, and the value of a bytes field is raw. */
 export type SqlRow = (Scalar | null)[]
 
@@ -66,8 +93,12 @@ export type SqlDatabase = {
   /** Names the database without its credentials. */
   readonly identity: string
   readonly tables: readonly string[]
+  /** The tables that hold the storage of an extension. They are copied only if `--table` names them. */
+  readonly internalTables?: readonly string[]
   /** The objects besides tables, which are not copied. */
-  readonly notes: readonly string[]
+  readonly notes: readonly Note[]
+  /** The default collation, unless it compares bytes. */
+  readonly collation?: string | undefined
   describe(table: string): Promise<SqlTable>
   /** Runs a query that returns one row of numbers. Null becomes 0. */
   aggregate(sql: string): Promise<number[]>
@@ -77,6 +108,8 @@ export type SqlDatabase = {
   close(): Promise<void>
 }
 
+export type SchemaFlags = { readonly schema?: readonly string[]; readonly ignoreSchema?: readonly string[] }
+
 export const EXPORT_TABLE = '_holdfast_tables'
 export const SAFE_INTEGERS: string = `BETWEEN ${Number.MIN_SAFE_INTEGER} AND ${Number.MAX_SAFE_INTEGER}`
 export const HEX_NOTE = 'stored as hexadecimal text, because bytes cannot be indexed'
@@ -85,6 +118,13 @@ export const BAD_ROW_HINT =
 
 export function quoteName(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
+}
+
+/** Suggests scaled integers for a decimal. Without a declared scale, it tries that of most currencies. */
+export function suggestScale(value: string, declared: string): Suggestion[] {
+  const digits = Number(/,\s*(\d+)\s*\)/.exec(declared)?.[1] ?? 2)
+  const fits = `abs(${value}) < 9e${18 - digits} AND abs(${value} - round(${value}, ${digits})) < 1e-9`
+  return digits > 0 && digits <= 18 ? [{ type: `scaled:${digits}`, effect: 'decimal', fits }] : []
 }
 
 /** Adds `name`, with a numeric suffix if it is taken. `fold` maps the names that collide to one key. */

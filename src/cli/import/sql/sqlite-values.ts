@@ -7,7 +7,15 @@ import { parseTimestamp } from '../../../collections/values/timestamps.ts'
 import { vectorToBytes } from '../../../collections/values/vector-values.ts'
 import { holdsStructure, parseBoolean, parseEmbedded } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
-import { HEX_NOTE, type Mapping, SAFE_INTEGERS } from './sql-database.ts'
+import {
+  HEX_NOTE,
+  type Mapping,
+  quoteName,
+  SAFE_INTEGERS,
+  type Suggestion,
+  suggestScale,
+} from './sql-database.ts'
+import { generatorOf } from './sql-expressions.ts'
 
 /**
  * The integers that are read as Unix time: seconds from 1973 to 2286, and milliseconds from 1653 to 2286. Milliseconds within four
@@ -15,10 +23,20 @@ import { HEX_NOTE, type Mapping, SAFE_INTEGERS } from './sql-database.ts'
  */
 const [SECONDS_MIN, SECONDS_END, MILLISECONDS_END] = [1e8, 1e10, 1e13]
 
-/** `column` is a quoted name. */
-export function sqliteMappings(column: string, declared: string): Mapping[] {
+const TIME_WORDS = /_(at|on|ts|date|time|timestamp|created|updated|modified|expires|expiry|until|since)_/
+const BOOLEAN_WORDS =
+  /^_(is|has|can|should|allow)_|(..ed|_active|_admin|_done|_public|_private|_visible|_hidden|_paid|_flag)_$/
+
+export function sqliteMappings(name: string, declared: string, defaultText: string): Mapping[] {
+  const column = quoteName(name)
+  const suggestions = suggestTypes(name, defaultText)
   const is = (...types: string[]): string => `typeof(${column}) IN ('${types.join("', '")}')`
-  const as = (type: Mapping['type'], fits: string): Mapping => ({ type, select: column, fits })
+  const as = (type: Mapping['type'], fits: string): Mapping => ({
+    type,
+    select: column,
+    fits,
+    suggestions: suggestions[type] ?? [],
+  })
   const integers = [
     as('integer', `${is('integer')} AND ${column} ${SAFE_INTEGERS}`),
     as('bigint', is('integer')),
@@ -41,9 +59,10 @@ export function sqliteMappings(column: string, declared: string): Mapping[] {
     [/INT/i, integers],
     [/CHAR|CLOB|TEXT/i, [string]],
     [/BLOB/i, bytes],
-    [/REAL|FLOA|DOUB|DEC|NUM/i, [number]],
+    [/REAL|FLOA|DOUB/i, [number]],
+    [/DEC|NUM/i, [{ ...number, suggestions: suggestScale(column, declared) }]],
   ]
-  const preferred = byName.find(([name]) => name.test(declared))?.[1] ?? []
+  const preferred = byName.find(([form]) => form.test(declared))?.[1] ?? []
   const others = [string, ...integers, number, ...bytes].map((mapping) => ({
     ...(preferred.length > 0 && {
       note: `stored as ${mapping.type}, because not all its values are ${declared}`,
@@ -56,6 +75,7 @@ export function sqliteMappings(column: string, declared: string): Mapping[] {
     {
       ...as('string', is('integer', 'real', 'text')),
       note: 'its numbers are stored as text, because no other type holds all its values',
+      effect: 'text',
     },
     {
       type: 'bytes',
@@ -63,6 +83,37 @@ export function sqliteMappings(column: string, declared: string): Mapping[] {
       note: 'its text and numbers are stored as UTF-8 bytes, because it also holds BLOBs',
     },
   ]
+}
+
+/** ORMs keep dates, booleans and JSON in INTEGER and TEXT columns. A number also needs a name or default that suggests the type. */
+function suggestTypes(name: string, defaultText: string): Partial<Record<Mapping['type'], Suggestion[]>> {
+  const column = quoteName(name)
+  const words = `_${name.replace(/(?<=[a-z])(?=[A-Z])|\W/g, '_').toLowerCase()}_`
+  const isNow = generatorOf(defaultText, 'date') !== undefined
+  const suggest = (type: string, fits: string, isEvident: boolean): Suggestion => ({
+    type,
+    fits,
+    effect: 'encoded',
+    needsValues: !isEvident,
+  })
+  const date = suggest('date', `holdfast_time(${column}) IS NOT NULL`, isNow || words.endsWith('_at_'))
+  const boolean = suggest(
+    'boolean',
+    `${column} IN (0, 1)`,
+    /^(true|false)$/i.test(defaultText) || words.startsWith('_is_'),
+  )
+  const json = suggest(
+    'json',
+    `ltrim(${column}) GLOB '[[{]*' AND json_valid(${column})`,
+    /^'[[{]/.test(defaultText),
+  )
+  return {
+    string: [date, json],
+    integer: [
+      ...(isNow || TIME_WORDS.test(words) ? [date] : []),
+      ...(!boolean.needsValues || BOOLEAN_WORDS.test(words) ? [boolean] : []),
+    ],
+  }
 }
 
 /** All integers of a column must have the same unit. */
@@ -86,9 +137,13 @@ export function sqliteTime(value: unknown): bigint | null {
   if (typeof value === 'string')
     return /\.\d{6}0*[1-9]/.test(value) ? null : (parseTimestamp(value) ?? parseTimestamp(toIsoDate(value)))
   if (typeof value !== 'bigint') return null
-  if (value >= SECONDS_MIN && value < SECONDS_END) return value * 1_000_000n
-  const magnitude = Math.abs(Number(value))
-  return magnitude >= SECONDS_END && magnitude < MILLISECONDS_END ? value * 1_000n : null
+  const unit = unixTimeUnit(Number(value))
+  return unit === null ? null : value * (unit === 'seconds' ? 1_000_000n : 1_000n)
+}
+
+export function unixTimeUnit(value: number): 'seconds' | 'milliseconds' | null {
+  if (value >= SECONDS_MIN && value < SECONDS_END) return 'seconds'
+  return Math.abs(value) >= SECONDS_END && Math.abs(value) < MILLISECONDS_END ? 'milliseconds' : null
 }
 
 /** Throws `BadValue`. */

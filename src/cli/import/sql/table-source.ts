@@ -5,6 +5,7 @@ import { toBase64 } from '../../../collections/values/bytes-fields.ts'
 import { columnMessage, sizeOfValues, writableFields } from '../../../milvus/json/column-builder.ts'
 import type { FieldDataMessage } from '../../../milvus/messages.ts'
 import { BATCH_BYTES, type Batch, type Source } from '../source.ts'
+import { readRows } from './convert-columns.ts'
 import type { TablePlan } from './plan-table.ts'
 import type { SqlDatabase, SqlRow } from './sql-database.ts'
 
@@ -24,7 +25,7 @@ export function tableSource(database: SqlDatabase, plan: TablePlan, snapshot: st
 
 async function* readBatches(database: SqlDatabase, plan: TablePlan): AsyncGenerator<Batch> {
   let [rows, bytes, first]: [SqlRow[], number, number] = [[], 0, 0]
-  for await (const block of database.rows(plan.table.from, plan.reads)) {
+  for await (const block of readRows(database, plan.table.from, plan.reads)) {
     for (const row of block) {
       rows.push(row)
       bytes += sizeOfValues(row)

@@ -1,0 +1,190 @@
+/**
+ * `--type TABLE.COLUMN=TYPE`. The importer converts the text of each value, so both databases follow the same rules, and a decimal
+ * never passes through a double.
+ *
+ * Failure model: a value that does not convert fails the import before any table is created.
+ */
+import { Buffer, isUtf8 } from 'node:buffer'
+import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
+import { DataType, type Field } from '../../../collections/schema.ts'
+import { BadValue, expected, showValue } from '../../../collections/values/bad-value.ts'
+import { NUMBER_TEXT, type Scalar } from '../../../collections/values/scalar-values.ts'
+import { isTimestamp, parseTimestamp } from '../../../collections/values/timestamps.ts'
+import { parseBoolean } from '../files/cells.ts'
+import { toIsoDate } from '../files/declared-text.ts'
+import { survivesDouble } from '../readers/numbers.ts'
+import { invalidInput } from '../source.ts'
+import { typeOption } from './notes.ts'
+import type { ColumnRead, Mapping, SqlColumn, SqlDatabase, SqlRow, SqlTable } from './sql-database.ts'
+import { unixTimeUnit } from './sqlite-values.ts'
+
+/** The facts that a conversion collects about a column's values. */
+type Profile = { rounded: number; unit?: string; isBig?: true; hasMicroseconds?: true; isOptional?: true }
+type Convert = (text: string, profile: Profile, argument?: string) => Scalar
+
+const TYPE_NAME =
+  /^(date(:(milli|micro)?seconds)?|boolean|json|number|integer|scaled:(\d|1[0-8])|string|trimmed)$/
+export const TEXT_FIELD: Field = { ...makeDynamicField(0), isDynamic: false, type: DataType.varChar }
+const MICROSECOND_DIGITS: Readonly<Record<string, number>> = { seconds: 6, milliseconds: 3, microseconds: 0 }
+const EXPONENT_MAX = 400
+
+const CONVERSIONS = {
+  date: ['date', toDate],
+  boolean: ['boolean', toBoolean],
+  json: ['json', toJson],
+  number: ['number', toNumber],
+  integer: ['integer', toInteger],
+  scaled: ['integer', toInteger],
+  string: ['string', (text) => Buffer.from(text)],
+  trimmed: ['string', (text) => Buffer.from(text.replace(/(?<! ) +$/, ''))],
+} satisfies Record<string, [Mapping['type'], Convert]>
+
+/** Reads the whole column, to check its values and to choose the field that holds them. */
+export async function convertColumn(
+  database: SqlDatabase,
+  table: SqlTable,
+  column: SqlColumn,
+  chosen: string,
+): Promise<SqlColumn> {
+  const option = typeOption(`${table.name}.${column.name}`, chosen)
+  if (!TYPE_NAME.test(chosen))
+    throw invalidInput(
+      `${option}: the type is unknown`,
+      'Use date, date:seconds, date:milliseconds, date:microseconds, boolean, json, number, integer, scaled:0 to scaled:18, string or trimmed.',
+    )
+  const [name, argument] = chosen.split(':')
+  const [type, conversion]: [Mapping['type'], Convert] = CONVERSIONS[name as keyof typeof CONVERSIONS]
+  const profile: Profile = { rounded: 0 }
+  const read = { select: column.asText, convert: (text: string) => conversion(text, profile, argument) }
+  // Of two rows whose converted keys are equal, the second would replace the first.
+  const keys = table.primaryKey.join() === column.name ? new Set<string>() : null
+  try {
+    for await (const block of readRows(database, table.from, [{ ...read, field: TEXT_FIELD }]))
+      for (const [value] of block) {
+        if (keys === null || value === null) continue
+        const key = String(value)
+        if (keys.has(key)) throw new BadValue(`two rows would have the primary key ${showValue(key)}`)
+        keys.add(key)
+      }
+  } catch (error) {
+    if (!(error instanceof BadValue)) throw error
+    throw invalidInput(
+      `${option}: ${error.message}`,
+      'Correct the value, or choose another type. No table was created.',
+    )
+  }
+  const { rounded, unit, isBig, ...flags } = profile
+  const note = [
+    name === 'scaled' && `its values are multiplied by ${10n ** BigInt(argument as string)}`,
+    unit !== undefined && `its numbers are read as Unix time in ${unit}`,
+    rounded > 0 && `${rounded} of its values ${rounded === 1 ? 'is' : 'are'} rounded`,
+  ]
+    .filter(Boolean)
+    .join('; ')
+  return {
+    ...column,
+    lastGenerated: name === 'integer' ? column.lastGenerated : undefined,
+    mappings: [
+      { ...read, ...flags, type: isBig ? 'bigint' : type, note, effect: rounded > 0 ? 'rounded' : undefined },
+    ],
+  }
+}
+
+/** Reads rows, and applies the conversions of `reads`. `BadValue` abandons the query, so the caller must then close the database. */
+export async function* readRows(
+  database: SqlDatabase,
+  from: string,
+  reads: readonly ColumnRead[],
+): AsyncGenerator<SqlRow[]> {
+  const raw = reads.map((read) => (read.convert === undefined ? read : { ...read, field: TEXT_FIELD }))
+  for await (const block of database.rows(from, raw)) {
+    for (const [at, { convert }] of reads.entries()) {
+      if (convert === undefined) continue
+      for (const row of block) if (row[at] !== null) row[at] = convert(toText(row[at] as Uint8Array))
+    }
+    yield block
+  }
+}
+
+/** Undefined if the default does not convert. */
+export function convertDefault(text: Uint8Array, convert: (text: string) => Scalar): Scalar | undefined {
+  try {
+    return convert(toText(text))
+  } catch (error) {
+    if (error instanceof BadValue) return undefined
+    throw error
+  }
+}
+
+function toText(bytes: Uint8Array): string {
+  if (!isUtf8(bytes)) throw expected('UTF-8 text', bytes)
+  return Buffer.from(bytes).toString()
+}
+
+function toBoolean(text: string): number {
+  const value = parseBoolean(text.trim())
+  if (typeof value !== 'boolean') throw expected('a boolean such as true, f or 1', text)
+  return Number(value)
+}
+
+function toJson(text: string, profile: Profile): Uint8Array {
+  try {
+    if (JSON.parse(text) === null) profile.isOptional = true
+  } catch {
+    throw expected('JSON', text)
+  }
+  return Buffer.from(text)
+}
+
+function toNumber(text: string, profile: Profile): number {
+  if (!NUMBER_TEXT.test(text.trim()) || !Number.isFinite(Number(text)))
+    throw expected('a finite number', text)
+  if (!survivesDouble(text.trim())) profile.rounded++
+  return Number(text)
+}
+
+function toInteger(text: string, profile: Profile, digits?: string): bigint {
+  const value = scale(text, Number(digits ?? 0), profile)
+  if (digits === undefined && profile.rounded > 0) throw expected('an integer (scaled:0 rounds)', text)
+  if (BigInt.asIntN(64, value) !== value)
+    throw new BadValue(`the result for ${showValue(text)} exceeds 64 bits`)
+  if (!Number.isSafeInteger(Number(value))) profile.isBig = true
+  return value
+}
+
+/** Multiplies a decimal by 10^digits, and rounds half away from zero, as SQL does. */
+function scale(text: string, digits: number, profile: Profile): bigint {
+  const [mantissa = '', exponent = 0] = text.trim().split(/e/i)
+  if (!NUMBER_TEXT.test(text.trim()) || Math.abs(Number(exponent)) > EXPONENT_MAX)
+    throw expected('a finite number', text)
+  const [whole, fraction = ''] = mantissa.split('.')
+  const [value, shift] = [BigInt(whole + fraction), digits + Number(exponent) - fraction.length]
+  const factor = 10n ** BigInt(Math.abs(shift))
+  if (shift >= 0) return value * factor
+  if (value % factor !== 0n) profile.rounded++
+  return (value + (value < 0n ? -factor : factor) / 2n) / factor
+}
+
+function toDate(text: string, profile: Profile, unit?: string): bigint {
+  const isNumber = NUMBER_TEXT.test(text)
+  const time = isNumber
+    ? scale(text, MICROSECOND_DIGITS[unit ?? inferUnit(text, profile)] as number, profile)
+    : parseTimestamp(toIsoDate(text))
+  if (time === null || !isTimestamp(time))
+    throw expected('a time in the years 1 to 9999, such as 2026-01-31 12:00:00', text)
+  if (!isNumber && /\.\d{6}0*[1-9]/.test(text)) profile.rounded++
+  if (time % 1_000n !== 0n) profile.hasMicroseconds = true
+  return time
+}
+
+/** All numbers of a column must have the same unit. Zero is the same time in every unit. */
+function inferUnit(text: string, profile: Profile): string {
+  if (Number(text) === 0) return 'seconds'
+  const unit = unixTimeUnit(Number(text))
+  if (unit === null || unit !== (profile.unit ?? unit))
+    throw new BadValue(
+      `the unit of ${text} is ambiguous; use date:seconds, date:milliseconds or date:microseconds`,
+    )
+  profile.unit = unit
+  return unit
+}

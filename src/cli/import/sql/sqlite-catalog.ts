@@ -1,0 +1,117 @@
+/** Reads the definition of a SQLite table from its pragmas, and from the statements that created it. */
+import type { Effect, Note } from './notes.ts'
+import { EXPORT_TABLE, type ExportedTable, quoteName, type SqlIndex, type SqlTable } from './sql-database.ts'
+import { omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
+import { sqliteMappings } from './sqlite-values.ts'
+
+export type Query = <Row>(sql: string, ...values: string[]) => Row[]
+type ColumnRow = {
+  name: string
+  type: string
+  notnull: number
+  dflt_value: string | null
+  pk: number
+  hidden: number
+}
+
+type IndexRow = { name: string; unique: number; partial: number; origin: string; sql: string | null }
+
+const CONSTANT = /^(x?('[^']*')+|[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?|true|false|null)$/i
+const QUOTED_OR_COMMENT = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--.*|\/\*[\s\S]*?\*\//g
+const OTHER_FEATURES = `
+  SELECT 'trigger ' || name AS feature FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?
+  UNION ALL SELECT 'the foreign key (' || group_concat("from", ', ') || ') to ' || "table" FROM pragma_foreign_key_list(?) GROUP BY id`
+const REFERENCES =
+  'SELECT "from" FROM pragma_foreign_key_list(?) WHERE "table" <> ? COLLATE NOCASE GROUP BY id HAVING count(*) = 1'
+/** A check with one inner pair of parentheses, as a list of values has, or else the keyword alone. */
+const CHECK = /\bCHECK\b(\s*\([^()]*\([^()]*\)\s*\))?/gi
+
+export function describeTable(query: Query, name: string, tables: readonly string[]): SqlTable {
+  const lookUp = (column: string, table: string): string | undefined =>
+    query<{ value: string }>(`SELECT CAST(${column} AS TEXT) AS value FROM ${table} WHERE name = ?`, name)[0]
+      ?.value
+  const rows = query<ColumnRow>('SELECT * FROM pragma_table_xinfo(?)', name)
+  const sql = lookUp('sql', 'sqlite_schema') ?? ''
+  const keywords = blankQuoted(sql)
+  const checks = [...keywords.matchAll(CHECK)].map(({ 0: { length }, index }) =>
+    parseAllowedValues(sql.slice(index, index + length)),
+  )
+  const lists = rows.map((row) => {
+    const check = checks.find((one) => one?.column.toLowerCase() === row.name.toLowerCase())
+    // A collation or a disabled check can have admitted other values.
+    const others = `SELECT 1 FROM ${quoteName(name)} WHERE +${quoteName(row.name)} COLLATE BINARY NOT IN (SELECT value FROM json_each(?)) LIMIT 1`
+    return check && query(others, JSON.stringify(check.values)).length === 0 ? check : undefined
+  })
+  const notes: Note[] = []
+  const omit = (feature: string, effect: Effect): number =>
+    notes.push({ text: `not copied: ${feature}`, effect })
+  for (const { feature } of query<{ feature: string }>(OTHER_FEATURES, name, name)) omit(feature, 'rule')
+  if (checks.length > lists.filter(Boolean).length) omit('its CHECK clauses', 'rule')
+  if (/\bCOLLATE\b/i.test(keywords)) omit('its COLLATE clauses', 'collation')
+  if (/\bON CONFLICT\b/i.test(keywords)) omit('its ON CONFLICT clauses', 'rule')
+  for (const row of rows)
+    if (row.hidden > 0)
+      omit(`the expression of the generated column ${row.name}; its values are copied`, 'default')
+  const listed = query<IndexRow>(
+    "SELECT l.*, sql FROM pragma_index_list(?) l LEFT JOIN sqlite_schema s ON s.name = l.name AND type = 'index' ORDER BY l.name",
+    name,
+  )
+  const indexes = listed.flatMap((index) => describeIndex(query, index, notes))
+  const references = query<{ from: string }>(REFERENCES, name, name).map(({ from }) => from)
+  const rowIds = lookUp('wr', 'pragma_table_list') === '0' ? ['rowid', '_rowid_', 'oid'] : []
+  // A primary key without an index is the rowid, which SQLite generates.
+  const isRowId = listed.every(({ origin }) => origin !== 'pk')
+  const lastGenerated = tables.includes('sqlite_sequence') ? Number(lookUp('seq', 'sqlite_sequence') ?? 0) : 0
+  const exported = tables.includes(EXPORT_TABLE) ? lookUp('definition', EXPORT_TABLE) : undefined
+  return {
+    name,
+    indexes,
+    notes,
+    from: quoteName(name),
+    rowId: rowIds.find((alias) => rows.every((row) => row.name.toLowerCase() !== alias)),
+    primaryKey: rows
+      .filter(({ pk }) => pk > 0)
+      .toSorted((left, right) => left.pk - right.pk)
+      .map((row) => row.name),
+    columns: rows.map(({ name: column, type, notnull, pk, dflt_value: text }, at) => ({
+      name: column,
+      isNullable: notnull === 0 && pk === 0,
+      isReference: references.includes(column),
+      asText: quoteName(column),
+      allowed: lists[at] && { type: 'string', values: lists[at].values },
+      mappings: sqliteMappings(column, type, text ?? ''),
+      default: text === null ? null : { text, constant: constantOf(text, type) },
+      lastGenerated: pk > 0 && isRowId ? lastGenerated : undefined,
+    })),
+    exported: exported === undefined ? undefined : (JSON.parse(exported) as ExportedTable),
+  }
+}
+
+function describeIndex(query: Query, { name, unique, partial, sql }: IndexRow, notes: Note[]): SqlIndex[] {
+  const keys = query<{ name: string | null; coll: string }>(
+    'SELECT * FROM pragma_index_xinfo(?) WHERE key',
+    name,
+  )
+  const columns = keys.flatMap((key) => key.name ?? [])
+  const predicate = sql?.slice(blankQuoted(sql).search(/(?<=\bWHERE)\b/i)) ?? ''
+  const isPartial = partial === 1 && !omitsOnlyNulls(predicate, columns, (column) => column.toLowerCase())
+  const what = `${unique === 1 ? 'unique ' : ''}index ${name}`
+  const note = (text: string): number => notes.push({ text, effect: unique === 1 ? 'unique' : null })
+  if (columns.length < keys.length) note(`not copied: ${what}, which is on an expression`)
+  else if (isPartial) note(`copied as a plain index on all rows: partial ${what}`)
+  else if (keys.some(({ coll }) => coll.toUpperCase() !== 'BINARY'))
+    note(`not copied: the collation of the ${what} on ${columns.join(', ')}`)
+  return columns.length < keys.length ? [] : [{ name, columns, isUnique: unique === 1 && !isPartial }]
+}
+
+/** Replaces quoted text and comments with spaces, so that a search finds only keywords, at their offsets in `sql`. */
+function blankQuoted(sql: string): string {
+  return sql.replace(QUOTED_OR_COMMENT, ({ length }) => ' '.repeat(length))
+}
+
+/** Applies the column's affinity, because schema builders write `INTEGER DEFAULT '0'`. */
+function constantOf(text: string, type: string): string | null {
+  if (!CONSTANT.test(text)) return null
+  if (/CHAR|CLOB|TEXT/i.test(type)) return `CAST(${text} AS TEXT)`
+  return /^$|BLOB/i.test(type) ? text : text.replace(/^'(-?\d+(\.\d+)?)'$/, '$1')
+}

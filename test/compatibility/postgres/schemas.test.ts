@@ -1,0 +1,190 @@
+/** Imports the schemas and server settings of PostgreSQL applications. Needs `bash tools/setup-conda.sh pgvector`. */
+import assert from 'node:assert/strict'
+import { chown, readFile, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Client } from 'pg'
+import { postgresServer } from '../../../bench/application/servers.ts'
+import { type CliNode, importTables, startCliNode } from '../../integration/cli-node.ts'
+
+type Setup = { readonly node: CliNode; readonly sql: Client; readonly url: string }
+
+const CERTIFICATES = join(import.meta.dirname, '../../support/certificates/client-tls')
+
+const CASES: Record<string, (setup: Setup) => Promise<void>> = {
+  async 'distinct IDs stay the IDs, and repeated ones lose no row'({ node, sql, url }) {
+    await sql.query(`
+      CREATE TABLE events (id bigserial, at timestamptz DEFAULT now(), n int, PRIMARY KEY (id, at));
+      INSERT INTO events (n) SELECT generate_series(1, 5); DELETE FROM events WHERE id IN (1, 5);
+      CREATE TABLE copy AS SELECT id, n FROM events;
+      CREATE TABLE twice (id serial, n int); INSERT INTO twice VALUES (2, 1), (2, 2)`)
+    const { events, copy, twice, summary } = await importTables<'events' | 'copy' | 'twice'>(
+      node,
+      'postgres',
+      url,
+    )
+    for (const table of [events, copy])
+      assert.deepEqual(await table.get([1, 2], { fields: ['n'] }), [{ id: 2, n: 2 }])
+    assert(Number(await events.insert([{ n: 6 }])) > 5)
+    assert.equal(await twice.count(), 2)
+    assert.match(summary, /IDs differ.*twice/)
+  },
+
+  async 'a parent is not copied without the rows of its children'({ node, sql, url }) {
+    await sql.query(`
+      CREATE TABLE parent (n int); CREATE TABLE child () INHERITS (parent); CREATE TABLE grandchild () INHERITS (child);
+      INSERT INTO grandchild VALUES (1)`)
+    const words = ['postgres', url, '--table=parent']
+    const { code, err } = await node.run(['import', ...words])
+    assert.equal(code, 1)
+    assert.match(err, /inherit from it: grandchild\n/)
+    assert.equal((await node.run(['import', ...words, '--ignore=grandchild', '--dry-run'])).code, 0)
+    const { grandchild, summary } = await importTables<'grandchild'>(node, ...words, '--table=grandchild')
+    assert.equal(await grandchild.count(), 1)
+    assert.match(summary, /in other tables: parent/)
+  },
+
+  async 'the summary recommends the types that give the results of the source'({ node, sql, url }) {
+    await sql.query(`
+      CREATE TABLE t (price numeric(10,2) DEFAULT 9.99, cash money, ratio numeric, name char(20) DEFAULT 'x', code char(2));
+      INSERT INTO t VALUES (0.1, 1234.56, 9.5, 'English', 'en'), (0.2, -0.01, 100, NULL, 'de'), (NULL, NULL, 20 / 3.0, ' a', 'fr')`)
+    const { err } = await node.run(['import', 'postgres', url, '--dry-run'])
+    const types = err.split('These differences')[1]?.match(/(?<=--type )[\w.=:]+/g) ?? []
+    assert.deepEqual(types, ['t.price=scaled:2', 't.cash=scaled:2', 't.ratio=number', 't.name=trimmed'])
+    const { t } = await importTables<'t'>(node, 'postgres', url, ...types.map((type) => `--type=${type}`))
+    const { sum, max } = await t.aggregate({ sum: ['price', 'cash'], max: 'ratio' })
+    assert.deepEqual({ ...sum, ...max }, { price: 30, cash: 123_455, ratio: 100 })
+    assert.equal((await t.getBy({ name: 'English' }))?.['code'], 'en')
+    await t.insert([{}])
+    assert.equal((await t.getBy({ name: 'x' }))?.['price'], 999)
+  },
+
+  async 'the declarations keep computed defaults, enums and unique indexes without nulls'({
+    node,
+    sql,
+    url,
+  }) {
+    await sql.query(`
+      CREATE TYPE mood AS ENUM ('calm', 'it''s'); CREATE DOMAIN size AS text CHECK (VALUE IN ('s', 'm'));
+      CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), token text DEFAULT gen_random_uuid()::text, a timestamp(3) DEFAULT CURRENT_TIMESTAMP(3),
+        b timestamptz DEFAULT timezone('utc', now()), c timestamp DEFAULT (now() AT TIME ZONE 'UTC'), ms bigint DEFAULT extract(epoch FROM now()) * 1000,
+        day date DEFAULT now(), later timestamptz DEFAULT now() + interval '1 month', mood mood DEFAULT 'calm', moods mood[], size size,
+        "Kind" varchar(9) CHECK ("Kind" IN ('a', 'b\\')), other text CHECK (other NOT IN ('a', 'b')), phone text, code text, v7 uuid DEFAULT uuidv7());
+      CREATE UNIQUE INDEX ON t (phone) WHERE phone IS NOT NULL; CREATE UNIQUE INDEX ON t (code) WHERE code IS NOT NULL AND size IS NOT NULL`)
+    const { t, err, summary } = await importTables<'t'>(node, 'postgres', url)
+    assert.match(summary, /source computed: t.later\n/)
+    assert.deepEqual(err.match(/(?<=constraint )\w+/g), ['t_other_check'])
+    const start = Date.now()
+    const rows = [
+      { moods: ["it's"], size: 'm', Kind: 'b\\', other: 'c', phone: '1', code: 'c' },
+      { code: 'c' },
+      {},
+    ]
+    const [row = {}] = await t.insert(rows, { returning: true })
+    for (const name of ['id', 'token']) assert.match(String(row[name]), /^[\da-f-]{36}$/)
+    for (const name of ['a', 'b', 'c', 'ms']) assert(Number(row[name]) >= start, name)
+    assert.match((row['day'] as Date).toISOString(), /T00:00:00.000Z/)
+    assert.equal(
+      (
+        await sql.query('SELECT WHERE uuid_extract_timestamp($1) BETWEEN $2 AND now()', [
+          row['v7'],
+          new Date(start),
+        ])
+      ).rowCount,
+      1,
+    )
+    for (const wrong of [{ mood: 'x' }, { moods: ['x'] }, { size: 'x' }, { Kind: 'x' }, { phone: '1' }])
+      await assert.rejects(t.insert([wrong]), { fields: Object.keys(wrong) })
+  },
+
+  async '--type fails on a value that does not convert, and omits such a default'({ node, sql, url }) {
+    await sql.query("CREATE TABLE t (n text DEFAULT ''); INSERT INTO t SELECT generate_series(1, 30000)")
+    const run = async (type: string) =>
+      (await node.run(['import', 'postgres', url, '--dry-run', `--type=t.n=${type}`])).err
+    assert.match(await run('boolean'), /t.n=boolean: expected a boolean .* found "2"/)
+    assert.match(await run('integer'), /not copied: the default ''.*would import 30,000 rows/s)
+  },
+
+  async 'a table of 101 columns is imported, and its summary stays short'({ node, sql, url }) {
+    const numbers = Array.from({ length: 101 }, (_, at) => at)
+    await sql.query(
+      `CREATE TABLE t (${numbers.map((at) => `c${at} numeric(9,2)`).join()}); INSERT INTO t VALUES (${numbers.join()})`,
+    )
+    const { t, summary } = await importTables<'t'>(node, 'postgres', url)
+    assert.deepEqual(await t.get([1]), [
+      { id: 1, ...Object.fromEntries(numbers.map((at) => [`c${at}`, at])) },
+    ])
+    assert.match(summary, /^.*\n.* and 97 more\n.*the default collation en-US\n$/)
+  },
+
+  async 'a schema is chosen or ignored as a whole'({ node, sql, url }) {
+    await sql.query(
+      'CREATE SCHEMA shop; CREATE TABLE a (); CREATE TABLE shop.b (); CREATE VIEW shop.c AS SELECT',
+    )
+    const run = async (flag: string) => (await node.run(['import', 'postgres', url, '--dry-run', flag])).err
+    assert.deepEqual((await run('--schema=shop')).match(/\w+(?=: would)|view/g), ['view', 'shop_b'])
+    assert.deepEqual((await run('--ignore-schema=shop')).match(/\w+(?=: would)|view/g), ['a'])
+    assert.match(await run('--ignore-schema=shp'), /no schema 'shp'/)
+  },
+
+  async 'an import outlasts the transaction_timeout of its role'({ node, sql, url }) {
+    await sql.query(
+      "CREATE TABLE t AS SELECT 1 AS n; CREATE ROLE hasty LOGIN IN ROLE pg_read_all_data; ALTER ROLE hasty SET transaction_timeout = '2s'",
+    )
+    await sql.query('BEGIN; LOCK TABLE t')
+    const release = async (): Promise<void> => {
+      while ((await sql.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === 0) await sleep(20)
+      await sql.query('SELECT pg_sleep(2.1); COMMIT')
+    }
+    const [{ t }] = await Promise.all([
+      importTables<'t'>(node, 'postgres', url.replace('bench@', 'hasty@')),
+      release(),
+    ])
+    assert.equal(await t.count(), 1)
+  },
+
+  async 'a TLS failure names the setting that resolves it'({ node, sql, url }) {
+    await sql.query('CREATE TABLE t (); CREATE ROLE remote LOGIN IN ROLE pg_read_all_data')
+    const run = async (query: string) =>
+      (await node.run(['import', 'postgres', url.replace('bench@', 'remote@') + query, '--dry-run'])).err
+    assert.match(await run('?sslmode=verify-full'), /has no TLS.*sslmode=disable/)
+    const show = async (name: string) =>
+      (await sql.query<Record<string, string>>(`SHOW ${name}`)).rows[0]?.[name] as string
+    const [directory, rules] = [await show('data_directory'), await show('hba_file')]
+    const { uid, gid } = await stat(directory)
+    for (const name of ['server.crt', 'server.key']) {
+      await writeFile(join(directory, name), await readFile(join(CERTIFICATES, name)), { mode: 0o600 })
+      await chown(join(directory, name), uid, gid)
+    }
+    await writeFile(rules, 'hostssl all remote all trust\nhost all bench all trust\n')
+    await sql.query('ALTER SYSTEM SET ssl = on')
+    await sql.query('SELECT pg_reload_conf()')
+    while ((await show('ssl')) !== 'on') await sleep(20)
+    assert.match(await run(''), /unencrypted.*sslmode=verify-full/)
+    assert.match(await run('?sslmode=require'), /failed verification.*sslrootcert=FILE.*sslmode=no-verify/)
+    for (const query of [
+      `?sslmode=verify-full&sslrootcert=${join(CERTIFICATES, 'ca.crt')}`,
+      '?sslmode=no-verify',
+    ])
+      assert.match(await run(query), /would import/)
+  },
+}
+
+test('PostgreSQL schemas and settings', async (t) => {
+  const [server, node] = [await postgresServer(16), await startCliNode(t)]
+  const admin = new Client(server.url)
+  t.after(() => admin.end().then(() => server.stop()))
+  await admin.connect()
+  for (const [at, [name, check]] of Object.entries(CASES).entries()) {
+    await admin.query(
+      `CREATE DATABASE postgres${at} TEMPLATE template0 ENCODING UTF8 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'`,
+    )
+    const url = server.url + at
+    const sql = new Client(url)
+    await sql.connect()
+    await t.test(name, () => check({ node, sql, url }))
+    await sql.end()
+    for (const table of await node.db.collections.list()) await node.db.collections.drop(table)
+  }
+})
