@@ -1,17 +1,8 @@
 /** The row operations of the Better Auth adapter, on a database or inside one of its transactions. Each write is atomic. */
 import { randomUUID } from 'node:crypto'
 import type { CleanedWhere } from 'better-auth/adapters'
-import type {
-  Collection,
-  Database,
-  Id,
-  OrderBy,
-  Row,
-  Transaction,
-  TransactionCollection,
-  TypedOptions,
-  Where,
-} from '../connect.ts'
+import type { Database, Id, OrderBy, Row, Transaction, Where } from '../connect.ts'
+import type { AuthCollection, OpenTable } from './auth-collections.ts'
 import { type AuthTable, isSingleRow, toWhere } from './auth-tables.ts'
 
 /** The maximum of `offset` plus `limit` in one query. */
@@ -20,7 +11,7 @@ const WINDOW_MAX = 16_384
 export type AuthStore = {
   readonly db: Database
   readonly tables: ReadonlyMap<string, AuthTable>
-  readonly create: (name: string, options: TypedOptions) => Promise<Collection>
+  readonly open: OpenTable
 }
 type Find = { where: Where; limit: number; offset?: number; orderBy?: OrderBy; fields?: string[] }
 
@@ -140,9 +131,8 @@ export class AuthRows {
     return table
   }
 
-  async #collection(name: string): Promise<TransactionCollection<Collection>> {
-    const collection = await this.#store.create(name, this.#table(name).options)
-    return this.#tx?.collection(collection) ?? collection
+  async #collection(name: string): Promise<AuthCollection> {
+    return (await this.#store.open(name, this.#table(name)))(this.#tx)
   }
 }
 

@@ -7,7 +7,12 @@ type AuthModel = AuthContext['schema'][string]
 
 /** `field` holds the value of `target` in a row of `table`. */
 type Reference = Readonly<Record<'field' | 'table' | 'target' | 'onDelete', string>>
-export type AuthTable = { readonly options: TypedOptions; readonly references: readonly Reference[] }
+export type AuthTable = {
+  readonly options: TypedOptions
+  readonly references: readonly Reference[]
+  /** The fields for which an existing row needs a stored value. */
+  readonly required: readonly string[]
+}
 
 const OPERATORS: Readonly<Record<string, string>> = {
   not_in: 'notIn',
@@ -66,6 +71,12 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
       defaults: defaultsOf(model, listed(true).flat()),
     },
     references,
+    required: Object.entries(model.fields)
+      .filter(
+        ([field, { required, defaultValue }]) =>
+          field !== 'id' && required !== false && defaultValue === undefined,
+      )
+      .map(([field]) => nameOf(field)),
   }
 }
 

@@ -7,10 +7,10 @@
 import * as authContext from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
+import { openTables } from './auth-collections.ts'
 import { columnName, type FieldNames, fieldNamesOf, storedSchema, translateNames } from './auth-names.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
 import { type AuthContext, describeTables } from './auth-tables.ts'
-import { createOnce } from './create-once.ts'
 
 /** Earlier releases send the verification email inside the transaction of a sign-up. */
 const VERSION_MIN = '1.7.21'
@@ -20,14 +20,13 @@ export type HoldfastAdapterOptions = {
   readonly hashTag?: string
 }
 
-/** The `database` option of `betterAuth()`. It creates each collection, and adds new fields and indexes, on first use. */
+/** The `database` option of `betterAuth()`. On first use, it creates each collection or adopts an imported one, and adds new fields and indexes. */
 export function holdfastAdapter(
   db: Database,
   { hashTag = 'auth' }: HoldfastAdapterOptions = {},
 ): DBAdapterInstance {
   checkVersion()
-  // The schemas are known only at run time, so the rows are untyped.
-  const create = createOnce(db) as unknown as AuthStore['create']
+  const open = openTables(db)
   return (options) => {
     // Each transaction has its own adapter. The schema depends only on `options`, so these adapters share its translation.
     let tables: AuthStore['tables'] | undefined
@@ -46,7 +45,7 @@ export function holdfastAdapter(
         adapter: (context) => {
           tables ??= describeTables({ ...context, schema: storedSchema(context.schema) }, hashTag)
           fieldNames ??= fieldNamesOf(context.schema)
-          return translateNames(fieldNames, methodsOf(context, new AuthRows({ db, create, tables }, tx)))
+          return translateNames(fieldNames, methodsOf(context, new AuthRows({ db, open, tables }, tx)))
         },
       })(options)
     return adapterIn()

@@ -7,17 +7,24 @@ export type CreateOnce = <const O extends TypedOptions>(
 ) => Promise<TypedCollection<O>>
 
 export function createOnce(db: Database): CreateOnce {
-  const creations = new Map<string, Promise<unknown>>()
-  return <const O extends TypedOptions>(name: string, options: O) => {
+  return once((name, options: TypedOptions) => create(db, name, options)) as CreateOnce
+}
+
+/** Calls `open` once for each name and options. */
+export function once<Options, Result>(
+  open: (name: string, options: Options) => Promise<Result>,
+): typeof open {
+  const results = new Map<string, Promise<Result>>()
+  return (name, options) => {
     const key = JSON.stringify([name, options])
-    const creation =
-      creations.get(key) ??
-      create(db, name, options).catch((error: unknown) => {
-        creations.delete(key)
+    const result =
+      results.get(key) ??
+      open(name, options).catch((error: unknown) => {
+        results.delete(key)
         throw error
       })
-    creations.set(key, creation)
-    return creation as Promise<TypedCollection<O>>
+    results.set(key, result)
+    return result
   }
 }
 
@@ -25,7 +32,11 @@ export function createOnce(db: Database): CreateOnce {
 const DEFAULTS_REFUSED: readonly unknown[] = ['parameterInvalid', 'clusterVersionTooLow', 'permissionDenied']
 
 /** An adapter writes its defaults into new rows itself, so it also works without stored ones. */
-async function create({ collections }: Database, name: string, options: TypedOptions): Promise<unknown> {
+export async function create(
+  { collections }: Database,
+  name: string,
+  options: TypedOptions,
+): Promise<unknown> {
   const { defaults = {}, ...plain } = options
   try {
     if (Object.keys(defaults).length > 0) return await collections.create(name, options)

@@ -1,9 +1,25 @@
-/** The calls that change a collection's fields in place. Part of the public API: see docs/guide/schema-changes.md. */
+/** The calls that describe a collection's fields, or change them in place. Part of the public API: see docs/guide/schema-changes.md. */
 
 import type { FieldType } from './schema-types.ts'
+import type { ReadOptions } from './value-types.ts'
 
 /** Reads and writes continue during each of these calls, and repeating one has no further effect. */
 export interface SchemaChanges {
+  /**
+   * The stored fields of a collection, for code that adapts to a table that it has not created.
+   *
+   * @example
+   * const { fields } = await db.collections.describe('notes')
+   * @throws `collectionNotFound`.
+   */
+  describe(
+    name: string,
+    options?: ReadOptions,
+  ): Promise<{
+    /** The type of each field, such as `'date?'`. A `'bigint'` is stored as `'integer'`, and a vector has its Milvus type. */
+    fields: Record<string, string>
+    hashTag: string | null
+  }>
   /**
    * Adds a field, which must be optional or have a default. Unlike `create()`, it can reuse the name of a dropped field.
    *

@@ -1,7 +1,9 @@
-/** The application's calls that change a collection's fields in place. */
+/** The application's calls that describe a collection's fields, or change them in place. */
 
 import type { SchemaChanges } from '../api/alter-types.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
+import { HASH_TAG_PROPERTY } from '../collections/catalog/hash-tag.ts'
+import { abortable } from './abortable.ts'
 import type { HandleTransport } from './handle-policy.ts'
 import { currentStep } from './migrations/running-step.ts'
 import { toPlainData } from './row-inputs.ts'
@@ -15,6 +17,13 @@ export function isPermanent(options: unknown): boolean {
 
 export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
   return {
+    async describe(name, options) {
+      const { fields, properties } = await abortable(transport, options).call('browse.describe', name)
+      const types = fields.map(
+        (one) => [one.name, (one.declaredType ?? one.type).replace(/\(\d+\)/, '')] as const,
+      )
+      return { fields: Object.fromEntries(types), hashTag: properties[HASH_TAG_PROPERTY] ?? null }
+    },
     async addField(name, field, type, options = {}) {
       const warning = await transport.call('addField', name, field, type, toPlainData(options, 'a default'))
       if (typeof warning === 'string') transport.policy.warnOnce(warning)

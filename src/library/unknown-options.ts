@@ -73,6 +73,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
   collections: {
     get: [1, { ...CREATE_OPTIONS, onUpdate: true, validate: true }],
     list: [0, READ],
+    describe: [1, READ],
     aliases: [0, READ],
     drop: [1, NONE],
     setAlias: [2, NONE],

@@ -249,7 +249,7 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   'browse.keys': NOT_IN_DATABASE,
   'browse.value': NOT_IN_DATABASE,
   'browse.databases': NOT_IN_DATABASE,
-  'browse.describe': NOT_IN_DATABASE,
+  'browse.describe': [thenRename(({ collections, a }) => collections.describe(a))],
   'browse.rows': NOT_IN_DATABASE,
   'browse.search': NOT_IN_DATABASE,
   activity: NOT_IN_DATABASE,

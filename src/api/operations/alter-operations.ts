@@ -53,7 +53,7 @@ export type FieldHistory = {
   readonly fields?: readonly string[]
 }
 
-export type AlterOperations = Omit<SchemaChanges, 'addField' | 'dropField'> & {
+export type AlterOperations = Omit<SchemaChanges, 'describe' | 'addField' | 'dropField'> & {
   /** Resolves with a warning if the field exists and differs. */
   addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
   /** Resolves with false if the collection never had the field. */

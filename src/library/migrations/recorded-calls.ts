@@ -57,6 +57,7 @@ const READS: readonly Operation[] = [
   'hybridSearch',
   'explain',
   'listIndexes',
+  'browse.describe',
   'snapshots.list',
   'snapshots.describe',
 ]

@@ -1,0 +1,211 @@
+/**
+ * Opens the collections of the Better Auth adapter. It adopts a table that was imported from a SQL database: the table keeps its names
+ * and types, so that the application's own declaration of it stays valid, and the adapter translates each call.
+ *
+ * Failure model: a table that lacks a required field or has an unusable type is refused, and left unchanged.
+ */
+// oxlint-disable no-restricted-globals -- Converts stored times, and reads no clock.
+import type { Collection, Database, FieldType, Row, Transaction, TransactionCollection } from '../connect.ts'
+import type { AuthTable } from './auth-tables.ts'
+import { create, once } from './create-once.ts'
+
+export type AuthCollection = Pick<
+  TransactionCollection<Collection>,
+  'insert' | 'upsert' | 'get' | 'query' | 'count' | 'update' | 'delete'
+>
+type Opened = (tx: Transaction | undefined) => AuthCollection
+export type OpenTable = (name: string, table: AuthTable) => Promise<Opened>
+
+type Stored = Awaited<ReturnType<Database['collections']['describe']>>
+/** Converts non-null values between the form of Better Auth and the stored one. */
+type Codec = { encode(value: unknown): unknown; decode(value: unknown): unknown }
+type Column = Codec & { readonly name: string }
+
+const SAME: Codec = { encode: (value) => value, decode: (value) => value }
+/** Unix times in this range are seconds: as milliseconds they would precede March 1973. */
+const SECONDS = { gt: 1e8, lt: 1e11 }
+
+export function openTables(db: Database): OpenTable {
+  return once(async (name, table) => {
+    const snakeName = snakeCase(name)
+    const names = snakeName === name ? [] : await db.collections.list()
+    if (names.includes(snakeName) && !names.includes(name)) {
+      const stored = await db.collections.describe(snakeName)
+      if (isImported(stored, table) && table.required.every((field) => storedName(stored, field)))
+        return adopt(db, snakeName, stored, table)
+    }
+    try {
+      // The schemas are known only at run time, so the rows are untyped.
+      const collection = (await create(db, name, table.options)) as Collection
+      return (tx) => tx?.collection(collection) ?? collection
+    } catch (error) {
+      if ((error as { code?: unknown }).code !== 'collectionExists') throw error
+      const stored = await db.collections.describe(name)
+      if (!isImported(stored, table)) throw error
+      return adopt(db, name, stored, table)
+    }
+  })
+}
+
+/** An imported table has a hash tag only after a rebuild. Unlike the adapter's own tables, it has required fields. */
+function isImported({ hashTag, fields: { id: _id, ...fields } }: Stored, { options }: AuthTable): boolean {
+  return (
+    hashTag === null ||
+    (hashTag === options.hashTag && Object.values(fields).some((type) => !type.endsWith('?')))
+  )
+}
+
+/** The schemas that Better Auth generates for Drizzle have such names. */
+function snakeCase(name: string): string {
+  return name.replace(/(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])/g, '_').toLowerCase()
+}
+
+function storedName({ fields }: Stored, field: string): string | undefined {
+  return [field, snakeCase(field)].find((name) => Object.hasOwn(fields, name))
+}
+
+async function adopt(
+  db: Database,
+  table: string,
+  stored: Stored,
+  { options, required }: AuthTable,
+): Promise<Opened> {
+  const refuse = (problem: string): Error =>
+    Object.assign(new Error(`Better Auth cannot use the existing collection '${table}': ${problem}`), {
+      code: 'collectionExists',
+    })
+  const columns = new Map<string, Column>()
+  const schema: Record<string, FieldType> = {}
+  for (const [field, wanted] of Object.entries(options.schema as typeof schema)) {
+    const found = storedName(stored, field)
+    if (found === undefined && required.includes(field))
+      throw refuse(
+        `it has no field '${field}'; set modelName or fields to the stored names, or call collections.addField()`,
+      )
+    const [name, type] = found === undefined ? [field, wanted] : [found, stored.fields[found] as FieldType]
+    const [from, to] = [wanted.replace('?', ''), type.replace('?', '')]
+    const codec =
+      from === 'date' && to === 'integer' ? await unixTimeCodec(db, table, name) : codecOf(from, to)
+    if (codec === null)
+      throw refuse(
+        `its field '${name}' is '${to}', not '${from}'; convert it with --type in the import, or with collections.rebuild()`,
+      )
+    schema[name] = type
+    columns.set(field, { name, ...codec })
+  }
+  const nameOf = (field: string): string => columns.get(field)?.name ?? field
+  const [unique = [], indexes = []] = [options.unique, options.indexes].map((list) =>
+    list?.map((index) => (typeof index === 'string' ? nameOf(index) : index.map(nameOf))),
+  )
+  // A new default on a stored field would replace its nulls.
+  const defaults = Object.fromEntries(
+    Object.entries(options.defaults ?? {}).filter(([field]) => !storedName(stored, field)),
+  )
+  const collection = (await create(db, table, {
+    id: options.id ?? 'string',
+    schema,
+    unique,
+    indexes,
+    defaults,
+  })) as Collection
+  const translate = translator(columns)
+  return (tx) => translate(tx?.collection(collection) ?? collection)
+}
+
+function codecOf(wanted: string, stored: string): Codec | null {
+  if (stored === wanted || stored === wanted.replace('number', 'integer')) return SAME
+  if (wanted === 'boolean' && stored === 'integer')
+    return { encode: (value) => (typeof value === 'boolean' ? Number(value) : value), decode: Boolean }
+  if (wanted !== 'json' && !wanted.endsWith('[]')) return null
+  if (stored === 'json') return { ...SAME, decode: unwrap }
+  if (stored !== 'string') return null
+  return { encode: JSON.stringify, decode: (text) => unwrap(parseStored(text as string)) }
+}
+
+/** In SQLite, Better Auth and Drizzle's JSON mode each serialize an array or object, so it is encoded twice. */
+function unwrap(value: unknown): unknown {
+  return typeof value === 'string' && /^[[{]/.test(value) ? parseStored(value) : value
+}
+
+/** Better Auth stores a string in a JSON field without quotes. */
+function parseStored(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return text
+  }
+}
+
+/** A field without any time gets milliseconds, as in the schemas that Better Auth generates. */
+async function unixTimeCodec({ collections }: Database, table: string, field: string): Promise<Codec> {
+  const latest = Number((await collections.get(table).aggregate({ max: field })).max[field])
+  const unitMs = latest > SECONDS.gt && latest < SECONDS.lt ? 1_000 : 1
+  return {
+    encode: (date) => (date instanceof Date ? Math.floor(date.getTime() / unitMs) : date),
+    decode: (time) => new Date((time as number) * unitMs),
+  }
+}
+
+/** Wraps a handle, so that it takes and returns the names and values of Better Auth. */
+function translator(columns: ReadonlyMap<string, Column>): (handle: AuthCollection) => AuthCollection {
+  const fields = new Map([...columns].map(([name, column]) => [column.name, { ...column, name }]))
+  const encodeRow = (row: Row): Row => mapRow(row, columns, (value, column) => column.encode(value))
+  const encodeWhere = ({ and, or, ...conditions }: Row): Row => ({
+    ...mapRow(conditions, columns, encodeCondition),
+    ...(and !== undefined && { and: (and as Row[]).map(encodeWhere) }),
+    ...(or !== undefined && { or: (or as Row[]).map(encodeWhere) }),
+  })
+  const encodeQuery = (query: { where: Row; orderBy?: Row; fields?: string[] }): Row => ({
+    ...query,
+    where: encodeWhere(query.where),
+    ...(query.orderBy && { orderBy: mapRow(query.orderBy, columns, (direction) => direction) }),
+    ...(query.fields && { fields: query.fields.map((field) => columns.get(field)?.name ?? field) }),
+  })
+  const encodeRows = (rows: Row[]): Row[] => rows.map(encodeRow)
+  return (handle) => {
+    const wrap =
+      (method: keyof AuthCollection, ...encoders: ((argument: never) => unknown)[]) =>
+      async (...args: unknown[]): Promise<never> => {
+        const encoded = args.map((argument, at) => encoders[at]?.(argument as never) ?? argument)
+        const result: unknown = await Reflect.apply(handle[method], handle, encoded)
+        const decodeRow = (row: Row): Row => mapRow(row, fields, (value, column) => column.decode(value))
+        return (Array.isArray(result) ? result.map(decodeRow) : result) as never
+      }
+    return {
+      insert: wrap('insert', encodeRows),
+      upsert: wrap('upsert', encodeRows),
+      get: wrap('get'),
+      query: wrap('query', encodeQuery),
+      count: wrap('count', encodeQuery),
+      update: wrap('update', encodeQuery, encodeRow),
+      delete: wrap('delete', encodeQuery),
+    }
+  }
+}
+
+/** Renames the fields that `columns` has, and maps their non-null values. */
+function mapRow(
+  row: Row,
+  columns: ReadonlyMap<string, Column>,
+  map: (value: unknown, codec: Codec) => unknown,
+): Row {
+  return Object.fromEntries(
+    Object.entries(row).map(([field, value]) => {
+      const column = columns.get(field)
+      return [
+        column?.name ?? field,
+        column === undefined || value === null || value === undefined ? value : map(value, column),
+      ]
+    }),
+  )
+}
+
+function encodeCondition(condition: unknown, codec: Codec): Row {
+  const encode = (value: unknown): unknown => (value === null ? null : codec.encode(value))
+  return Object.fromEntries(
+    Object.entries(condition as Row).map(([operator, operand]) => {
+      if (operator === 'in' || operator === 'notIn') return [operator, [operand].flat().map(encode)]
+      return [operator, /^(eq|ne|[lg]te?)$/.test(operator) ? encode(operand) : operand]
+    }),
+  )
+}
