@@ -5,6 +5,7 @@
  * Failure model: an invalid value throws before any row of the call is sent.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { CollectionOptions, Row } from '../api/api.ts'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { SchemaField } from '../api/field-types.ts'
@@ -42,7 +43,8 @@ export class FieldRules {
 
   /** `names` also has the fields that `id`, `dimension` and `analyzer` declare. */
   constructor(options: HandleOptions, fields: readonly SchemaField[], names: readonly string[]) {
-    const { onUpdate = {}, validate = {}, defaults = {}, ...others } = options
+    const { onUpdate = {}, validate = {}, ...others } = options
+    const { defaults = {}, ...withoutDefaults } = others
     const given = entriesOf('defaults', defaults, names)
     const constants = Object.fromEntries(given.filter(([, value]) => !isFunction(value)))
     const initial = given.filter((entry): entry is [string, () => unknown] => isFunction(entry[1]))
@@ -66,7 +68,11 @@ export class FieldRules {
       }),
     )
     this.#optional = new Set(fields.filter(({ isOptional }) => isOptional).map(({ name }) => name))
-    this.storedOptions = { ...others, defaults: this.#validate(constants, 'defaults') }
+    // A rebuild is identified by its options, so a new rule must leave them unchanged, including the order of their keys.
+    this.storedOptions =
+      initial.length > 0 && initial.length === given.length
+        ? withoutDefaults
+        : { ...others, ...(given.length > 0 && { defaults: this.#validate(constants, 'defaults') }) }
   }
 
   /**
@@ -82,6 +88,26 @@ export class FieldRules {
       if (this.#lacks(ownValue(row, name) === undefined ? (kept ?? row) : row, name))
         setMember(row, name, generate())
     return this.#validate(row, what)
+  }
+
+  /**
+   * Like `apply`, for the result of a migration's function, which often spreads the `stored` row. It refuses a stored value that its
+   * validator changes on every pass, as a hash or a change of unit does.
+   */
+  applyToStored(write: 'Insert' | 'Update', result: Row, what: string, stored: Row): Row {
+    const row = this.apply(write, result, what, write === 'Insert' ? stored : undefined)
+    for (const [name, check] of this.#checks) {
+      const [input, output] = [ownValue(result, name) ?? null, ownValue(row, name) ?? null]
+      if (input === null || output === null) continue
+      if (isDeepStrictEqual(input, output) || !isDeepStrictEqual(input, stored[name])) continue
+      const again = check(output) as Verdict
+      if (!again.issues && !isDeepStrictEqual(again.value, output))
+        throw fieldError(
+          name,
+          `of ${what} has its stored value, which its validator would convert again; omit the field from the result, or migrate without that validator`,
+        )
+    }
+    return row
   }
 
   /** As with a constant default, null is a value only in an optional field. */

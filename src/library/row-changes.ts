@@ -21,6 +21,13 @@ export type RowChanges = {
   delete(rows: Selection, options?: unknown): RowChange
 }
 
+const withGeneratedIds = new WeakSet<object>()
+
+/** Whether a handle has generated an ID in the rows of this change. A repetition of the call would have other IDs. */
+export function hasGeneratedIds(rows: object): boolean {
+  return withGeneratedIds.has(rows)
+}
+
 /** `copy` is applied to each value, if the change is kept after the call has returned. */
 export function rowChanges(
   name: string,
@@ -51,6 +58,8 @@ export function rowChanges(
           ? given
           : given.map((row, at) => rules.apply(method, row, `row ${at}`)),
       )
+      if (rules !== null && (given as readonly Row[]).some(({ id }) => (id ?? null) === null))
+        withGeneratedIds.add(rows)
       const own =
         method === 'Upsert' && strictFields !== null
           ? { strictFields, ...optionsOf(options) }

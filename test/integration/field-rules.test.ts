@@ -9,6 +9,7 @@ import {
   type Database,
   type HoldfastError,
   increment,
+  type MigrationStep,
   type NewRowOf,
   open,
   type RowOf,
@@ -217,4 +218,61 @@ it('invalid rules create nothing', async () => {
       { code: 'parameterInvalid', message },
     )
   assert(!(await local.collections.list()).includes('invalid'))
+})
+
+it('a migration does not convert a stored value twice', async () => {
+  const options = {
+    schema: { cents: 'integer', email: 'string' },
+    validate: { cents: z.number().transform((euros) => 100 * euros), email: z.string().toLowerCase() },
+  } as const
+  const name = newName()
+  const table = await local.collections.create(name, options)
+  await local.collections.get(name).insert([{ id: 1, cents: 300, email: 'A' }])
+  const refusal = { fields: ['cents'], message: /would convert again/ }
+  await assert.rejects(
+    local.collections.rebuild(name, options, (row: RowOf<typeof options>) => row),
+    refusal,
+  )
+  await assert.rejects(
+    local.migrate([{ name, run: ({ backfill }) => backfill(table, (row) => row) }]),
+    refusal,
+  )
+  await local.migrate([
+    { name, run: ({ backfill }) => backfill(table, (row) => Object.assign(row, { cents: 4 })) },
+  ])
+  assert.deepEqual(await table.get([1]), [{ id: 1, cents: 400, email: 'a' }])
+})
+
+it('a new rule does not repeat a rebuild', async () => {
+  const options = { schema: { n: 'integer', status: 'string?' } } as const
+  const table = await local.collections.create(newName(), options)
+  await table.insert([{ id: 1, n: 3 }])
+  for (const rules of [{}, { validate: { status: ['open'] } }, { defaults: { n: () => 0 } }])
+    await local.collections.rebuild(
+      table.name,
+      { ...options, ...(rules as object) },
+      (row: RowOf<typeof options>) => ({ n: 100 * row.n }),
+    )
+  assert.equal((await table.get([1]))[0]?.n, 300)
+})
+
+it('a skipped write of a repeated step returns no ID that the table lacks', async () => {
+  const table = await local.collections.create(newName(), {
+    id: 'string',
+    schema: { n: 'integer' },
+    unique: ['n'],
+    defaults: { id: randomUUID },
+  })
+  // The journal cannot keep this many IDs.
+  const rows = Array.from({ length: 300 }, (_, n) => ({ n }))
+  const counts: number[] = []
+  const run = async ({ backfill }: MigrationStep): Promise<void> => {
+    const keyed = rows.map((row) => ({ ...row, id: String(row.n) }))
+    counts.push((await table.insert(rows)).length, (await table.upsert(keyed, { by: 'n' })).length)
+    await backfill(table, (row) => row)
+    if (counts.length === 2) throw new Error('interrupted')
+  }
+  await assert.rejects(local.migrate([{ name: table.name, run }]), /interrupted/)
+  await local.migrate([{ name: table.name, run }])
+  assert.deepEqual(counts, [300, 300, 0, 0])
 })

@@ -254,10 +254,10 @@ class Backfill {
       : typed.query({ where: { and: [listed, ...conditions] } }))
     const originals = rows.map((row) => byId.get(storedKey(row, shardBy)) ?? row)
     const startedMs = env.clock.monotonicMs()
-    const changes = await mapRows(env, rows, step.signal, change)
+    const changes = await mapRows(env, rows, step.signal, (row) => change({ ...row }))
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
-      changes[at] === null ? [] : [withChanges(row, changes[at], this.#request)],
+      changes[at] === null ? [] : [withChanges(row, rows[at] as Row, changes[at], this.#request)],
     )
     const at = Math.max(
       0,
@@ -290,11 +290,17 @@ function storedKey(row: Row, shardBy: string): Id {
   return compositeKey(row['id'] as Id, row[shardBy] as Id)
 }
 
-function withChanges(stored: Row, result: unknown, { handle, renamed, shardBy = 'id' }: Request): Row {
+/** `decoded` is the stored row as the function received it. */
+function withChanges(
+  stored: Row,
+  decoded: Row,
+  result: unknown,
+  { handle, renamed, shardBy = 'id' }: Request,
+): Row {
   const { rules } = declaredFields(handle)
   const changes =
     rules !== null && isPlainObject(result)
-      ? rules.apply('Update', result, `the row with ID ${String(stored['id'])}`)
+      ? rules.applyToStored('Update', result, `the row with ID ${String(stored['id'])}`, decoded)
       : result
   if (
     !isPlainObject(changes) ||

@@ -275,16 +275,18 @@ async function transformRows(
   { transport, plan, options, transform, rules, signal, lose }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
-  // Stored values are not validated again, because a validator may convert its input.
-  const withRules = (result: Row, stored: Row): Row =>
-    rules?.apply('Insert', result, `the row with ${describeRow(plan, stored)}`, stored) ?? result
-  if (transform === undefined)
-    return rules === null ? rows : rows.map((stored) => ({ ...stored, ...withRules({}, stored) }))
-  const results = await mapRows(transport.env, rows, signal, (stored) => {
+  const withDates = (stored: Row): Row => {
     const row = { ...stored }
     for (const name of plan.dateFields) if (row[name] !== null) row[name] = new Date(row[name] as string)
-    return transform(row)
-  })
+    return row
+  }
+  // Stored values are not validated again, because a validator may convert its input.
+  const withRules = (result: Row, stored: Row): Row =>
+    rules?.applyToStored('Insert', result, `the row with ${describeRow(plan, stored)}`, withDates(stored)) ??
+    result
+  if (transform === undefined)
+    return rules === null ? rows : rows.map((stored) => ({ ...stored, ...withRules({}, stored) }))
+  const results = await mapRows(transport.env, rows, signal, (stored) => transform(withDates(stored)))
   const { schema = {}, dimension, analyzer } = options
   const declared = [
     ...Object.keys(schema as object),

@@ -5,6 +5,7 @@
 import { invalidArgument } from '../../api/arguments.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { hasCode } from '../queues/queue-calls.ts'
+import { hasGeneratedIds } from '../row-changes.ts'
 import { DESTRUCTIVE, DISPLACING, type Entry, type RowCalls, type StepRecord } from './step-record.ts'
 
 /** Bounds the size of an entry. */
@@ -115,7 +116,8 @@ export class StepRows {
       `skips its writes to '${name}' before ${entry.call}('${entry.name}'), which it has already applied; put new writes after that call`,
     )
     const isPut = method === 'Insert' || method === 'Upsert'
-    const derived = options?.returning ? [] : isPut ? rows.flatMap(({ id }) => id ?? []) : 0
+    const isUnknown = (options?.returning ?? options?.by) !== undefined || hasGeneratedIds(rows)
+    const derived = isUnknown ? [] : isPut ? rows.flatMap(({ id }) => id ?? []) : 0
     return this.#count(
       key,
       name,
