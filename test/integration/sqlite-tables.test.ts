@@ -214,6 +214,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       `
       CREATE TABLE t (id TEXT PRIMARY KEY DEFAULT (lower(hex(randomblob(16)))), text TEXT DEFAULT CURRENT_TIMESTAMP, day TEXT DEFAULT (date('now')),
         iso TEXT DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ', 'now')), s INT DEFAULT (strftime('%s', 'now')), ms INT DEFAULT (unixepoch() * 1000),
+        whole TEXT DEFAULT (strftime('%Y-%m-%dT%H:%M:%SZ', 'now')),
         later TEXT DEFAULT (datetime('now', '+1 day')), state TEXT CHECK (state IN ('it''s', 'a), (b')),
         loose TEXT CHECK (loose IN ('a') OR loose > 'x'), phone TEXT, code TEXT);
       CREATE UNIQUE INDEX "where" ON t (phone) WHERE "t"."PHONE" is not null; CREATE UNIQUE INDEX codes ON t (code) WHERE phone IS NOT NULL;
@@ -225,7 +226,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       returning: true,
     })
     const [old = {}] = await t.get(['old'])
-    for (const name of ['text', 'day', 'iso', 's', 'ms']) {
+    for (const name of ['text', 'day', 'iso', 'whole', 's', 'ms']) {
       assert.equal(String(added[name]).replace(/\d/g, '0'), String(old[name]).replace(/\d/g, '0'))
       assert(String(added[name]) >= String(old[name]), name)
     }

@@ -37,6 +37,10 @@ const GENERATORS: readonly (readonly [RegExp, Partial<Record<Mapping['type'], st
     { date: 'new Date(new Date().setUTCHours(0, 0, 0, 0))', string: 'new Date().toISOString().slice(0, 10)' },
   ],
   [ISO_TEXT, { date: 'new Date()', string: 'new Date().toISOString()' }],
+  [
+    /^strftime'%y-%m-%dt%h:%m:%sz'(,'now')?$/,
+    { date: 'new Date()', string: "new Date().toISOString().slice(0, 19) + 'Z'" },
+  ],
   [SECONDS, { date: 'new Date()', integer: 'Math.floor(Date.now() / 1000)', number: 'Date.now() / 1000' }],
   [MILLISECONDS, { date: 'new Date()', integer: 'Date.now()', number: 'Date.now()' }],
   [UUID, { string: 'crypto.randomUUID()' }],
