@@ -22,8 +22,12 @@ type Codec = { encode(value: unknown): unknown; decode(value: unknown): unknown 
 type Column = Codec & { readonly name: string }
 
 const SAME: Codec = { encode: (value) => value, decode: (value) => value }
-/** Unix times in this range are seconds: as milliseconds they would precede March 1973. */
-const SECONDS = { gt: 1e8, lt: 1e11 }
+/** Unix times in this range are seconds: as milliseconds they would precede May 1970. */
+const SECONDS = { gt: 1e8, lt: 1e10 }
+/** As seconds, these would follow the year 9999. */
+const MILLISECONDS = { gt: 2.54e11 }
+/** The years 2017 to 2096. */
+const CURRENT_MS = { gt: 1.5e12, lt: 4e12 }
 
 export function openTables(db: Database): OpenTable {
   return once(async (name, table) => {
@@ -68,7 +72,7 @@ async function adopt(
   db: Database,
   table: string,
   stored: Stored,
-  { options, required }: AuthTable,
+  { options, required, signUpTime }: AuthTable,
 ): Promise<Opened> {
   const refuse = (problem: string): Error =>
     Object.assign(new Error(`Better Auth cannot use the existing collection '${table}': ${problem}`), {
@@ -85,7 +89,9 @@ async function adopt(
     const [name, type] = found === undefined ? [field, wanted] : [found, stored.fields[found] as FieldType]
     const [from, to] = [wanted.replace('?', ''), type.replace('?', '')]
     const codec =
-      from === 'date' && to === 'integer' ? await unixTimeCodec(db, table, name) : codecOf(from, to)
+      from === 'date' && to === 'integer'
+        ? unixTimeCodec((await unitMsOf(db, table, name)) ?? (await signUpUnitMs(db, signUpTime)) ?? 1)
+        : codecOf(from, to)
     if (codec === null)
       throw refuse(
         `its field '${name}' is '${to}', not '${from}'; convert it with --type in the import, or with collections.rebuild()`,
@@ -136,13 +142,30 @@ function parseStored(text: string): unknown {
   }
 }
 
-/** A field without any time gets milliseconds, as in the schemas that Better Auth generates. */
-async function unixTimeCodec({ collections }: Database, table: string, field: string): Promise<Codec> {
-  const latest = Number((await collections.get(table).aggregate({ max: field })).max[field])
-  const unitMs = latest > SECONDS.gt && latest < SECONDS.lt ? 1_000 : 1
+/** The unit of most Unix times in a field. Null if its values do not tell. */
+async function unitMsOf({ collections }: Database, table: string, field: string): Promise<number | null> {
+  const seconds = await collections.get(table).count({ where: { [field]: SECONDS } })
+  const milliseconds = await collections.get(table).count({ where: { [field]: MILLISECONDS } })
+  if (seconds === milliseconds) return null
+  return seconds > milliseconds ? 1_000 : 1
+}
+
+/** A table of tokens is often empty, and a process that starts then must choose the unit of those that are running. */
+async function signUpUnitMs(db: Database, { table, field }: AuthTable['signUpTime']): Promise<number | null> {
+  const names = await db.collections.list()
+  const users = [table, snakeCase(table)].find((one) => names.includes(one))
+  if (users === undefined) return null
+  const stored = await db.collections.describe(users)
+  const name = storedName(stored, field)
+  return name !== undefined && stored.fields[name]?.startsWith('integer') ? unitMsOf(db, users, name) : null
+}
+
+function unixTimeCodec(unitMs: number): Codec {
+  // If another writer's milliseconds were read as seconds, its token would never expire.
+  const toMs = (time: number): number => (time > CURRENT_MS.gt && time < CURRENT_MS.lt ? time : time * unitMs)
   return {
     encode: (date) => (date instanceof Date ? Math.floor(date.getTime() / unitMs) : date),
-    decode: (time) => new Date((time as number) * unitMs),
+    decode: (time) => new Date(toMs(time as number)),
   }
 }
 

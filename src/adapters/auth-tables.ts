@@ -12,6 +12,8 @@ export type AuthTable = {
   readonly references: readonly Reference[]
   /** The fields for which an existing row needs a stored value. */
   readonly required: readonly string[]
+  /** The field that holds each user's creation time. */
+  readonly signUpTime: Readonly<Record<'table' | 'field', string>>
 }
 
 const OPERATORS: Readonly<Record<string, string>> = {
@@ -61,6 +63,7 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
     indexes
       .filter(({ unique = false }) => unique === isUnique)
       .map(({ fields }) => (fields.length === 1 ? nameOf(fields[0]) : fields.map(nameOf)))
+  const users = context.schema['user']
   return {
     options: {
       id: isSerial ? 'auto' : 'string',
@@ -71,6 +74,10 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
       defaults: defaultsOf(model, listed(true).flat()),
     },
     references,
+    signUpTime: {
+      table: users?.modelName ?? 'user',
+      field: users?.fields['createdAt']?.fieldName ?? 'createdAt',
+    },
     required: Object.entries(model.fields)
       .filter(
         ([field, { required, defaultValue }]) =>

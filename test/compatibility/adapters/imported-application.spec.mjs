@@ -186,3 +186,31 @@ test('an adopted table stays usable after a rebuild gives it the hash tag', asyn
   expect(await find('auth')).toMatchObject([{ id: 'a', emailVerified: true }])
   await expect(find('other')).rejects.toThrow(/hashTag auth, not other/)
 })
+
+test('the unit of Unix times survives a distant date and an empty table', async () => {
+  const db = await open({ dataDir: ':memory:' })
+  context.after(() => db.close())
+  const [now, never] = [new Date('2024-03-01'), new Date('9999-12-31')]
+  const users = await db.collections.create('user', {
+    id: 'string',
+    schema: { name: 'string', email: 'string', created_at: 'integer', ban_expires: 'integer?' },
+  })
+  await users.insert([
+    { id: 'a', name: 'Sales', email: LOGIN.email, created_at: now / 1000, ban_expires: never / 1000 },
+  ])
+  const tokens = await db.collections.create('verification', {
+    id: 'string',
+    schema: { identifier: 'string', value: 'string', expires_at: 'integer' },
+  })
+  const adapter = holdfastAdapter(db)({ ...optionsOf(), plugins: [admin()] })
+  expect
+    .soft(await adapter.findMany({ model: 'user' }))
+    .toMatchObject([{ createdAt: now, banExpires: never }])
+  const { id } = await adapter.create({
+    model: 'verification',
+    data: { identifier: 'a', value: 'b', expiresAt: now },
+  })
+  expect(await tokens.get([id])).toMatchObject([{ expires_at: now / 1000 }])
+  await tokens.update([id], { expires_at: now.getTime() })
+  expect(await adapter.findMany({ model: 'verification' })).toMatchObject([{ expiresAt: now }])
+})
