@@ -60,16 +60,16 @@ export async function startLoadedCluster(t: TestContext): Promise<LoadedCluster>
     password: PASSWORD,
     clientName: 'shop',
   })
-  const load = Promise.all([
-    generateLoad(redis, milvus, stopping.signal),
-    runShop(db, stopping.signal).finally(() => db.close()),
-  ]).then(
+  t.after(() => db.close())
+  const load = Promise.all([generateLoad(redis, milvus, stopping.signal), runShop(db, stopping.signal)]).then(
     () => null,
     (error: unknown) => error,
   )
   const stopLoad = async (): Promise<void> => {
     stopping.abort()
-    assert.ifError(await load)
+    const error = await load
+    await db.close()
+    assert.ifError(error)
   }
   return { nodes, origin: `http://127.0.0.1:${endpoints.http.port}`, store, redis, milvus, stopLoad }
 }
