@@ -126,6 +126,10 @@ export const FEATURE_VERSIONS = {
   executor: 8,
   /** Upserts by a unique constraint. Any gateway may receive the retry of one. */
   upsertBy: 8,
+  /** The outbox of buckets, and groups of commits that are ordered in several buckets. */
+  outbox: 8,
+  /** A rebalance that moves only buckets. */
+  bucketRebalance: 8,
   /** Lookups of the expired rows of a released collection. */
   expiredLookup: 8,
   /** A first default that leaves existing nulls unchanged. */

@@ -21,6 +21,8 @@
  *   21 with caller      args (user, address, ACL rules), then a command of kind 1, 2, 7, 8, 13 or 20 (version 3)
  *   22 atomic commit    slot:varint reusesTag:u8 shards:varint (length:varint=10 id args)*, then a transaction of kind
  *                       7, 8, 13 or 20 (version 4)
+ *   23 extended commit  the JSON of `outbox` and `orderedSlots`, then a command of kind 22 without that byte (version 8)
+ *   24 outbox step      the JSON of `slot` and `step` (version 8)
  *   transaction := watches:varint (length:varint key revision:varint)* commands:varint args*
  *                  (more than 16,384 watches or commands: version 4)
  *   args     := count:varint (length:varint bytes)*
@@ -28,12 +30,14 @@
  * Any other input throws `MalformedBytes`: a log entry that passed its checksum and still can't be decoded
  * was written by a newer build.
  */
+
 import assert from 'node:assert/strict'
 import { isBucketSlot } from '../base/buckets.ts'
 import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
-import type { ByteString } from '../base/bytes.ts'
+import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
+import { readJson } from '../base/read-json.ts'
 import { SHARD_ID_BYTES } from '../base/shard.ts'
 import type {
   AtomicPart,
@@ -46,6 +50,7 @@ import type {
   WatchedKey,
 } from './command.ts'
 import { DATABASE_COUNT } from './databases.ts'
+import type { OutboxCommand } from './outbox/outbox-command.ts'
 import { SESSION_ID_BYTES } from './record-keys.ts'
 import { decodeReply, encodeReply } from './reply-codec.ts'
 import { decodeSlotCommand, encodeSlotCommand } from './slots/slot-command-codec.ts'
@@ -74,6 +79,8 @@ const CommandCode = {
   databases: 20,
   caller: 21,
   atomic: 22,
+  extendedAtomic: 23,
+  outbox: 24,
 } as const
 
 /** Whether the command uses a database other than 0. */
@@ -110,8 +117,12 @@ export function encodeCommand(command: KvCommand, writer: ByteWriter): void {
   for (const at of command.commands.keys()) writer.u8(command.databases?.[at] ?? 0)
 }
 
-function encodeAtomicPart({ slot, reusesTag, shards }: AtomicPart, writer: ByteWriter): void {
-  writer.u8(CommandCode.atomic)
+function encodeAtomicPart(
+  { slot, reusesTag, shards, outbox, orderedSlots }: AtomicPart,
+  writer: ByteWriter,
+): void {
+  if (outbox === undefined && orderedSlots === undefined) writer.u8(CommandCode.atomic)
+  else encodeJson(CommandCode.extendedAtomic, { outbox, orderedSlots }, writer)
   writer.varint(slot)
   writer.u8(Number(reusesTag))
   writer.varint(shards.length)
@@ -119,6 +130,11 @@ function encodeAtomicPart({ slot, reusesTag, shards }: AtomicPart, writer: ByteW
     writer.byteString(shard)
     encodeArguments(args, writer)
   }
+}
+
+function encodeJson(code: number, value: object, writer: ByteWriter): void {
+  writer.u8(code)
+  writer.byteString(utf8ToBytes(JSON.stringify(value)))
 }
 
 function encodeWithLimit(command: KvCommand, writer: ByteWriter): void {
@@ -157,6 +173,9 @@ function encodeWithLimit(command: KvCommand, writer: ByteWriter): void {
       writer.byteString(command.shard)
       encodeArguments(command.args, writer)
       return
+    case 'outbox':
+      encodeJson(CommandCode.outbox, { slot: command.slot, step: command.step }, writer)
+      return
     case 'requireVersion':
       writer.u8(CommandCode.requireVersion)
       writer.varint(command.version)
@@ -182,6 +201,9 @@ export function decodeCommand(reader: ByteReader): KvCommand {
   const code = reader.u8()
   if (code === CommandCode.caller) return decodeWithCaller(reader)
   if (code === CommandCode.atomic) return decodeAtomic(reader)
+  if (code === CommandCode.extendedAtomic)
+    return decodeAtomic(reader, readJson(reader) as Partial<AtomicPart>)
+  if (code === CommandCode.outbox) return { ...(readJson(reader) as OutboxCommand), kind: 'outbox' }
   if (code !== CommandCode.scriptResult) return decodeWithDatabases(code, reader)
   const script = { slot: reader.varint(), reply: decodeReply(reader) }
   if (script.slot > SLOT_COUNT) throw new MalformedBytes(`script result in slot ${script.slot}`)
@@ -190,7 +212,7 @@ export function decodeCommand(reader: ByteReader): KvCommand {
   return { ...command, script }
 }
 
-function decodeAtomic(reader: ByteReader): KvCommand {
+function decodeAtomic(reader: ByteReader, extension?: Partial<AtomicPart>): KvCommand {
   const slot = reader.varint()
   const reusesTag = reader.u8()
   if ((slot >= SLOT_COUNT && !isBucketSlot(slot)) || reusesTag > 1)
@@ -202,7 +224,7 @@ function decodeAtomic(reader: ByteReader): KvCommand {
   }
   const command = decodeWithDatabases(reader.u8(), reader)
   if (command.kind !== 'transaction') throw new MalformedBytes(`atomic commit on a ${command.kind} command`)
-  return { ...command, atomic: { slot, shards, reusesTag: reusesTag === 1 } }
+  return { ...command, atomic: { slot, shards, reusesTag: reusesTag === 1, ...extension } }
 }
 
 function decodeWithCaller(reader: ByteReader): KvCommand {

@@ -1,6 +1,8 @@
 /** The commands of the key-value state machine: the payload of a data group's log entries. */
+
 import type { ByteString } from '../base/bytes.ts'
 import type { Done, MachineEvent } from '../base/machine.ts'
+import type { OutboxCommand, OutboxPart } from './outbox/outbox-command.ts'
 import type { Reply } from './reply.ts'
 import type { SlotCommand } from './slots/slot-command.ts'
 
@@ -10,6 +12,7 @@ export type KvCommand =
   | ShardCommand
   | MaintenanceCommand
   | SlotCommand
+  | OutboxCommand
   | RequireVersion
 
 /** Changes nothing, but makes the leader raise the group to `version` first. Replies with the group's version. */
@@ -69,6 +72,9 @@ export type AtomicPart = {
    * does not store the refusal.
    */
   readonly reusesTag: boolean
+  readonly outbox?: OutboxPart
+  /** Further slots whose sessions record a group of commits, so that an ordered session orders it among the writes to each. */
+  readonly orderedSlots?: readonly number[]
 }
 
 export type AtomicCommand = TransactionCommand & { readonly atomic: AtomicPart }

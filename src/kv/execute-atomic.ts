@@ -1,7 +1,8 @@
 /**
- * Applies an atomic commit: its checks, then its shard steps, then its commands. If any of them fails, only the session is
+ * Applies an atomic commit: its checks, its shard steps, its outbox messages and then its commands. If any of them fails, only the session is
  * written (docs/internals/design/atomic-commits.md).
  */
+
 import type { Context, Done, MachineView, Steps } from '../base/machine.ts'
 import type { ShardExecutor } from '../base/shard.ts'
 import { ABSENT_REVISION, type AtomicOutcome, replyOfOutcome } from './atomic-outcome.ts'
@@ -15,8 +16,10 @@ import {
   refuseWatches,
   runCommands,
 } from './execute-transaction.ts'
-import { type ErrorReply, isError, type Reply } from './reply.ts'
-import { beginDedupSession, finishDedupSession } from './session.ts'
+import { SESSION_OVERTAKEN } from './ordered-session.ts'
+import { appendMessages } from './outbox/bucket-steps.ts'
+import { type ErrorReply, isError, OK, type Reply } from './reply.ts'
+import { beginDedupSession, type DedupVerdict, finishDedupSession } from './session.ts'
 import { executeShardSteps } from './shards.ts'
 import { type MissPolicy, StagedRun } from './staged-run.ts'
 import { KvTransaction } from './transaction.ts'
@@ -35,6 +38,9 @@ export function* executeAtomic(
     const outer = new KvTransaction(view, context, context.timeMs, limits)
     const verdict = session === null ? undefined : beginDedupSession(outer, session, atomic.slot)
     if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
+    const others = beginOtherSessions(outer, command)
+    if (!outer.isWaiting && others.some((other) => other?.kind === 'answer'))
+      return finish(outer, SESSION_OVERTAKEN, null)
     const failedChecks = findFailedChecks(outer, command.watches)
     const tooMuch = outer.accept(undefined)
     if (tooMuch !== undefined && !outer.isWaiting) return refuseWatches(outer, verdict, tooMuch)
@@ -43,6 +49,7 @@ export function* executeAtomic(
     // Shards and keys share no records, so the shard steps can run on the original view instead of the staged view.
     const rows = new KvTransaction(view, context, context.timeMs, limits)
     const steps = executeShardSteps(rows, atomic.shards, executor)
+    const outbox = atomic.outbox && appendMessages(rows, atomic.outbox)
     const waiting = [outer, rows].filter(({ isWaiting }) => isWaiting)
     if (failedChecks === undefined || steps === undefined || waiting.length > 0) {
       yield waiting.reduce((need, one) => joinNeeds(one.need(), need), run.speculate(0))
@@ -52,16 +59,29 @@ export function* executeAtomic(
     let outcome: AtomicOutcome | ErrorReply
     if (failedChecks.length > 0) outcome = { kind: 'checksFailed', positions: failedChecks }
     else if (steps.refusal !== null) outcome = { kind: 'shardRefused', reply: steps.refusal }
+    else if (outbox !== undefined && outbox.kind !== 'appended') outcome = outbox
     else {
       run.staged.stage(rowWrites, false)
       outcome = outcomeOf(command, steps.replies, yield* runCommands(run, command))
+      if (outbox !== undefined && outcome.kind === 'committed')
+        outcome = { ...outcome, appended: outbox.appended }
     }
     const reply = outcome.kind === 'error' ? outcome : replyOfOutcome(outcome)
     const isTagReused = outcome.kind === 'shardRefused' && atomic.reusesTag
     if (verdict?.kind === 'execute' && !isTagReused) finishDedupSession(outer, verdict.session, reply)
     if (outcome.kind !== 'committed') return finish(outer, reply, null)
+    for (const other of others) if (other?.kind === 'execute') finishDedupSession(outer, other.session, OK)
     return { ...finish(outer, reply, run), undividedWrites: rowWrites.length }
   }
+}
+
+/** A group that has never moved a slot has one watermark for all slots, and needs no other sessions. */
+function beginOtherSessions(
+  outer: KvTransaction,
+  { session, atomic }: AtomicCommand,
+): (DedupVerdict | undefined)[] {
+  if (session === null || atomic.orderedSlots === undefined || outer.scope === null) return []
+  return atomic.orderedSlots.map((slot) => beginDedupSession(outer, session, slot))
 }
 
 /** The positions of the checks that fail. Undefined after a cache miss. */

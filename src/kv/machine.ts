@@ -32,6 +32,9 @@ import { executeAtomic } from './execute-atomic.ts'
 import { executeStaged } from './execute-transaction.ts'
 import { findCommand } from './find-command.ts'
 import { maintain, waitingWork } from './maintenance.ts'
+import { listMessages, readHead, removeMessages } from './outbox/bucket-steps.ts'
+import { carriedCommands, type OutboxCommand, type OutboxStep, type StepOf } from './outbox/outbox-command.ts'
+import { checkCommands, deliverMessages, forgetReplies } from './outbox/queue-steps.ts'
 import { partitionOf, VERSION_COUNTER_KEY } from './record-keys.ts'
 import type { Reply } from './reply.ts'
 import { executeOnce } from './session.ts'
@@ -65,6 +68,9 @@ export type KvMachineOptions = {
   readonly shards?: ShardExecutor
 }
 
+type DeliveryCommand = OutboxCommand & { readonly step: StepOf<'deliver'> }
+type SteppedCommand = ClientCommand | TransactionCommand | DeliveryCommand
+
 const READ_BATCH_BYTES_MAX = 32 * 1024 * 1024
 
 /**
@@ -90,10 +96,11 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
   }
   assert(limits.maxValueBytes > 0 && limits.maxValueBytes <= VALUE_BYTES_MAX)
   const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }
-  // Expiry is exempt from the read limit: it bounds its own batches, and must never be refused.
+  // Expiry and the outbox are exempt from the read limit: they bound their own batches, and must never be refused.
   const expiryLimits = { ...defaultLimits, readBytesMax: Number.POSITIVE_INFINITY }
   const backgroundBytesMax = Math.min(limits.batchBytesMax, BACKGROUND_BATCH_BYTES_MAX)
   const applyLimits = (command: KvCommand, { machineVersion, memoryBytesMax }: Context): KvLimits => {
+    if (command.kind === 'outbox') return expiryLimits
     if (!isFromClient(command) && machineVersion >= FEATURE_VERSIONS.smallBatches)
       return {
         ...(command.kind === 'expireDue' ? expiryLimits : defaultLimits),
@@ -123,7 +130,7 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
     execute: (view, command, context) =>
       execute(view, command, context, applyLimits(command, context), shards),
     executeInSteps: (view, command, context) =>
-      isFromClient(command) &&
+      (isFromClient(command) || isDelivery(command)) &&
       isLarge(command, context) &&
       isInScope(command, context) &&
       reusedOutcome(view, command, context) === null
@@ -151,7 +158,11 @@ function execute(
   const transaction = new KvTransaction(view, context, context.timeMs, limits, 'none', databaseOf(command))
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   if (refusal !== null) return { kind: 'done', reply: refusal, writes: NO_WRITES, clearsData: false }
-  if (command.kind === 'transaction' || (command.kind === 'client' && isLarge(command, context)))
+  if (
+    command.kind === 'transaction' ||
+    isDelivery(command) ||
+    (command.kind === 'client' && isLarge(command, context))
+  )
     return (
       reusedOutcome(view, command, context) ??
       untilNeed(stepsOf(view, command, context, limits, 'restarted', shards))
@@ -166,12 +177,13 @@ function execute(
 
 function stepsOf(
   view: MachineView,
-  command: ClientCommand | TransactionCommand,
+  command: SteppedCommand,
   context: Context,
   limits: KvLimits,
   policy: MissPolicy,
   shards: ShardExecutor,
 ): Steps<Done<Reply>> {
+  if (command.kind === 'outbox') return deliverMessages(view, command.step, context, limits, policy)
   return command.kind === 'transaction' && command.atomic !== undefined
     ? executeAtomic(view, command as AtomicCommand, context, limits, policy, shards)
     : executeStaged(view, command, context, limits, policy)
@@ -181,7 +193,12 @@ function isFromClient(command: KvCommand): command is ClientCommand | Transactio
   return command.kind === 'client' || command.kind === 'transaction'
 }
 
-function isLarge(command: ClientCommand | TransactionCommand, { machineVersion }: Context): boolean {
+function isDelivery(command: KvCommand): command is DeliveryCommand {
+  return command.kind === 'outbox' && command.step.kind === 'deliver'
+}
+
+function isLarge(command: SteppedCommand, { machineVersion }: Context): boolean {
+  if (command.kind === 'outbox') return carriedCommands(command.step).length >= STEPPED_COMMANDS_MIN
   if (command.kind === 'client') return splitCommand(command.args, machineVersion) !== null
   const { commands } = command
   return (
@@ -213,9 +230,18 @@ function carryOut(
 ): Reply | undefined {
   if (command.kind === 'client') return executeClient(transaction, command)
   if (command.kind === 'shard') return executeShard(transaction, command, shards)
+  if (command.kind === 'outbox') return takeOutboxStep(transaction, command.step)
   return 'limit' in command || command.kind === 'advanceTime'
     ? maintain(transaction, command)
     : takeStep(transaction, command)
+}
+
+function takeOutboxStep(transaction: KvTransaction, step: OutboxStep): Reply | undefined {
+  assert(step.kind !== 'deliver', 'a delivery runs on staged state')
+  if (step.kind === 'list') return listMessages(transaction, step)
+  if (step.kind === 'readFence') return readHead(transaction, step.lane).fence
+  if (step.kind === 'remove') return removeMessages(transaction, step)
+  return step.kind === 'check' ? checkCommands(transaction, step) : forgetReplies(transaction, step)
 }
 
 function executeClient(transaction: KvTransaction, command: ClientCommand): Reply | undefined {
@@ -259,6 +285,7 @@ function ask(
 ): Reply | undefined {
   if (command.kind === 'client') return queryClient(transaction, withoutSlots(command.args))
   if (command.kind === 'shard') return queryShard(transaction, command, shards)
+  if (command.kind === 'outbox') return transaction.accept(takeOutboxStep(transaction, command.step))
   assert('limit' in command || command.kind === 'advanceTime', 'a query must not change the state')
   return waitingWork(transaction, command, clockMs)
 }

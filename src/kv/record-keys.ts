@@ -3,6 +3,7 @@
  * and offsets. The parsers see only this state machine's own records, so a malformed key means a bug or
  * corruption and fails an assertion.
  */
+
 import assert from 'node:assert/strict'
 import { FIRST_BUCKET_SLOT, SLOT_END, slotOfShard } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
@@ -10,6 +11,7 @@ import { SLOT_COUNT } from '../base/ids.ts'
 import { type KeyRange, META_PARTITION, META_PREFIX } from '../base/machine.ts'
 import { SHARD_ID_BYTES } from '../base/shard.ts'
 import { DATABASE_COUNT } from './databases.ts'
+import type { Lane } from './outbox/outbox-command.ts'
 import { SCRIPT_SLOT } from './script/script-names.ts'
 import { hashKey } from './slot.ts'
 
@@ -22,6 +24,7 @@ const SESSION_PREFIX = `${META_PREFIX}s`
 const REPLY_PREFIX = `${META_PREFIX}r`
 const IDLE_PREFIX = `${META_PREFIX}t`
 const SHARD_PREFIX = `${META_PREFIX}w`
+const OUTBOX_PREFIX = `${META_PREFIX}b`
 const SCRIPT_PREFIX = `${META_PREFIX}l`
 
 export const VERSION_COUNTER_KEY: ByteString = `${META_PREFIX}v`
@@ -376,10 +379,43 @@ export function shardPrefix(shard: ByteString): ByteString {
   return SHARD_PREFIX + slotBytes(slotOfShard(shard)) + shard
 }
 
+function outboxPrefix(slot: number, kind: string): ByteString {
+  return OUTBOX_PREFIX + slotBytes(slot) + kind
+}
+
+export function laneKey({ bucket, queueSlot }: Lane): ByteString {
+  return outboxPrefix(bucket, 'h') + slotBytes(queueSlot)
+}
+
+export function messageKey({ bucket, queueSlot }: Lane, sequence: number): ByteString {
+  return outboxPrefix(bucket, 'm') + slotBytes(queueSlot) + u64Bytes(sequence)
+}
+
+/** The messages of a lane after a sequence, followed by those of the bucket's later lanes. */
+export function messageRange(lane: Lane, after: number, limit: number): KeyRange {
+  return { from: messageKey(lane, after + 1), to: outboxPrefix(lane.bucket, 'n'), limit }
+}
+
+export function parseMessageKey(key: ByteString): readonly [queueSlot: number, sequence: number] {
+  return [readU16(key, 5), readU64(key, 7)]
+}
+
+export function receiptKey(bucket: number, job: ByteString): ByteString {
+  return outboxPrefix(bucket, 'j') + job
+}
+
+export function cursorKey({ bucket, queueSlot }: Lane): ByteString {
+  return outboxPrefix(queueSlot, 'c') + slotBytes(bucket)
+}
+
+export function repliesKey({ bucket, queueSlot }: Lane, sequence: number): ByteString {
+  return outboxPrefix(queueSlot, 'r') + slotBytes(bucket) + u64Bytes(sequence)
+}
+
 const VALUE_PREFIXES = [MEMBER_PREFIX, GARBAGE_PREFIX] as const
 const SESSION_PREFIXES = [SESSION_PREFIX, REPLY_PREFIX] as const
 /** The prefixes of metadata that migrates with its slot. */
-const COMPANION_PREFIXES = [...SESSION_PREFIXES, SHARD_PREFIX, SCRIPT_PREFIX]
+const COMPANION_PREFIXES = [OUTBOX_PREFIX, ...SESSION_PREFIXES, SHARD_PREFIX, SCRIPT_PREFIX]
 /** The prefixes that are followed by a slot number. They cover all records that migrate with a slot, except derived ones. */
 const SLOT_PREFIXES = [...KEY_PREFIXES.split(''), ...VALUE_PREFIXES, ...COMPANION_PREFIXES]
 
@@ -394,7 +430,7 @@ export function dataRangesOfSlots(
   return rangesOfSlots([...keyPrefixes, ...VALUE_PREFIXES], first, last, limit)
 }
 
-/** The deduplication sessions, shards and scripts of these slots. The slots' state hash does not cover them. */
+/** The deduplication sessions, shards, scripts and outbox records of these slots. The slots' state hash does not cover them. */
 export function companionRangesOfSlots(first: number, last: number, limit: number): readonly KeyRange[] {
   return rangesOfSlots(COMPANION_PREFIXES, first, last, limit)
 }

@@ -71,12 +71,12 @@ export class StagedRun {
     this.#policy = policy
   }
 
-  /** Executes one command and stages its writes. Call it in the order of the list. */
-  *execute(ordinal: number): Steps<Reply> {
+  /** Executes one command and stages its writes. Call it in the order of the list. `substitute` runs in place of a small command. */
+  *execute(ordinal: number, substitute?: Part): Steps<Reply> {
     const args = this.#list.commands[ordinal] as readonly ByteString[]
     const parts = splitCommand(args, this.#context.machineVersion)
     if (parts !== null) return yield* this.#executeParts(parts, ordinal)
-    const part = wholeCommand(args)
+    const part = substitute ?? wholeCommand(args)
     for (;;) {
       const reply = this.#attempt(part, ordinal, this)
       if (reply !== undefined) {

@@ -1,9 +1,11 @@
 /** The requests that a connection sends to the state machine. */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { AtomicCommand, ClientCommand, DedupTag, ScriptCaller, WatchedKey } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { kvCommands } from '../kv/command-table.ts'
+import { carriedCommands } from '../kv/outbox/outbox-command.ts'
 import type { Reply } from '../kv/reply.ts'
 
 export type ParsedCommand = {
@@ -57,7 +59,8 @@ export type ReservePosition = <Result>(
 
 export function rowBytesOf({ atomic }: ParsedTransaction): number {
   let bytes = 0
-  for (const { args } of atomic?.shards ?? []) for (const { length } of args) bytes += length
+  for (const { args } of [...(atomic?.shards ?? []), ...carriedCommands(atomic?.outbox)])
+    for (const { length } of args) bytes += length
   return bytes
 }
 

@@ -8,6 +8,7 @@ import { executeShardStep, makesShardGrow } from '../collections/shard/execute-s
 import type { KvCommand } from '../kv/command.ts'
 import { kvCommands } from '../kv/command-table.ts'
 import { createKvMachine } from '../kv/machine.ts'
+import { carriedCommands } from '../kv/outbox/outbox-command.ts'
 import type { Reply } from '../kv/reply.ts'
 import { decodeReply, encodeReply } from '../kv/reply-codec.ts'
 import type { GroupMachine } from '../replica/group-machine.ts'
@@ -24,7 +25,12 @@ export type Machines = {
 /** The commands that Redis rejects when it is out of memory. */
 function makesStateGrow(command: KvCommand): boolean {
   if (shardsGainingRows(command).length > 0) return true
-  if (command.kind === 'transaction') return command.commands.some(isGrowing)
+  if (command.kind === 'outbox') return carriedCommands(command.step).some(({ args }) => isGrowing(args))
+  if (command.kind === 'transaction')
+    return (
+      command.commands.some(isGrowing) ||
+      carriedCommands(command.atomic?.outbox).some(({ args }) => isGrowing(args))
+    )
   return command.kind === 'client' && isGrowing(command.args)
 }
 

@@ -134,6 +134,7 @@ export class NodeParts implements RunningNode {
       () => [
         ...(node.snapshots?.metrics() ?? []),
         ...this.#queues.metrics(),
+        this.#collections.outboxSweeper.metric(),
         missingPasswordMetric(isPasswordMissing(node.access, options)),
       ],
       (alert) => (alert === SATURATION.alert ? saturationAdvice(this.activity.own().queries[0]) : null),

@@ -1,4 +1,5 @@
 /** The status of a healthy node, for tests of its consumers and for the pages that list the metrics. */
+
 import { createSimClock } from '../../sim/world/clock.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
@@ -7,6 +8,7 @@ import { makeGroupId, makeNodeId, makeReplicaId } from '../../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
 import { NO_SNAPSHOTS } from '../../src/collections/snapshot/snapshot-state.ts'
 import { missingPasswordMetric } from '../../src/server/access/missing-password.ts'
+import { outboxMetric } from '../../src/server/collections/outbox/outbox-sweeper.ts'
 import { snapshotMetrics } from '../../src/server/collections/snapshots/snapshot-metrics.ts'
 import { createMeasurements, type Measurements } from '../../src/server/monitoring/measurements.ts'
 import { NodeMonitor } from '../../src/server/monitoring/node-monitor.ts'
@@ -139,6 +141,7 @@ export function nodeWith(
           timeouts: 0,
         },
       ]),
+      outboxMetric(0),
       missingPasswordMetric(false),
     ],
   )

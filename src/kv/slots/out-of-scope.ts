@@ -36,6 +36,7 @@ const ALL_SLOTS = formatSlots([[0, SLOT_COUNT - 1]])
 export function outOfScope(scope: Scope, command: KvCommand): ErrorReply | null {
   if (command.kind === 'client') return refusalOf(scope, command.args)
   if (command.kind === 'shard') return refusalOfSlot(scope, slotOfShard(command.shard))
+  if (command.kind === 'outbox') return refusalOfSlot(scope, command.slot)
   if (command.kind !== 'transaction') return null
   for (const { key } of command.watches) {
     const refusal = refusalOfSlot(scope, slotOf(key))

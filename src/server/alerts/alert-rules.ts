@@ -471,6 +471,21 @@ const RULE_TABLE: readonly AlertRule[] = [
       'Run `holdfast queues list`. If the queue completes no jobs, resume it or start a worker; otherwise add workers, or raise their `concurrency` or the limits.',
   },
   {
+    name: 'HoldfastOutboxStalled',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_outbox_oldest_message_seconds' },
+    fires: 'above',
+    threshold: 60,
+    clearsAt: 30,
+    forMs: MINUTE_MS,
+    unit: 'duration',
+    summary: 'A job has been in the outbox of a sharded table for more than {}',
+    meaning:
+      'Its transaction has committed, but the job cannot reach its queue. No job is lost, and the node keeps retrying.',
+    action:
+      "Find the cause in the log entry `outbox relay failed`. Restore the quorum or the disk space of the queue's group. After WRONGTYPE, delete or rename the key that has the queue's name.",
+  },
+  {
     name: 'HoldfastScheduleFailing',
     severity: 'warning',
     value: { kind: 'metric', metric: 'holdfast_queue_failing_schedules' },

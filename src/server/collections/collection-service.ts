@@ -24,6 +24,8 @@ import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
 import { FieldExpiry } from './compaction/field-expiry.ts'
 import type { DiskPressure } from './compaction/shard-compaction.ts'
 import { DroppedCollections } from './dropped-collections.ts'
+import { OutboxRelay } from './outbox/outbox-relay.ts'
+import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
 import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
@@ -59,6 +61,8 @@ export class CollectionService {
   readonly views: CollectionViews
   readonly catalog: CollectionCatalog
   readonly router: ShardRouter
+  readonly outbox: OutboxRelay
+  readonly outboxSweeper: OutboxSweeper
   readonly crossSlotCalls: CrossSlotCalls
   readonly writer: CollectionWriter
   readonly feeds: ShardFeeds
@@ -92,6 +96,12 @@ export class CollectionService {
     })
     this.crossSlotCalls = new CrossSlotCalls(sources)
     this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
+    this.outbox = new OutboxRelay(this.router)
+    this.outboxSweeper = new OutboxSweeper({
+      ...sources,
+      relay: this.outbox,
+      clusterVersion: this.clusterVersion,
+    })
     const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites
     const supportsCommits = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.atomicCommits
     this.writer = new CollectionWriter({
@@ -185,6 +195,7 @@ export class CollectionService {
     this.#dropped.start()
     this.#merges.start()
     this.#expiry.start()
+    this.outboxSweeper.start()
     this.#abandoned.start()
   }
 
@@ -196,6 +207,7 @@ export class CollectionService {
     this.#dropped.stop()
     this.#merges.stop()
     this.#expiry.stop()
+    this.outboxSweeper.stop()
     this.#storedCounts.stop()
     this.#abandoned.stop()
   }

@@ -15,6 +15,7 @@ import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand, WatchedKey } from '../../kv/command.ts'
+import { carriedCommands, type OutboxCommand } from '../../kv/outbox/outbox-command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope, peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
 import { shardsGainingRows } from '../machines.ts'
@@ -76,6 +77,12 @@ export class ShardRouter {
     assert(sent.kind === 'reply', 'one slot has one owner')
     if (isWrite) await this.throttle(command)
     return bytesOf(sent.reply)
+  }
+
+  async askOutbox(command: OutboxCommand, isWrite: boolean): Promise<Reply> {
+    const sent = await this.#route([command.slot], command, isWrite, false)
+    assert(sent.kind === 'reply', 'one slot has one owner')
+    return sent.reply
   }
 
   /** Call before replying to a write. Waits while the compaction of a shard that got rows is too far behind. */
@@ -167,9 +174,14 @@ export class ShardRouter {
 }
 
 function payloadBytes(command: KvCommand): number {
+  if (command.kind === 'outbox') return bytesOfCommand([], carriedCommands(command.step))
   if (command.kind !== 'transaction') return bytesOfCommand([], command.kind === 'shard' ? [command] : [])
   const commands = command.commands.map((args) => ({ args }))
-  return bytesOfCommand(command.watches, [...commands, ...(command.atomic?.shards ?? [])])
+  return bytesOfCommand(command.watches, [
+    ...commands,
+    ...(command.atomic?.shards ?? []),
+    ...carriedCommands(command.atomic?.outbox),
+  ])
 }
 
 /** The approximate size in the WAL of these checks, commands and shard steps. */

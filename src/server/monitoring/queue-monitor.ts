@@ -12,6 +12,7 @@ import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { carriedCommands } from '../../kv/outbox/outbox-command.ts'
 import { isError, type MapReply } from '../../kv/reply.ts'
 import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
@@ -71,8 +72,11 @@ export class QueueMonitor {
   }
 
   observe(request: DataRequest): void {
-    if (request.kind === 'transaction') for (const command of request.commands) this.observe(command)
-    else if (request.info.docs.group === 'queue') {
+    if (request.kind === 'transaction') {
+      for (const command of request.commands) this.observe(command)
+      for (const { args, database } of carriedCommands(request.atomic?.outbox))
+        this.#track(args[1] ?? '', database)
+    } else if (request.info.docs.group === 'queue') {
       const [name, db] = [request.args[1] ?? '', request.database ?? 0]
       this.#track(name, db)
       if (request.info.name !== 'holdfast.qrelease' || !request.args.at(-1)?.startsWith(HANDLER_TIMEOUT))

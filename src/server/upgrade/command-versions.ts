@@ -59,6 +59,7 @@ const DATA_COMMANDS: Table<KvCommand> = {
   transaction: (command) =>
     command.commands.reduce((most, args) => Math.max(most, redisVersion(args)), envelopeVersion(command)),
   shard: ({ args }) => evaluate(SHARD_STEPS[args[0] as StepName], args),
+  outbox: FEATURE_VERSIONS.outbox,
   advanceTime: 1,
   expireDue: 1,
   collectGarbage: 1,
@@ -188,7 +189,7 @@ function envelopeVersion(command: ClientCommand | TransactionCommand): number {
   if (command.kind === 'transaction' && command.atomic !== undefined)
     return command.atomic.shards.reduce<number>(
       (most, { args }) => Math.max(most, evaluate(SHARD_STEPS.guardedWrite, args)),
-      FEATURE_VERSIONS.atomicCommits,
+      command.atomic.outbox || command.atomic.orderedSlots ? FEATURE_VERSIONS.outbox : FEATURE_VERSIONS.atomicCommits,
     )
   const count = command.kind === 'transaction' ? Math.max(command.commands.length, command.watches.length) : 0
   if (count > SMALL_TRANSACTION_MAX) return FEATURE_VERSIONS.largeCommands

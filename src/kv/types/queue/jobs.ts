@@ -1,7 +1,7 @@
 /** The commands that add, retry and remove jobs. */
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
-import { error, isError, type Reply } from '../../reply.ts'
+import { type ErrorReply, error, isError, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
@@ -12,6 +12,7 @@ import { ERROR_BYTES_MAX, INT32_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import { BATCH_COUNTS, batchCountsOf, positionAt, Section } from './queue-records.ts'
 
 const ID_IN_USE = error('ERR the queue already has a job with this ID')
+const GIVEN_ID = error('ERR a commit on sharded tables cannot choose the ID of a job')
 const DEDUPE_IN_BATCH = error('ERR a job of a batch cannot have a deduplication key')
 const NESTED_BATCH = error('ERR a final job cannot belong to another batch')
 /** The `finalId` of FINAL LAST, until the job is added. */
@@ -34,6 +35,19 @@ export function qadd(transaction: KvTransaction, args: Args): Reply {
  */
 export function qenqueue(transaction: KvTransaction, args: Args): Reply {
   const jobs = parseJobs(transaction, args, parseEnqueueOption)
+  return refusalOfBatch(transaction, jobs) ?? addJobs(openQueue(transaction, args[1]), jobs)
+}
+
+/** The error that QADD or QENQUEUE would have for any of its jobs, if it ran later from the outbox. */
+export function checkNewJobs(transaction: KvTransaction, args: Args): ErrorReply | null {
+  const jobs = parseJobs(transaction, args, args[0] === 'holdfast.qadd' ? parseOption : parseEnqueueOption)
+  const refusals = jobs.map(({ id, data }) =>
+    id === undefined ? refusalOfData(transaction, data) : GIVEN_ID,
+  )
+  return refusals.find((refusal) => refusal !== null) ?? refusalOfBatch(transaction, jobs)
+}
+
+function refusalOfBatch(transaction: KvTransaction, jobs: readonly NewJob[]): ErrorReply | null {
   for (const { batch, finalId, dedupeKey, data } of jobs) {
     if (batch === undefined && finalId === undefined) continue
     if (batch !== undefined && finalId !== undefined) return NESTED_BATCH
@@ -41,7 +55,7 @@ export function qenqueue(transaction: KvTransaction, args: Args): Reply {
     const refusal = dedupeKey === undefined ? refusalOfData(transaction, data) : DEDUPE_IN_BATCH
     if (refusal !== null) return refusal
   }
-  return addJobs(openQueue(transaction, args[1]), jobs)
+  return null
 }
 
 function addJobs(queue: JobQueue, jobs: readonly NewJob[]): Reply {

@@ -2,21 +2,23 @@
  * The commands on leased jobs, which must present the fencing token of the claim. A token stays valid past the end of its lease,
  * until a claim expires the lease.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
-import { error, type Reply } from '../../reply.ts'
+import { type ErrorReply, error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail, mapTogether } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
+import { formatId } from './job-ids.ts'
 import { type JobQueue, openQueue } from './queue.ts'
 import { bounded, checkJobCount, identifier } from './queue-arguments.ts'
 import { ERROR_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import { indexEntryOf, JobFlag, Section, type StoredJob } from './queue-records.ts'
 
 /** Not derived from the error catalogue: sessions store this reply, so its text is part of the replicated state. */
-const LEASE_LOST = error(
+export const LEASE_LOST: ErrorReply = error(
   'ERR 8020 leaseLost: the lease on the job has expired, or the job was completed, released or removed',
 )
 
@@ -79,6 +81,25 @@ export function qcomplete(transaction: KvTransaction, args: Args): Reply {
   queue.completed += jobs.length
   queue.save('qcomplete')
   return isBatch ? results : 1
+}
+
+/** The error that QCOMPLETE would have. It also refuses a rounded ID, because an outbox receipt names a job by the text of its ID. */
+export function checkLease(queue: JobQueue, args: Args): ErrorReply | null {
+  const job = leasedJob(queue, args[2], args[3])
+  return job !== null && formatId(job) === args[2] ? null : LEASE_LOST
+}
+
+/** QCOMPLETE from the outbox. The job's writes have committed, so it completes even if its lease has ended since. */
+export function completeCommitted(transaction: KvTransaction, args: Args): Reply {
+  const queue = openQueue(transaction, args[1])
+  const job = queue.find(args[2])
+  if (job === null) return 1
+  // The job's batch must no longer count it as failed.
+  if (job.section === Section.failed) queue.retry(job)
+  queue.remove(job, 'completed')
+  queue.completed += 1
+  queue.save('qcomplete')
+  return 1
 }
 
 /** QRELEASE key id token (RETRY delayMs message | DEFER delayMs | FAIL message). DEFER returns the attempt. */

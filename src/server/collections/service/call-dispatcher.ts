@@ -180,6 +180,7 @@ function createCall(
     reader: new LeasedReader(parts.reader, lease, { origin, stream, address }),
     lease,
     router: parts.router,
+    outbox: parts.outbox,
     crossSlotCalls: parts.crossSlotCalls,
     feeds: parts.feeds,
     views: parts.views,

@@ -22,6 +22,7 @@ import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
 import type { CollectionWriter } from '../collection-writer.ts'
+import type { OutboxRelay } from '../outbox/outbox-relay.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
@@ -36,6 +37,7 @@ export type CollectionParts = {
   readonly writer: CollectionWriter
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
   readonly router: ShardRouter
+  readonly outbox: OutboxRelay
   readonly crossSlotCalls: CrossSlotCalls
   readonly feeds: ShardFeeds
   readonly views: CollectionViews

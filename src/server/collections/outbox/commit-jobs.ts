@@ -1,0 +1,130 @@
+/**
+ * The gateway's part in a tenant's commit with jobs: checks the commands, stores them with the rows, and delivers them.
+ *
+ * Failure model: a failed check writes nothing. A failed delivery does not fail the commit; the bucket's leader repeats it.
+ */
+import { StorageError } from '../../../base/errors/errors.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import {
+  type Append,
+  type Appended,
+  isCompletion,
+  isJobCommand,
+  type JobCommand,
+  type Lane,
+  type OutboxPart,
+} from '../../../kv/outbox/outbox-command.ts'
+import type { ErrorReply, Reply } from '../../../kv/reply.ts'
+import { slotOf } from '../../../kv/slot.ts'
+import type { Commit } from '../commit-router.ts'
+import type { Call } from '../service/call.ts'
+import { bytesOfCommand } from '../shard-router.ts'
+import type { OutboxRelay } from './outbox-relay.ts'
+
+/** A message is one record, and its delivery is exempt from the memory limit of commands. */
+const JOB_BYTES_MAX = 8 * 1024 * 1024
+/** The commit is acknowledged after this time even if the queue's group has not answered. */
+const DELIVERY_WAIT_MS = 2_000
+
+type Command = Commit['commands'][number]
+/** A command that goes through the outbox. `position` is its index in the request. */
+export type Deferred = { readonly command: Command; readonly position: number; readonly bucket: number }
+export type CheckedJob = Deferred & Lane & { readonly checkedAt: number; readonly error: ErrorReply | null }
+
+/** `readsFences` is set after a `STALE_LEASE_CHECK`: a restore without a consistent cut can leave a cursor below its fence. */
+export async function checkJobs(
+  relay: OutboxRelay,
+  deferred: readonly Deferred[],
+  readsFences: boolean,
+): Promise<readonly CheckedJob[]> {
+  if (
+    bytesOfCommand(
+      [],
+      deferred.map(({ command }) => command),
+    ) > JOB_BYTES_MAX
+  )
+    throw new RequestError(
+      'parameterInvalid',
+      `a commit on sharded tables has at most ${JOB_BYTES_MAX} bytes of jobs; keep large data in rows, and their keys in the jobs`,
+    )
+  const checks = [...Map.groupBy(deferred, ({ command }) => queueSlotOf(command))].map(
+    async ([queueSlot, jobs]) => {
+      const buckets = [
+        ...new Set(jobs.filter(({ command }) => isCompletion(command)).map(({ bucket }) => bucket)),
+      ]
+      const lanes = buckets.map((bucket) => ({ bucket, queueSlot }))
+      const fences = readsFences ? await Promise.all(lanes.map((lane) => relay.readFence(lane))) : []
+      const { cursors, errors } = await relay.check(
+        queueSlot,
+        lanes,
+        jobs.map(({ command }) => jobCommandOf(command)),
+      )
+      return jobs.map(({ command, position, bucket }, at) => {
+        const lane = buckets.indexOf(bucket)
+        const checkedAt = Math.max(cursors[lane] ?? 0, fences[lane] ?? 0)
+        return { command, position, bucket, queueSlot, checkedAt, error: errors[at] ?? null }
+      })
+    },
+  )
+  return (await Promise.all(checks)).flat()
+}
+
+export function outboxPartOf(jobs: readonly CheckedJob[], keepsReplies: boolean): OutboxPart | undefined {
+  if (jobs.length === 0) return undefined
+  for (const { position, error } of jobs)
+    if (error !== null) return { kind: 'commandFailed', position, error }
+  const byLane = Map.groupBy(jobs, ({ bucket, queueSlot }) => `${bucket} ${queueSlot}`)
+  const appends = [...byLane.values()].map((own): Append => {
+    const { bucket, queueSlot, checkedAt } = own[0] as CheckedJob
+    const message = { commands: own.map(({ command }) => jobCommandOf(command)), keepsReplies }
+    return { bucket, queueSlot, checkedAt, message, positions: own.map(({ position }) => position) }
+  })
+  return { kind: 'append', appends }
+}
+
+/** Returns the replies by position in `commands`. Those of a message that is still in the outbox are null. */
+export async function deliverJobs(
+  { outbox, clock, logger }: Call,
+  commands: Commit['commands'],
+  appended: readonly Appended[],
+  keepsReplies: boolean,
+): Promise<ReadonlyMap<number, Reply>> {
+  const replies = new Map<number, Reply>()
+  const sent = [...Map.groupBy(appended, ([, queueSlot]) => queueSlot)].map(async ([queueSlot, own]) => {
+    const commandAt = (position: number): JobCommand => {
+      const command = commands[position]
+      if (command === undefined || !isJobCommand(command) || queueSlotOf(command) !== queueSlot)
+        throw new RequestError('parameterInvalid', 'the request ID was used for another commit')
+      replies.set(position, null)
+      return jobCommandOf(command)
+    }
+    const deliveries = own.map(([bucket, , sequence, previous, positions]) => ({
+      bucket,
+      queueSlot,
+      sequence,
+      previous,
+      message: { commands: positions.map(commandAt), keepsReplies },
+    }))
+    try {
+      const results = await outbox.deliver(queueSlot, deliveries)
+      for (const [at, [, , , , positions]] of own.entries())
+        for (const [index, position] of positions.entries())
+          replies.set(position, results[at]?.[index] ?? null)
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error
+      logger.debug("outbox delivery failed; the bucket's leader will retry", { code: error.code })
+    }
+  })
+  const timeout = Promise.withResolvers<void>()
+  const timer = clock.setTimer(DELIVERY_WAIT_MS, timeout.resolve)
+  await Promise.race([Promise.all(sent), timeout.promise]).finally(() => timer.cancel())
+  return replies
+}
+
+function queueSlotOf({ args }: Command): number {
+  return slotOf(args[1] ?? '')
+}
+
+function jobCommandOf({ args, database = 0 }: Command): JobCommand {
+  return { database, args }
+}
