@@ -139,7 +139,9 @@ function requireDefinition(
   { schema, properties }: Collection,
   { hashTag, analyzerParams, id, shardBy }: Definition,
 ): void {
-  if (hashTag !== undefined) requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
+  // The previous release of an application still starts after a later one has sharded the table.
+  if (hashTag !== undefined && shardKeyOf(schema) === null)
+    requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
   if (shardBy !== undefined) requireSame(name, 'shardBy', shardKeyOf(schema)?.name, shardBy)
   const key = idFieldOf(schema)
   if (analyzerParams !== undefined)

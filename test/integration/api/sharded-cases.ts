@@ -272,6 +272,7 @@ export const SHARDED_CASES: Cases = {
     await before.insert(rows)
     await assert.rejects(db.collections.rebuild(name, SHARDED), invalid(/declare \["tenant","n"\]/))
     const table = await db.collections.rebuild(name, { ...SHARDED, unique: [['tenant', 'n']] })
+    await db.collections.create(name, { ...PLAIN, unique: ['n'], hashTag: 'app' })
     const twin = { id: 0, tenant: 'twin', n: -1 }
     await table.insert([twin])
     await assert.rejects(table.insert([twin], { onConflict: 'error' }), {
