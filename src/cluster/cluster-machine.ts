@@ -109,7 +109,7 @@ export type ClusterCommand =
       readonly to: GroupId
       readonly isForced?: boolean
     }
-  | { readonly kind: 'rebalance'; readonly isForced?: boolean }
+  | { readonly kind: 'rebalance'; readonly isForced?: boolean; readonly keepsKeySlots?: true }
   /** `first` and `last` are bucket numbers. */
   | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: GroupId }
   /** Gives the buckets their first owners. It runs within the entry that creates a sharded table. */
@@ -258,7 +258,10 @@ function decide(catalog: Catalog, command: Change): Decision {
         command.isForced,
       )
     case 'rebalance':
-      return rebalance(catalog, command.isForced !== true && pinReason(catalog) !== null)
+      return rebalance(
+        catalog,
+        command.keepsKeySlots ?? (command.isForced !== true && pinReason(catalog) !== null),
+      )
     case 'moveBuckets':
       return moveBuckets(catalog, command.first, command.last, command.to)
     case 'assignBuckets':

@@ -118,7 +118,7 @@ export type PlacementChange =
       readonly to: number
       readonly isForced?: boolean
     }
-  | { readonly kind: 'rebalance'; readonly isForced?: boolean }
+  | { readonly kind: 'rebalance'; readonly isForced?: boolean; readonly keepsKeySlots?: true }
   | { readonly kind: 'unpin' }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
   | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: number }

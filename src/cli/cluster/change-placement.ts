@@ -42,7 +42,11 @@ const REPLICA_TIMEOUT_MS = 2_000
 const FORCIBLE: ReadonlySet<string> = new Set(['MOVE', 'REBALANCE', 'REMOVEGROUP', 'REMOVENODE'])
 const CROSSSLOT_WARNING =
   'warning: once the new group has slots, multi-key commands and transactions whose keys are in different groups ' +
-  'fail with CROSSSLOT. Before you rebalance, give related keys a common hash tag, as in {user1}:name.\n'
+  'fail with CROSSSLOT. Before you rebalance, give related keys a common hash tag, as in {user1}:name, or use rebalance --buckets.\n'
+const SPLIT_WARNING =
+  'warning: this moves key slots, which separates keys, queues and tables without shardBy unless they share a hash tag. ' +
+  'A transaction that combines them then fails with crossGroup or CROSSSLOT. To reunite them, run holdfast cluster move 0-16383 GROUP; ' +
+  'rebalance --buckets moves only sharded tables.\n'
 
 export async function changePlacement(
   words: readonly string[],
@@ -54,6 +58,8 @@ export async function changePlacement(
     const answer = await askNode(target, ['HOLDFAST.PLACEMENT', ...withForce(words, flags)])
     if (words[0] === 'ADDGROUP' && !(JSON.parse(answer) as Placement).pinReason)
       context.writeError(CROSSSLOT_WARNING)
+    if (words.join() === 'REBALANCE' && (JSON.parse(answer) as Placement).moves?.length)
+      context.writeError(SPLIT_WARNING)
     const last = flags.wait === true ? await untilSettled(target, answer, pendingOf(words), context) : answer
     const placement = await withProgress(target, last ?? answer)
     context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
@@ -73,8 +79,8 @@ export async function changePlacement(
   }
 }
 
-function withForce(words: readonly string[], { force }: PlacementFlags): readonly string[] {
-  return force === true && FORCIBLE.has(words[0] ?? '') ? [...words, 'FORCE'] : words
+function withForce(words: readonly string[], { force, buckets }: PlacementFlags): readonly string[] {
+  return force === true && buckets !== true && FORCIBLE.has(words[0] ?? '') ? [...words, 'FORCE'] : words
 }
 
 /** `accepted` is the reply to the request, `latest` the placement after any wait. */
@@ -91,8 +97,9 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   if (movesOf(accepted).length > 0) return 'slot migration finished\n'
   if (kind === 'MOVE') return `nothing to move: group ${words.at(-1)} already owns these slots\n`
   if (kind === 'MOVEBUCKETS') return `nothing to move: group ${words.at(-1)} already owns these buckets\n`
-  if (kind === 'REBALANCE' && latest.pinReason && hasBuckets(latest))
+  if (kind === 'REBALANCE' && (latest.pinReason || subject === 'BUCKETS') && hasBuckets(latest))
     return 'nothing to move: the buckets are already balanced\n'
+  if (subject === 'BUCKETS') return 'nothing to move: no table has shardBy\n'
   if (kind === 'REBALANCE' && latest.pinReason)
     return 'nothing to move: while the key slots are pinned, only tables with shardBy spread over the groups\n'
   return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''

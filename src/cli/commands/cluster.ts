@@ -93,9 +93,15 @@ function addSlotCommands(add: Add, run: Run): void {
     .argument('<move>', 'move number, from cluster show')
     .action((move: string, flags: PlacementFlags) => run(['CANCEL', move], flags))
   add('rebalance', 'Distribute slots and buckets evenly among the groups, migrating as few as possible.')
+    .option(
+      '--buckets',
+      'move only the buckets of sharded tables, and keep keys, queues and other tables together',
+    )
     .option('--force', FORCE_HELP)
     .option('--wait', 'wait until the slots have migrated')
-    .action((flags: PlacementFlags) => run(['REBALANCE'], flags))
+    .action((flags: PlacementFlags) =>
+      run(flags.buckets === true ? ['REBALANCE', 'BUCKETS'] : ['REBALANCE'], flags),
+    )
   add(
     'unpin',
     'Let the key slots move to other groups. The next library call that spans slots pins them again.',

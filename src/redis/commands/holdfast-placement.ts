@@ -92,7 +92,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
           'Move slots to another group; FORCE also moves pinned slots.',
         ],
         ['MOVEBUCKETS <first> <last> <group>', 'Move buckets of sharded tables to another group.'],
-        ['REBALANCE [FORCE]', 'Balance slots across groups with the fewest moves.'],
+        ['REBALANCE [FORCE|BUCKETS]', 'Balance slots, or only buckets, across groups with the fewest moves.'],
         ['REMOVEGROUP <group> [FORCE]', 'Move the slots of a group away and remove it.'],
         ['REMOVENODE <node> [FORCE]', 'Remove a node; FORCE allows fewer nodes than replicas.'],
         ['SHOW [<configuration>]', 'Return the current or an earlier slot assignment as JSON.'],
@@ -118,7 +118,9 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
       }),
     ),
     subcommand('rebalance', -2, '0.1.0', 'Balances slots across groups.', (_session, args, server) =>
-      withForce(args, 0, (_numbers, force) => server.placement.change({ kind: 'rebalance', ...force })),
+      args.length === 3 && lowerCase(args[2] as ByteString) === 'buckets'
+        ? { kind: 'late', reply: server.placement.change({ kind: 'rebalance', keepsKeySlots: true }) }
+        : withForce(args, 0, (_numbers, force) => server.placement.change({ kind: 'rebalance', ...force })),
     ),
     subcommand(
       'removegroup',

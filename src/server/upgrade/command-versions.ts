@@ -134,7 +134,7 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   removeGroup: 1,
   endGroup: 1,
   moveSlots: 1,
-  rebalance: 1,
+  rebalance: ({ keepsKeySlots }) => (keepsKeySlots ? FEATURE_VERSIONS.bucketRebalance : 1),
   moveBuckets: FEATURE_VERSIONS.buckets,
   assignBuckets: FEATURE_VERSIONS.buckets,
   cancelMove: 1,
@@ -189,7 +189,9 @@ function envelopeVersion(command: ClientCommand | TransactionCommand): number {
   if (command.kind === 'transaction' && command.atomic !== undefined)
     return command.atomic.shards.reduce<number>(
       (most, { args }) => Math.max(most, evaluate(SHARD_STEPS.guardedWrite, args)),
-      command.atomic.outbox || command.atomic.orderedSlots ? FEATURE_VERSIONS.outbox : FEATURE_VERSIONS.atomicCommits,
+      command.atomic.outbox || command.atomic.orderedSlots
+        ? FEATURE_VERSIONS.outbox
+        : FEATURE_VERSIONS.atomicCommits,
     )
   const count = command.kind === 'transaction' ? Math.max(command.commands.length, command.watches.length) : 0
   if (count > SMALL_TRANSACTION_MAX) return FEATURE_VERSIONS.largeCommands

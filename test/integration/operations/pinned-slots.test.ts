@@ -1,7 +1,9 @@
 /** The commands of docs/operations/scaling.md#pinned-key-slots, on a directory that `open()` wrote. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { connect, type Database, open } from '../../../src/index.ts'
+import { startCliNode } from '../cli-node.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 
 const commit = (db: Database) =>
@@ -40,4 +42,25 @@ test('a server inherits the pin, and a rollback or a rebuild repairs a forced sp
   await db.collections.rebuild('rows', { hashTag: 'a' })
   await commit(db)
   assert.match(await cluster('unpin'), /unpinned/)
+})
+
+test('rebalance --buckets keeps unpinned key slots together, and a plain rebalance warns', async (t) => {
+  const { db, run } = await startCliNode(t)
+  const cluster = async (line: string): Promise<string> => {
+    const { code, out, err } = await run(['cluster', ...line.split(' '), '--wait'])
+    assert.equal(code, 0, err)
+    return err + out
+  }
+  await db.collections.create('rows', {})
+  await db.collections.create('events', { shardBy: 'id' })
+  await cluster('add-group')
+  assert.match(await cluster('rebalance --buckets'), / 0-16383 +0-7\n +2 .* 8-15$/m)
+  assert.match(await cluster('rebalance --buckets --force'), /^configuration.*buckets are already balanced/s)
+  for (const queue of 'abcdefgh')
+    await db
+      .atomic()
+      .upsertRows('rows', [{ id: 1 }])
+      .enqueue(queue, 1)
+      .commit()
+  assert.match(await cluster('rebalance --force'), /warning: this moves key slots, which separates/)
 })
