@@ -246,9 +246,6 @@ type Fields<Name> = ReadOptions & {
 type Hits<O extends TypedOptions, Name> = Hit<Selected<O, NoInfer<Name>>, IdOf<O>>[]
 type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
 type KeyOf<O extends TypedOptions, ShardKey> = [ShardKey] extends ['id'] ? IdOf<O> : Selected<O, ShardKey>
-type Mutable<O extends TypedOptions, ShardKey> = Flatten<
-  [ShardKey] extends ['id'] ? Content<O> : Omit<Content<O>, ShardKey & string>
->
 
 export type ShardedOptions = TypedOptions & { readonly shardBy: string }
 
@@ -315,13 +312,13 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   /** Resolves with the rows as the update has left them, ordered by key. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
-    changes: Changes<Mutable<O, ShardKey>>,
+    changes: Changes<Flatten<Content<O>>>,
     options: WriteOptions & LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
-    changes: Changes<Mutable<O, ShardKey>>,
+    changes: Changes<Flatten<Content<O>>>,
     options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
   /**
@@ -334,7 +331,7 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
    */
   update(
     rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
-    changes: Changes<Mutable<O, ShardKey>>,
+    changes: Changes<Flatten<Content<O>>>,
   ): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.

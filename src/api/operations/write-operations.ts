@@ -10,8 +10,8 @@ import {
   withPrimaryKey,
 } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
-import { dynamicFieldOf, fieldNamed } from '../../collections/schema.ts'
-import { idFieldOf, isKeyField } from '../../collections/sharding.ts'
+import { DataType, dynamicFieldOf, type Field, fieldNamed } from '../../collections/schema.ts'
+import { idFieldOf, isKeyField, type ShardValues } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { keysInBlock, type RowBlock, withFields } from '../../collections/values/row-block.ts'
 import { objectsFromRows } from '../../collections/values/stored-values.ts'
@@ -32,7 +32,7 @@ import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { hasCommitResult, partsOf } from '../write-arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
 import { selectionOf } from './read-options.ts'
-import { rowSource } from './row-encoding.ts'
+import { isInt64, rowSource } from './row-encoding.ts'
 import { visibleOutput } from './row-keys.ts'
 import type { ReadClient, ServiceClient } from './service-client.ts'
 
@@ -209,18 +209,40 @@ function plannerOf(
       !increments.every((one) => Array.isArray(one) && typeof one[0] === 'string')
     )
       throw invalidArgument('increments must be pairs of a field and an amount')
-    const key = collection.schema.fields.find(
+    const keys = collection.schema.fields.filter(
       (field) => isKeyField(field) && changes[field.name] !== undefined,
     )
-    if (key !== undefined)
-      throw invalidArgument(
-        `${what} cannot change the ${key.isShardKey ? 'shard' : 'primary'} key '${key.name}'; insert a new row instead`,
-      )
-    return updateRows(filter, rowSource([changes], required), { increments, returned, limit })(
+    const values =
+      keys.length === 0
+        ? changes
+        : Object.fromEntries(
+            Object.entries(changes).filter(([name]) => !keys.some((key) => key.name === name)),
+          )
+    const plan = updateRows(filter, rowSource([values], required), { increments, returned, limit })(
       call,
       collection,
     )
+    const changed = keys.find((key) => !keepsShardKey(key, changes[key.name], plan.shardValues))
+    if (changed === undefined) return plan
+    throw invalidArgument(
+      `${what} cannot change the ${changed.isShardKey ? 'shard' : 'primary'} key '${changed.name}'; insert a new row instead`,
+    )
   }
+}
+
+/** Whether every row that an update can select already has this value of the shard key. */
+function keepsShardKey(
+  { isShardKey, isPrimaryKey, type }: Field,
+  value: unknown,
+  selected: ShardValues,
+): boolean {
+  const isValid = type === DataType.int64 ? isInt64(value) : typeof value === 'string'
+  return (
+    isShardKey === true &&
+    !isPrimaryKey &&
+    isValid &&
+    selected?.every((one) => one === String(value)) === true
+  )
 }
 
 /** The fields that the executor must return. The gateway has the rows of an insert, but a transaction compares them. */
