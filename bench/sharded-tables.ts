@@ -28,6 +28,9 @@ type Call = (tables: Tables, id: number) => Promise<unknown>
 
 const TENANTS = 200
 const DIMENSION = 32
+const WITH_JOB = 'transaction with a job'
+/** The CPU time of such a round includes the next sweep of the outbox. Both tables wait for it. */
+const SWEEP_MS = 1_300
 const BATCH_ROWS = 2_000
 
 const { values } = parseArgs({
@@ -78,11 +81,16 @@ const CALLS: Readonly<Record<string, Call>> = {
       .atomic()
       .upsertRows(orders, [orderOf(id)])
       .commit(),
-  transaction: ({ orders, key }, id) =>
-    db.transaction(async (tx) => {
-      const [row] = await tx.collection(orders).get([key(id)])
-      await tx.collection(orders).update([key(id)], { total: Number(row?.['total']) + 1 })
-    }),
+  transaction: (tables, id) => transact(tables, id, false),
+  [WITH_JOB]: (tables, id) => transact(tables, id, true),
+}
+
+function transact({ orders, key }: Tables, id: number, hasJob: boolean): Promise<void> {
+  return db.transaction(async (tx) => {
+    const [row] = await tx.collection(orders).get([key(id)])
+    await tx.collection(orders).update([key(id)], { total: Number(row?.['total']) + 1 })
+    if (hasJob) tx.enqueue(orders.name, { id, ...tenantOf(id) })
+  })
 }
 
 async function load(isSharded: boolean): Promise<Tables> {
@@ -128,6 +136,7 @@ async function measureUs(call: Call, tables: Tables): Promise<number> {
       await call(tables, activeIds[Math.floor(Math.random() * activeIds.length)] as number)
   }
   await Promise.all(Array.from({ length: callers }, loop))
+  if (call === CALLS[WITH_JOB]) await new Promise((resolve) => void setTimeout(resolve, SWEEP_MS))
   return (cpuMicroseconds([node.pid]) - startUs) / calls
 }
 

@@ -378,6 +378,20 @@ groups:
             is lost.
           action: Run `holdfast queues list`. If the queue completes no jobs, resume it or start a worker;
             otherwise add workers, or raise their `concurrency` or the limits.
+      - alert: HoldfastOutboxStalled
+        expr: holdfast_outbox_oldest_message_seconds > 60 or (holdfast_outbox_oldest_message_seconds > 30
+          and ignoring (alertname, alertstate, severity)
+          ALERTS{alertname="HoldfastOutboxStalled",alertstate="firing"})
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A job has been in the outbox of a sharded table for more than 1 minute
+          description: Its transaction has committed, but the job cannot reach its queue. No job is lost, and
+            the node keeps retrying.
+          action: Find the cause in the log entry `outbox relay failed`. Restore the quorum or the disk space
+            of the queue's group. After WRONGTYPE, delete or rename the key that has the queue's
+            name.
       - alert: HoldfastScheduleFailing
         expr: holdfast_queue_failing_schedules > 0
         for: 300s

@@ -2,15 +2,19 @@
  * Jobs that each write one row of a sharded table and then complete, and the check that a restore of them is a consistent cut.
  * All times are the scheduler's, which no node can read.
  */
+
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
+import { stopAndCheckOutbox } from '../checkers/outbox-records.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { Application, failureOf } from '../library/application.ts'
+import { addTask, checkTasks, startTaskWorker } from '../library/tenant-jobs.ts'
 
 export const TABLE = 'results'
 const OPTIONS = { shardBy: 'tenant', schema: { tenant: 'string' } } as const
 const QUEUE = 'work'
 const LEASE_MS = 600
+const JOBS_PER_TASK = 4
 const ROWS_MAX = 16_000
 
 /** An application whose connections suffer only from the cluster's faults. */
@@ -27,6 +31,8 @@ export function applicationOf(cluster: SimCluster, name: string): Application {
 
 export class JobRows {
   readonly application: Application
+  /** This application commits rows and jobs together, through the outbox. */
+  readonly #tenants: Application
   readonly #nowMs: () => number
   readonly #jobs: { readonly id: string; readonly row: number; readonly acknowledgedMs: number }[] = []
   /** By row ID: when its first attempt began, and when an attempt was first acknowledged. */
@@ -35,6 +41,7 @@ export class JobRows {
 
   constructor(cluster: SimCluster) {
     this.application = applicationOf(cluster, 'jobs')
+    this.#tenants = applicationOf(cluster, 'tenants')
     this.#nowMs = () => cluster.scheduler.nowMs
   }
 
@@ -48,17 +55,21 @@ export class JobRows {
       row.acknowledgedMs = Math.min(row.acknowledgedMs, this.#nowMs())
     }
     queues.get<number>(QUEUE).work(write, { concurrency: 4, leaseMs: LEASE_MS, onError: () => {} })
+    await startTaskWorker(this.#tenants, LEASE_MS)
   }
 
   /** Adds jobs one after the other. */
   async add(count: number): Promise<void> {
     const queue = (await this.application.db).queues.get<number>(QUEUE)
+    const tasks: Promise<unknown>[] = []
     for (let added = 0; added < count; added++) {
       const row = this.#nextRow++
+      if (row % JOBS_PER_TASK === 0) tasks.push(addTask(this.#tenants, { tenant: `t${row}`, id: row }))
       await queue
         .add(row)
         .then((id) => this.#jobs.push({ id, row, acknowledgedMs: this.#nowMs() }), failureOf)
     }
+    await Promise.all(tasks)
   }
 
   /**
@@ -88,4 +99,13 @@ export class JobRows {
       assert(job !== null, `${what} is no consistent cut: it has neither job ${row} nor its row`)
     }
   }
+}
+
+/** A restored cluster must deliver the messages in its outbox, and repeat none. Stops the cluster. */
+export async function checkRestoredTasks(cluster: SimCluster): Promise<void> {
+  const worker = applicationOf(cluster, 'worker')
+  await startTaskWorker(worker, LEASE_MS)
+  await checkTasks(cluster, worker)
+  await worker.close()
+  await stopAndCheckOutbox(cluster)
 }

@@ -20,7 +20,7 @@ import { createSimObjectStore } from '../object-store/object-store.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
-import { applicationOf, JobRows, TABLE } from './job-rows.ts'
+import { applicationOf, checkRestoredTasks, JobRows, TABLE } from './job-rows.ts'
 import { SYNC_COMPRESSION } from './sync-compression.ts'
 
 const URL = 'sim://objects'
@@ -210,4 +210,5 @@ async function checkRestore(
     'the check',
     db.then((restored) => jobs.checkDatabase(what, restored, sinceMs)),
   )
+  await settle('the restored jobs end', checkRestoredTasks(cluster), SETTLE_MS)
 }

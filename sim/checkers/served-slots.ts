@@ -9,6 +9,7 @@ import { shareSlots } from '../../src/cluster/catalog.ts'
 import { slotOfMovingRecord } from '../../src/kv/record-keys.ts'
 import { bootstrapScope, scopeOf } from '../../src/kv/slots/scope.ts'
 import type { Held } from './engine-records.ts'
+import { checkOutboxRecords } from './outbox-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 /**
@@ -20,6 +21,7 @@ export function checkServedSlots(
   groups: ReadonlySet<GroupId>,
   initial: number,
 ): void {
+  checkOutboxRecords(newest)
   const shares = shareSlots(
     Array.from({ length: initial }, (_, at) => makeGroupId(at + 1)),
     [],

@@ -116,6 +116,14 @@ export class Application {
     await (await this.db).close()
   }
 
+  /** Stalls the whole process, as SIGSTOP does. */
+  async pause(forMs: number): Promise<void> {
+    if (this.clock.state !== 'running') return
+    this.clock.freeze()
+    await sleep(createSimClock(this.#world.cluster.scheduler), forMs)
+    this.clock.thaw()
+  }
+
   kill(): void {
     this.clock.kill()
     this.#world.cluster.network.kill(this.name, 'reset')

@@ -15,6 +15,7 @@ import { Revisions } from './revisions.ts'
 import { RowCallers } from './row-callers.ts'
 import { ShardedTables } from './sharded-tables.ts'
 import { SignUps } from './sign-ups.ts'
+import { TenantJobs } from './tenant-jobs.ts'
 import { Transactions } from './transactions.ts'
 import { Upserts } from './upserts.ts'
 
@@ -29,7 +30,10 @@ const SHARED_PACE = 8
 
 /** The workloads that also run alone, where a seed costs less. */
 const FOCUSED = {
-  buckets: (world: LibraryWorld) => ({ buckets: new ShardedTables(world) }),
+  buckets: (world: LibraryWorld) => ({
+    buckets: new ShardedTables(world),
+    tenantJobs: new TenantJobs(world),
+  }),
   ingestion: (world: LibraryWorld) => ({ ingestion: new IngestionWorkers(world) }),
   fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
   migrations: (world: LibraryWorld) => ({ migrations: new Migrations(world) }),

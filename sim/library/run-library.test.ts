@@ -12,8 +12,11 @@ test('fields change under faults, beside writers with earlier schemas', async ()
   for (const seed of [4, 11, 22]) assert(((await runLibrary(seed, 'fields')).counts['fields'] ?? 0) > 0)
 })
 
-test("buckets move under faults without a lost, duplicate or other tenant's row", async () => {
-  for (const seed of [1, 2]) assert(((await runLibrary(seed, 'buckets')).counts['buckets'] ?? 0) > 3)
+test("buckets move under faults without a lost, duplicate or other tenant's row or job", async () => {
+  for (const seed of [1, 2]) {
+    const { buckets = 0, tenantJobs = 0 } = (await runLibrary(seed, 'buckets')).counts
+    assert(buckets > 3 && tenantJobs > 3)
+  }
 })
 
 test('concurrent upserts by a unique field keep one row and its ID under faults', async () => {

@@ -2,9 +2,11 @@
  * A short simulation of the `connect()` workloads alone, on three nodes with one or two data groups. Faults follow each other closely,
  * and one outage in each run outlasts the gateway's timeout or also the client's deadline.
  */
+
 import assert from 'node:assert/strict'
 import { slotOf } from '../../src/kv/slot.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
+import { stopAndCheckOutbox } from '../checkers/outbox-records.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
@@ -72,6 +74,7 @@ export async function runLibrary(
     clients.stop()
     const counts = await settle('the library calls end', clients.verify(), LIBRARY_VERIFY_MS)
     for (const { failure } of cluster.nodes) assert.ifError(failure)
+    if (focus === 'buckets') await settle('the nodes stop', stopAndCheckOutbox(cluster), RESTART_MS)
     return { counts, traceHash: cluster.scheduler.traceHash() }
   })
 }

@@ -24,7 +24,7 @@ const READ_PAUSE_MS_MAX = 400
 
 export const TENANT_BUCKETS: readonly number[] = [0, 7, 15]
 /** Two for each bucket. */
-const TENANTS = TENANT_BUCKETS.flatMap((bucket) =>
+export const TENANTS: readonly string[] = TENANT_BUCKETS.flatMap((bucket) =>
   Array.from({ length: 200 }, (_, at) => `t${at}`)
     .filter((name) => bucketOf(name) === bucket)
     .slice(0, 2),
@@ -170,7 +170,7 @@ async function write(db: Database, { random }: Application, tenant: Tenant): Pro
 }
 
 /** Every write is valid and covers one tenant, so only a fault may fail it. */
-function faultOf(error: Error & { readonly code?: string }): string {
+export function faultOf(error: Error & { readonly code?: string }): string {
   if (/^(cross|unique|parameter)/.test(error.code ?? '')) throw error
   return rejectionOf(error)
 }

@@ -4,6 +4,8 @@
  * `npm run sim:mutants -- --directed --only NAME`.
  */
 
+import { OUTBOX_TESTS } from './outbox.ts'
+
 /** Selects the tests of `file` whose title contains `title`. */
 export type DirectedTest = { readonly file: string; readonly title: string }
 
@@ -41,6 +43,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/kv/execute-atomic.test.ts',
     title: 'unless it serves the slots of its shards',
   },
+  ...OUTBOX_TESTS,
   'deletion-overlooks-new-rows': {
     file: 'sim/regressions/cluster/lagging-delete.test.ts',
     title: 'a delete by filter through a lagging replica',

@@ -27,6 +27,7 @@ import { KV_MUTANTS } from './kv.ts'
 import { LIBRARY_MUTANTS } from './library.ts'
 import { MOVE_MUTANTS } from './moves.ts'
 import type { Mutant } from './mutant.ts'
+import { OUTBOX_MUTANTS } from './outbox.ts'
 import { ELECTION_MUTANTS } from './raft-election.ts'
 import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
 import { READ_MUTANTS } from './raft-reads.ts'
@@ -67,6 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ATOMIC_MUTANTS,
   ...BUCKET_MUTANTS,
+  ...OUTBOX_MUTANTS,
   ...REBUILD_MUTANTS,
   ...FIELD_MUTANTS,
   ...UPSERT_MUTANTS,

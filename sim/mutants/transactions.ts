@@ -143,8 +143,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-stale-member-runs-commands',
     'a group omits the commands of a stale member',
     COMMIT,
-    'staleMembers?.includes(at)',
-    'false',
+    '(command) => !stale.has(command)',
+    '() => true',
   ),
   bug(
     'transactions-group-checks-unique-at-end',

@@ -10,6 +10,7 @@ export type Revision = number | null
 
 /**
  * `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue`, `enqueueBatch` and `complete`, in order.
+ * On sharded tables, an entry is null if the job is committed but its queue's reply is unavailable.
  * `inserted` has the keys of each `insertRows`, and `updated` the count of each `updateRows`, if the commit has either.
  * `failedChecks` lists the keys whose revisions differed.
  */

@@ -1,13 +1,15 @@
 /**
- * A transaction on sharded tables covers one value of the shard key and nothing else. The rule ignores where the buckets are, so a
+ * A transaction on sharded tables covers one value of the shard key and jobs, and nothing else. The rule ignores where the buckets are, so a
  * program that passes it on one node passes it on every cluster.
  */
+
 import { type StorageError, storageError } from '../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { Collection } from './catalog/collections.ts'
 import { BUCKET_JOURNAL, bucketOf, type ShardValues, shardKeyOf } from './sharding.ts'
 import { showValue } from './values/bad-value.ts'
 
-type Access = { readonly collection: Collection; readonly shardValues: ShardValues }
+export type Access = { readonly collection: Collection; readonly shardValues: ShardValues }
 type Scope = { readonly hasKeys?: boolean; readonly byBucket?: boolean }
 
 /** Null if one transaction may make these accesses. `byBucket` accepts different values of one bucket. */
@@ -17,7 +19,11 @@ export function crossShardError(
 ): StorageError | null {
   const sharded = accesses.find(({ collection }) => shardKeyOf(collection.schema) !== null)
   if (sharded === undefined) return null
-  if (hasKeys) return refusal(sharded.collection, 'cannot include keys or queues')
+  if (hasKeys)
+    return refusal(
+      sharded.collection,
+      `cannot include keys; from cluster version ${FEATURE_VERSIONS.outbox}, it can add and complete jobs`,
+    )
   let first: string | undefined
   for (const { collection, shardValues } of accesses) {
     const name = shardKeyOf(collection.schema)?.name

@@ -3,6 +3,7 @@
 import type { Operations } from '../api/operations/table.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import { AS_GROUP, hasCommitResult, partsOf } from '../api/write-arguments.ts'
+import { GroupRoutes } from './group-routes.ts'
 import type { Transport } from './transport.ts'
 
 export type CommitArguments = Parameters<Operations['commit']>
@@ -22,6 +23,7 @@ const BACKOFF_COMMITS_MIN = 8
 const BACKOFF_COMMITS_MAX = 4_096
 
 export class GroupBackoff {
+  readonly routes: GroupRoutes = new GroupRoutes()
   #commits = BACKOFF_COMMITS_MIN
   #left = 0
 
@@ -32,12 +34,15 @@ export class GroupBackoff {
 
   /** Null if the group wrote nothing. A member that caused an error reports it when it is sent on its own. */
   async outcomeOf(sent: Promise<CommitResult>): Promise<Extract<CommitResult, { kind: 'committed' }> | null> {
+    const { version } = this.routes
     const result = await sent.catch((error: unknown) => {
       if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
       return null
     })
     const isCommitted = result?.kind === 'committed' && !result.isStale
-    this.record(isCommitted)
+    if (result?.placement !== undefined) this.routes.learn(result.placement)
+    // The refusal of a group that was formed under an outdated placement will not repeat.
+    if (version === this.routes.version) this.record(isCommitted)
     return isCommitted ? result : null
   }
 
@@ -59,6 +64,20 @@ export function canJoinGroup([checks, commands, changes]: CommitArguments): bool
   )
 }
 
+/** Divides commits by Raft group. If a table is unknown, they stay together, because two parts might otherwise write one row. */
+export function divideCommits<Item>(
+  routes: GroupRoutes,
+  items: readonly Item[],
+  commitOf: (item: Item) => CommitArguments,
+): readonly (readonly Item[])[] {
+  if (routes.placementOf(namesIn(items.map(commitOf))) === undefined) return [items]
+  return [...Map.groupBy(items, (item) => routes.routeOfChanges(commitOf(item)[2])).values()]
+}
+
+function namesIn(members: readonly CommitArguments[]): string[] {
+  return members.flatMap(([, , changes]) => changes.map(([, name]) => name))
+}
+
 /** Resolves with the result of each member, or with null if nothing was written and they must be sent separately. */
 export async function commitGroup(
   transport: Pick<Transport, 'call'>,
@@ -68,8 +87,9 @@ export async function commitGroup(
   const commands = members.flatMap(([, ownCommands]) => ownCommands)
   const changes = members.flatMap(([, , ownChanges]) => ownChanges)
   const sizes = members.map(([, ownCommands, ownChanges]) => [ownCommands.length, ownChanges.length] as const)
+  const assumed = backoff.routes.placementOf(namesIn(members))
   const result = await backoff.outcomeOf(
-    transport.call('commit', NO_CHECKS, commands, changes, ...AS_GROUP, sizes),
+    transport.call('commit', NO_CHECKS, commands, changes, ...AS_GROUP, sizes, assumed),
   )
   if (result === null) return null
   const [allReplies, allResults] = [[...result.replies], [...(result.results ?? [])]]

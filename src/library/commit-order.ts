@@ -16,6 +16,7 @@ import {
   type CommitArguments,
   canJoinGroup,
   commitGroup,
+  divideCommits,
   GROUP_COMMITS_MAX,
   GroupBackoff,
 } from './commit-groups.ts'
@@ -178,19 +179,29 @@ class CommitOrder {
     while (length < GROUP_COMMITS_MAX && this.#held.at(length)?.member) length += 1
     if (length < GROUP_COMMITS_MIN) return false
     const group = Array.from({ length }, () => this.#held.shift() as Held)
-    this.#start('group', () => this.#commitGroup(group)).catch((error: unknown) => {
-      for (const { reject } of group) reject(error)
-    })
+    void this.#start('group', () => this.#commitGroup(group))
     return true
   }
 
+  /** Sends one part to each Raft group. */
   async #commitGroup(group: readonly Held[]): Promise<void> {
-    const members = group.map(({ member }) => member as CommitArguments)
-    const results = await commitGroup(this.#transport, this.#backoff, members)
-    if (results === null) {
-      this.#held.prepend(group)
-      this.#ungroupHeld()
-    } else for (const [at, { resolve }] of group.entries()) resolve(results[at])
+    const commitOf = ({ member }: Held): CommitArguments => member as CommitArguments
+    const refused = new Set<Held>()
+    const send = async (part: readonly Held[]): Promise<void> => {
+      try {
+        const results = await commitGroup(this.#transport, this.#backoff, part.map(commitOf))
+        for (const [at, held] of part.entries())
+          if (results === null) refused.add(held)
+          else held.resolve(results[at])
+      } catch (error) {
+        this.#ungroupHeld()
+        for (const { reject } of part) reject(error)
+      }
+    }
+    await Promise.all(divideCommits(this.#backoff.routes, group, commitOf).map(send))
+    if (refused.size === 0) return
+    this.#held.prepend(group.filter((held) => refused.has(held)))
+    this.#ungroupHeld()
   }
 
   /** In an outage, one group after another would otherwise wait for its own deadline. */

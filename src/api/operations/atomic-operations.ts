@@ -11,6 +11,7 @@ import type {
   CommitMode,
   CommitRequest,
   MemberTargets,
+  Placement,
 } from '../../server/collections/commits/commit-request.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
@@ -41,6 +42,7 @@ export type AtomicOperations = {
     isOrdered?: boolean,
     isGroup?: boolean,
     sizes?: readonly MemberSize[],
+    assumed?: Placement,
   ): Promise<CommitResult>
 }
 
@@ -51,7 +53,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
       return readRevision(keys, key, requestId)
     },
-    async commit(checks, given, changes, isOrdered, isGroup, sizes = []) {
+    async commit(checks, given, changes, isOrdered, isGroup, sizes = [], assumed = undefined) {
       if (!Array.isArray(sizes) || !sizes.every(isMemberSize))
         throw invalidArgument('each member of a group has a number of commands and of row changes')
       if (!Array.isArray(changes)) throw invalidArgument('a commit takes an array of row changes')
@@ -74,7 +76,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       const mode: CommitMode =
         joined === null
           ? { kind: 'commit' }
-          : { kind: 'commitGroup', listMembers: () => membersOf(parsed.commands, changes, sizes) }
+          : { kind: 'commitGroup', assumed, listMembers: () => membersOf(parsed.commands, changes, sizes) }
       const send = (position?: ReservedPosition): Promise<CommitResult> => {
         const commit = {
           rows,

@@ -83,7 +83,7 @@ export const REQUEST_ERRORS = {
     redis: 'ERR',
     httpStatus: 400,
     what: 'A transaction or commit on sharded tables covers more than one value of the shard key, or other data. Nothing was written.',
-    hint: 'Name the same value in every row, key and where. Use separate calls for other values, keys, queues and unsharded tables.',
+    hint: 'Name the same value in every row, key and where. Use separate calls for other values, keys and unsharded tables.',
   },
   tooManyConnections: {
     code: 5003,

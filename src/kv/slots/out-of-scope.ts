@@ -51,6 +51,8 @@ export function outOfScope(scope: Scope, command: KvCommand): ErrorReply | null 
     const refusal = refusalOfSlot(scope, slotOfShard(shard))
     if (refusal !== null) return refusal
   }
+  for (const slot of command.atomic.orderedSlots ?? [])
+    if (scope.serves[slot] !== 1) return refusalOfSlot(scope, slot)
   return refusalOfSlot(scope, command.atomic.slot)
 }
 

@@ -4,11 +4,12 @@
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 
-import { slotOfShard } from '../../base/buckets.ts'
+import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { type AtomicOutcome, outcomeOfReply } from '../../kv/atomic-outcome.ts'
 import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../kv/command.ts'
 import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
+import type { OutboxPart } from '../../kv/outbox/outbox-command.ts'
 import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { slotsOfCommand } from '../../kv/slots/command-slots.ts'
@@ -38,6 +39,10 @@ export type Commit = {
   readonly isGroup?: boolean | undefined
   /** The outcome is `split`, unless an earlier attempt was applied. */
   readonly mustSplit?: boolean
+  /** Its buckets are among those of `shards`. */
+  readonly outbox?: OutboxPart | undefined
+  /** The cluster version lets a group record itself in the session of each bucket. */
+  readonly mayOrderBuckets?: boolean
 }
 
 export type CommitOutcome =
@@ -47,9 +52,23 @@ export type CommitOutcome =
   /** No single group owns all the slots. The commit was not applied, and never will be. */
   | { readonly kind: 'split' }
 
+type Router = Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>
+
 export async function sendCommit(
-  router: Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>,
-  { checks, shards, commands: all, tag, position, omits, kept = all, isGroup, mustSplit = false }: Commit,
+  router: Router,
+  {
+    checks,
+    shards,
+    commands: all,
+    tag,
+    position,
+    omits,
+    kept = all,
+    isGroup,
+    mustSplit = false,
+    outbox,
+    mayOrderBuckets,
+  }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
   for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
@@ -58,19 +77,26 @@ export async function sendCommit(
   const [slot = 0] = slots
   const commands = omits === undefined ? kept : []
   const databases = commands.map(({ database = 0 }) => database)
+  // A session in the first member's slot would not order the other members among the writes to their own slots.
+  const losesOrder =
+    isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
+  const orderedSlots = losesOrder && mayOrderBuckets === true ? otherSessionSlots(router, [...slots]) : null
   const command: AtomicCommand = {
     kind: 'transaction',
     watches: omits === 'keys' ? [] : checks,
     commands: commands.map(({ args }) => args),
     ...(databases.some((database) => database !== 0) ? { databases } : {}),
     session: tag,
-    atomic: { slot, shards, reusesTag: tag !== null },
+    atomic: {
+      slot,
+      shards,
+      reusesTag: tag !== null,
+      ...(outbox && { outbox }),
+      ...(orderedSlots && { orderedSlots }),
+    },
   }
-  // A session in the first member's slot would not order the other members among the writes to their own slots.
-  const losesOrder =
-    isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
   const sent =
-    losesOrder || mustSplit
+    (losesOrder && orderedSlots === null) || mustSplit
       ? ({ kind: 'split', command } as const)
       : await (position === undefined
           ? router.send([...slots.add(slot)], command, false)
@@ -93,6 +119,13 @@ export async function sendCommit(
   }
   const answer = await router.send([slot], fence, true)
   return answer.kind === 'reply' && !isOvertaken(answer.reply) ? interpret(answer.reply) : { kind: 'split' }
+}
+
+/** The slots besides the first whose sessions must record a group. Null if no single watermark covers its key slots. */
+function otherSessionSlots(router: Router, slots: readonly number[]): readonly number[] | null {
+  const keySlots = slots.filter((slot) => !isBucketSlot(slot))
+  if (keySlots.length > 1 && router.ordersAllSlots?.(new Set(keySlots)) !== true) return null
+  return slots.slice(1).filter((slot) => isBucketSlot(slot) || slot === keySlots[0])
 }
 
 /** Submits the commit synchronously. */

@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
+import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
@@ -66,6 +66,14 @@ export class ShardRouter {
       (this.#world.router()?.clusterVersion ?? 1) >= FEATURE_VERSIONS.pinnedKeySlots &&
       [...slots].every((slot) => slot < SLOT_COUNT)
     )
+  }
+
+  /** The group of each bucket, or 0 if that group owns the first key slot. */
+  bucketRoutes(): number[] {
+    const catalog = this.#world.catalog()
+    const ownerOf = (slot: number): number => (catalog && groupOfSlot(catalog, slot)) ?? 0
+    const owners = Array.from({ length: BUCKET_COUNT }, (_, number) => ownerOf(FIRST_BUCKET_SLOT + number))
+    return owners.map((owner) => (owner === ownerOf(0) ? 0 : owner))
   }
 
   /** Returns the reply of `executeShardStep`. A write is applied at most once. */

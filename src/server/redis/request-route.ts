@@ -124,6 +124,7 @@ function skipToPatternSlot(args: readonly ByteString[], optionsAt: number): read
 export function* slotsOf(request: DataRequest): Iterable<number | 'all'> {
   if (request.kind === 'transaction') {
     for (const { key } of request.watches) yield slotOf(key)
+    if (request.atomic !== undefined) yield request.atomic.slot
     for (const { shard } of request.atomic?.shards ?? []) yield slotOfShard(shard)
     for (const command of request.commands) yield* slotsOf(command)
   } else if (isAboutAllKeys(request.info) || isScan(request.info)) yield 'all'

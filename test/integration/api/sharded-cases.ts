@@ -33,7 +33,6 @@ export const SHARDED_CASES: Cases = {
     // @ts-expect-error A key names its tenant.
     await assert.rejects(table.get([1]), invalid(/must be an object \{ tenant, id \}/))
     await assert.rejects(db.atomic().deleteRows(table, [1]).commit(), invalid(/\{ tenant, id \}/))
-    // @ts-expect-error The shard key is immutable.
     await assert.rejects(table.update([key], { tenant: 'b' }), invalid(/cannot change the shard key/))
     await assert.rejects(untyped.delete([{ id: 1 }]), invalid(/tenant must be a string/))
     await assert.rejects(untyped.delete([{ id: 1, tenant: { ne: '' } }]), invalid(/tenant must be a string/))
@@ -137,7 +136,7 @@ export const SHARDED_CASES: Cases = {
     const row = { tenant: 'a', id: 1, n: 0 }
     const others: ((tx: Transaction) => unknown)[] = [
       (tx) => tx.keys.get('sh:key'),
-      (tx) => tx.enqueue('sh_queue', 1),
+      (tx) => tx.command('holdfast.qremove', 'sh_queue', 1),
       (tx) => tx.collection(local).count(),
       (tx) => tx.collection(table).count(),
       (tx) => tx.collection(table).delete({ where: { n: 1 } }),
@@ -166,6 +165,69 @@ export const SHARDED_CASES: Cases = {
       await table.countBy('tenant'),
       TENANTS.map((value) => ({ value, count: 4 })),
     )
+  },
+
+  async 'an update may repeat the shard key of its rows'(db) {
+    const table = await db.collections.create('sh_same_key', SHARDED)
+    const [row, other] = [
+      { tenant: 'a', id: 1, n: 0 },
+      { tenant: 'b', id: 1, n: 0 },
+    ]
+    await table.insert([row, other])
+    const changes = { tenant: 'a', n: increment(1) }
+    assert.equal(await table.update([row], { tenant: row.tenant, n: 5 }), 1)
+    assert.equal(await table.update({ where: { tenant: 'a' } }, changes), 1)
+    await db.atomic().updateRows(table, [row], changes).commit()
+    const transact = (tenant: string) =>
+      db.transaction(async (tx) =>
+        tx.collection(table).update(await tx.collection(table).get([row]), { ...changes, tenant }),
+      )
+    assert.deepEqual([await transact('a'), await transact('a'), await table.update([], changes)], [1, 1, 0])
+    const refused = [
+      transact('b'),
+      table.update([row, other], changes),
+      table.update({ where: { id: 1 } }, changes),
+    ]
+    await Promise.all(refused.map((call) => assert.rejects(call, invalid(/cannot change the shard key/))))
+    assert.deepEqual(await table.query({ limit: 9 }), [{ ...row, n: 9 }, other])
+  },
+
+  async "a tenant's rows and jobs commit together, also if its transactions conflict or fail"(db) {
+    const table = await db.collections.create('sh_jobs', SHARDED)
+    const queue = db.queues.get<string | null>('sh_jobs')
+    await table.insert(TENANTS.map((tenant) => ({ tenant, id: 1, n: 0 })))
+    const add = (tenant: string, fails = false) =>
+      db.transaction(async (tx) => {
+        const rows = await tx.collection(table).get([{ tenant, id: 1 }])
+        await tx.collection(table).update(rows, { n: Number(rows[0]?.n) + 2 })
+        tx.enqueueBatch(queue, [tenant, tenant], { final: null })
+        if (fails) throw new Error('aborted')
+      })
+    const duplicate = db.atomic().insertRows(table, rowsWith(1).slice(0, 1), { onConflict: 'error' })
+    await assert.rejects(duplicate.enqueue(queue, 't10').commit(), { code: 'uniqueViolation' })
+    await Promise.all(
+      TENANTS.flatMap((tenant) => [add(tenant), assert.rejects(add(tenant, true), /aborted/), add(tenant)]),
+    )
+    assert.equal((await queue.stats()).waiting, 6 * TENANTS.length)
+    const done = Promise.withResolvers<void>()
+    let batchesLeft = 2 * TENANTS.length
+    const worker = queue.work(
+      async (job) => {
+        const keys = job.data === null ? [] : [{ tenant: job.data, id: 1 }]
+        const commit = () =>
+          db
+            .atomic()
+            .updateRows(table, keys, { n: increment(-1) })
+            .complete(job)
+            .commit()
+        await commit()
+        await assert.rejects(commit, { code: 'leaseLost' })
+        if (job.data === null && --batchesLeft === 0) done.resolve()
+      },
+      { concurrency: 16, onError: done.reject },
+    )
+    await done.promise.finally(() => worker.stop())
+    assert.equal(await table.count({ where: { n: 0 } }), TENANTS.length)
   },
 
   async 'a long transaction sees its own sharded rows, also through a handle with fewer fields'(db) {

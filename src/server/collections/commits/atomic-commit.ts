@@ -8,6 +8,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
@@ -17,8 +18,17 @@ import {
   parseGuardedOutcome,
   type Refusal,
 } from '../../../collections/shard/guarded-write.ts'
+import { isJobCommand, STALE_LEASE_CHECK } from '../../../kv/outbox/outbox-command.ts'
 import { type Commit, type CommitOutcome, sendCommit } from '../commit-router.ts'
 import type { Attempted, Footprint, RetryGuards } from '../conflict-loop.ts'
+import {
+  type CheckedJob,
+  checkJobs,
+  type Deferred,
+  deliverJobs,
+  outboxPartOf,
+} from '../outbox/commit-jobs.ts'
+import { deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
 import type { Call } from '../service/call.ts'
 import { guardedStep } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
@@ -26,11 +36,16 @@ import type { ShardWrite } from '../write-batcher.ts'
 import { CommitPlan, type Verdict } from './commit-plan.ts'
 import {
   type CommitRequest,
+  hasOutbox,
   isGroup,
+  isTransaction,
   mustWatch,
   obeysShardRule,
+  type Placement,
+  placementOf,
   priorityOf,
   requireWithinLimit,
+  shardedMembers,
   validateCommit,
 } from './commit-request.ts'
 import { commitWriteOf } from './commit-writes.ts'
@@ -41,8 +56,12 @@ import { changeReceipt } from './request-tags.ts'
 import { type Resolved, resolveStatements } from './resolve-statements.ts'
 
 type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
-/** `results` are the outputs of the statements. A transaction or group that `isStale` has written nothing. */
-export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> & Omit<Verdict, 'rejection'>
+/**
+ * `results` are the outputs of the statements. A transaction or group that `isStale` has written nothing. A group that must be
+ * split gets the `placement`.
+ */
+export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> &
+  Omit<Verdict, 'rejection'> & { readonly placement?: Placement }
 
 /** As long as the longest lease on a reservation. */
 const CONTENDED_MS = 5_000
@@ -55,22 +74,47 @@ const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validateCommit(call, request)
-  const joined = request.mode.kind === 'commitGroup' ? joinCompletions(request.commands) : null
-  const { commands } = joined && call.clusterVersion() >= FEATURE_VERSIONS.queueControls ? joined : request
-  const { outcome, note } = await new Committer(call, joined ? { ...request, commands } : request).run()
+  const { outcome, note, placement } = await new Committer(call, request).run()
   // After a lost reply, the client would report the error of a group as `outcomeUnknown`.
-  if (outcome.kind === 'split' && isGroup(request.mode)) return { isStale: true, ...NOTHING }
+  if (outcome.kind === 'split' && isGroup(request.mode))
+    return { isStale: true, ...NOTHING, ...(placement && { placement }) }
   if (outcome.kind === 'split') throw storageError('crossGroup')
   const result: CommitResult = note ? { ...parseNote<Verdict>(note), ...outcome } : outcome
   if (result.staleMembers) call.tracked?.onStale(result.staleMembers)
   else if (result.isStale && !isGroup(request.mode)) call.tracked?.onStale([0])
-  return joined && result.kind === 'committed'
-    ? { ...result, replies: joined.divide(result.replies) }
-    : result
+  return result.kind === 'committed' ? withReplies(call, request, result) : result
+}
+
+/** Delivers the commit's outbox messages, and gives an atomic commit one reply for each command. */
+async function withReplies(
+  call: Call,
+  { commands, mode }: CommitRequest,
+  { appended, ...result }: CommitResult & { readonly kind: 'committed' },
+): Promise<CommitResult> {
+  const relayed = appended && (await deliverJobs(call, commands, appended, !isTransaction(mode)))
+  if (isTransaction(mode) || result.isStale) return result
+  const direct = commands.filter((_, at) => !relayed?.has(at))
+  const own = isGroup(mode) ? joinCompletions(direct).divide(result.replies) : result.replies
+  let next = 0
+  return {
+    ...result,
+    replies: commands.map((_, at) => (relayed?.has(at) ? relayed.get(at) : own[next++]) ?? null),
+  }
 }
 
 /** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
-type Ended = { readonly outcome: Sent; readonly note?: ByteString | undefined }
+type Ended = {
+  readonly outcome: Sent
+  readonly note?: ByteString | undefined
+  readonly placement?: Placement
+}
+/** The `deferred` commands go through the outbox. `jobs` has their checks, unless the group must be split. */
+type Routing = {
+  readonly resolved: Resolved
+  readonly deferred: readonly Deferred[]
+  readonly jobs: readonly CheckedJob[]
+  readonly mustSplit: boolean
+}
 
 class Committer {
   readonly #call: Call
@@ -85,14 +129,17 @@ class Committer {
   #mayApplyLater = false
   /** A group of transactions neither waits for a reservation nor takes one, because that would delay unrelated members. */
   #isDeclined: boolean
+  #hadStaleLeaseCheck = false
 
   constructor(call: Call, request: CommitRequest) {
     this.#call = call
     this.#request = request
     this.#isDeclined = request.mode.kind === 'transactionGroup' && request.mode.meetsReservation
     // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
+    // The same holds for a commit with jobs, if this attempt or an earlier one finds its table sharded.
     const needsReceipt =
-      request.checks.length + request.commands.length === 0 &&
+      request.checks.length === 0 &&
+      (request.commands.length === 0 || request.commands.some(isJobCommand)) &&
       call.requestId !== undefined &&
       call.clusterVersion() >= FEATURE_VERSIONS.nameChanges
     this.#receipt = needsReceipt ? changeReceipt(call) : null
@@ -159,7 +206,7 @@ class Committer {
 
   async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
-    const mustSplit = !obeysShardRule(this.#request, resolved)
+    const routing = await this.#route(resolved)
     const { position, mode } = this.#request
     const priority = priorityOf(mode)
     if (resolved.statements.some(({ plan }) => plan.footprint)) await position?.earlierEnded
@@ -182,9 +229,10 @@ class Committer {
       return { result: { outcome: NOTHING, note } }
     const shared = {
       ...(note !== undefined && { note }),
-      ...(this.#receipt !== null && {
-        request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
-      }),
+      ...(this.#receipt !== null &&
+        (this.#request.commands.length === 0 || routing.jobs.length > 0) && {
+          request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
+        }),
       ...retry,
     }
     // The session is in the slot of the first shard, and deduplicates the commit unless that shard's name moves. A drop also
@@ -204,7 +252,23 @@ class Committer {
     await position?.reached
     // A pipelined commit cannot be planned again once it is sent.
     if (plan.attempts.some((one) => one.lacksConstraint)) return OUTDATED
-    return this.#send(omits, note, verdict, mustSplit)
+    return this.#send(omits, note, verdict, routing)
+  }
+
+  async #route(resolved: Resolved): Promise<Routing> {
+    const [call, request] = [this.#call, this.#request]
+    const members = shardedMembers(request, resolved)
+    const assumed = request.mode.kind === 'commitGroup' ? request.mode.assumed : undefined
+    const mustSplit =
+      !obeysShardRule(call, request, members) ||
+      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved)))
+    // These decide the slot of the session, so they must not depend on the cluster version that this node has seen.
+    const deferred = deferredCommands(members)
+    const jobs =
+      deferred.length === 0 || mustSplit
+        ? []
+        : await checkJobs(call.outbox, deferred, this.#hadStaleLeaseCheck)
+    return { resolved, deferred, jobs, mustSplit }
   }
 
   /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
@@ -221,39 +285,48 @@ class Committer {
     omits: Commit['omits'],
     note: ByteString | undefined,
     { staleMembers }: Verdict,
-    mustSplit: boolean,
+    routing: Routing,
   ): Promise<Attempted<Ended>> {
     const [call, request, writes] = [this.#call, this.#request, this.#writes]
-    const { checks, commands, tag, position, mode } = request
+    const { resolved, deferred, mustSplit } = routing
+    const { checks, tag, position, mode } = request
     assert(
       staleMembers === undefined || mode.kind === 'transactionGroup',
       'only a group of transactions has stale members',
     )
-    const kept =
-      mode.kind === 'transactionGroup'
-        ? joinCompletions(mode.members.flatMap((one, at) => (staleMembers?.includes(at) ? [] : one.commands)))
-            .commands
-        : commands
-    const isPipelined = mayPipeline(call, request, writes)
+    const { commands, kept, outbox } = divideCommands(call, request, routing, staleMembers)
+    const isPipelined = deferred.length === 0 && mayPipeline(call, request, writes)
     const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
     // Do not send an empty commit: the group would interpret it as a fence.
     if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : kept.length) === 0)
       return { result: { outcome: NOTHING, note } }
     requireWithinLimit(request, shards)
     call.writer.flushBefore(writes)
-    const sent = sendCommit(call.router, {
-      checks,
-      commands,
-      shards,
-      tag,
-      position,
-      omits,
-      isGroup: mode.kind === 'commitGroup',
-      kept,
-      mustSplit,
-    })
+    const earlier = deferred[0] && (await fenceDirectAttempts(call, request))
+    const sent =
+      earlier ??
+      sendCommit(call.router, {
+        checks,
+        commands,
+        shards,
+        tag,
+        position,
+        omits,
+        isGroup: mode.kind === 'commitGroup',
+        kept,
+        mustSplit,
+        outbox: omits ? undefined : outbox,
+        mayOrderBuckets: hasOutbox(call),
+      })
     if (isPipelined) position?.release()
     const outcome = await sent
+    if (outcome.kind === 'split' && hasOutbox(call))
+      return { result: { outcome, placement: placementOf(call, resolved) } }
+    return this.#conclude(outcome, note, isPipelined)
+  }
+
+  #conclude(outcome: CommitOutcome, note: ByteString | undefined, isPipelined: boolean): Attempted<Ended> {
+    const [call, { tag }, writes] = [this.#call, this.#request, this.#writes]
     if (outcome.kind === 'error' && this.#mayApplyLater) throw new Error(outcome.text)
     if (outcome.kind === 'committed') {
       markContended(
@@ -267,6 +340,10 @@ class Committer {
       }
     }
     if (outcome.kind !== 'shardRefused') return { result: { outcome } }
+    if (outcome.reply === STALE_LEASE_CHECK) {
+      this.#hadStaleLeaseCheck = true
+      return OUTDATED
+    }
     const { kind } = parseGuardedOutcome(outcome.reply)
     if (kind === 'dropped')
       throw new RequestError('collectionNotFound', 'a collection was dropped during the commit')
@@ -283,6 +360,27 @@ class Committer {
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }
+}
+
+/** Separates the commands that run in the commit's entry from those of its outbox, and leaves out those of stale members. */
+function divideCommands(
+  call: Call,
+  { commands: all, mode }: CommitRequest,
+  { deferred, jobs }: Routing,
+  staleMembers: readonly number[] = [],
+): Pick<Commit, 'commands' | 'outbox'> & { readonly kept: Commit['commands'] } {
+  const stale = new Set(
+    mode.kind === 'transactionGroup' ? staleMembers.flatMap((at) => mode.members[at]?.commands ?? []) : [],
+  )
+  const relayed = new Set(deferred.map(({ command }) => command))
+  const commands = all.filter((command) => !relayed.has(command))
+  const kept = commands.filter((command) => !stale.has(command))
+  const joins = isGroup(mode) && call.clusterVersion() >= FEATURE_VERSIONS.queueControls
+  const outbox = outboxPartOf(
+    jobs.filter(({ command }) => !stale.has(command)),
+    !isTransaction(mode),
+  )
+  return { commands, kept: joins ? joinCompletions(kept).commands : kept, outbox }
 }
 
 function footprintsOf(resolved: Resolved | null): readonly Footprint[] {

@@ -1,13 +1,16 @@
 /** The four kinds of commit, and the rules that a request must obey before it is planned. */
 
 import assert from 'node:assert/strict'
+import { isBucketed } from '../../../base/buckets.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { accessByRows, crossShardError } from '../../../collections/shard-rule.ts'
+import { type Access, accessByRows, crossShardError } from '../../../collections/shard-rule.ts'
+import { shardKeyOf } from '../../../collections/sharding.ts'
 import type { ShardStep } from '../../../kv/command.ts'
 import type { CommandInfo } from '../../../kv/command-info.ts'
+import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
 import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transaction-limits.ts'
 import { TRANSACTION_BYTES_MAX } from '../../../redis/client-transaction.ts'
@@ -27,11 +30,25 @@ export type MemberTargets = {
   readonly rows?: readonly (readonly unknown[])[]
 }
 
+/** The tables and commands of a commit, or of one member of a group. */
+export type MemberAccess = { readonly accesses: readonly Access[]; readonly commands: Commit['commands'] }
+
+/** A handle divides its groups by this. `routes` has the Raft group of each bucket, or 0 for the group of the keys. */
+export type Placement = {
+  readonly routes: readonly number[]
+  /** The shard key of each table in the request, sorted by name. */
+  readonly shardKeys: readonly (readonly [table: string, field: string | null])[]
+}
+
 /** `isAborted`: only the reads are validated, because the callback has thrown. */
 export type CommitMode =
   | { readonly kind: 'commit' }
-  /** Several commits of one handle, whose statements are joined. */
-  | { readonly kind: 'commitGroup'; readonly listMembers: () => readonly MemberTargets[] }
+  /** Several commits of one handle, whose statements are joined. It is refused if the `assumed` placement is outdated. */
+  | {
+      readonly kind: 'commitGroup'
+      readonly assumed?: Placement | undefined
+      readonly listMembers: () => readonly MemberTargets[]
+    }
   | { readonly kind: 'transaction'; readonly isAborted: boolean; readonly priority: Priority | undefined }
   /** It is declined at once if it `meetsReservation` on a key. */
   | {
@@ -87,30 +104,56 @@ export function validateCommit(call: Call, request: CommitRequest): void {
   }
 }
 
-/** A single commit throws its error. A group is split, so that only the member at fault gets it. */
-export function obeysShardRule({ checks, commands, mode }: CommitRequest, { statements }: Resolved): boolean {
-  const error = crossShardError(statements, { hasKeys: checks.length + commands.length > 0 })
-  if (error === null) return true
-  if (mode.kind === 'transactionGroup')
-    return [...Map.groupBy(statements, ({ request }) => request.member ?? 0)].every(
-      ([at, own]) => crossShardError(own, { hasKeys: mode.members[at]?.commands.length !== 0 }) === null,
-    )
-  if (mode.kind !== 'commitGroup') throw error
-  const collections = new Map(
-    statements.map(({ request, collection }) => [request.collection_name, collection]),
-  )
-  const commits = mode.listMembers()
+/** Empty if no table is sharded. */
+export function shardedMembers(
+  { commands, mode }: CommitRequest,
+  { statements }: Resolved,
+): readonly MemberAccess[] {
+  if (!statements.some(({ collection }) => isBucketed(collection.id))) return []
+  if (mode.kind === 'transactionGroup') {
+    const byMember = Map.groupBy(statements, ({ request }) => request.member ?? 0)
+    return mode.members.map((one, at) => ({ accesses: byMember.get(at) ?? [], commands: one.commands }))
+  }
+  const commits = mode.kind === 'commitGroup' ? mode.listMembers() : []
+  if (commits.length === 0) return [{ accesses: statements, commands }]
+  const collections = collectionsOf(statements)
   // The statements of a group of commits are joined, so the values come from each member's own rows.
-  return (
-    commits.length > 0 &&
-    commits.every(
-      ({ commands: own, names, rows = [] }) =>
-        crossShardError(
-          names.map((name, at) => accessByRows(collections.get(name) as Collection, rows[at] ?? [])),
-          { hasKeys: own.length > 0 },
-        ) === null,
-    )
-  )
+  return commits.map(({ commands: own, names, rows = [] }) => ({
+    accesses: names.map((name, at) => accessByRows(collections.get(name) as Collection, rows[at] ?? [])),
+    commands: own,
+  }))
+}
+
+/** A single commit throws its error. A group is split, so that only the member at fault gets it. */
+export function obeysShardRule(
+  call: Call,
+  { checks, mode }: CommitRequest,
+  members: readonly MemberAccess[],
+): boolean {
+  return members.every(({ accesses, commands }) => {
+    const hasKeys = checks.length > 0 || !commands.every((one) => hasOutbox(call) && isJobCommand(one))
+    const error = crossShardError(accesses, { hasKeys })
+    if (error !== null && !isGroup(mode)) throw error
+    return error === null
+  })
+}
+
+export function hasOutbox({ clusterVersion }: Call): boolean {
+  return clusterVersion() >= FEATURE_VERSIONS.outbox
+}
+
+export function placementOf({ router }: Call, { statements }: Resolved): Placement {
+  const collections = collectionsOf(statements)
+  const keyOf = (name: string): string | null =>
+    shardKeyOf((collections.get(name) as Collection).schema)?.name ?? null
+  return {
+    routes: router.bucketRoutes(),
+    shardKeys: [...collections.keys()].sort().map((name) => [name, keyOf(name)]),
+  }
+}
+
+function collectionsOf(statements: Resolved['statements']): ReadonlyMap<string, Collection> {
+  return new Map(statements.map(({ request, collection }) => [request.collection_name, collection]))
 }
 
 function reasonToExclude(info: CommandInfo): string | null {

@@ -1,5 +1,6 @@
 /** Completes the jobs of a group of commits with one command for each queue, which then rewrites its records once. */
 
+import { isCompletion } from '../../../kv/outbox/outbox-command.ts'
 import type { Reply } from '../../../kv/reply.ts'
 import type { Commit } from '../commit-router.ts'
 
@@ -34,8 +35,4 @@ export function joinCompletions(given: Commands): JoinedCommands {
       return given.map((command) => (isKept(command) ? (replies[next++] ?? null) : 1))
     },
   }
-}
-
-function isCompletion({ info, args }: Commands[number]): boolean {
-  return info.name === 'holdfast.qcomplete' && args.length === 4
 }

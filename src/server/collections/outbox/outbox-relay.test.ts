@@ -1,6 +1,9 @@
 /** The outbox between two state machines with cold caches. The tests decide when each step arrives. */
+
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { gunzipSync } from 'node:zlib'
 import { createKvClient, type KvClient } from '../../../../test/support/kv-client.ts'
 import { FIRST_BUCKET_SLOT, isBucketSlot } from '../../../base/buckets.ts'
 import { ByteReader } from '../../../base/byte-reader.ts'
@@ -99,8 +102,9 @@ class Groups {
 test('messages run in commit order, and each gateway learns its job ID, whichever relay is first', async () => {
   const groups = new Groups()
   const texts = Array.from({ length: 300 }, (_, at) => `"\xff\0{"int64":${at}`)
-  const deliveries = await Array.fromAsync(texts, (text) => groups.commit(add(text)))
-  const ids = await Array.fromAsync(deliveries.toReversed(), (delivery) => groups.deliver(delivery))
+  const deliveries = await Promise.all(texts.map((text) => groups.commit(add(text))))
+  const ids: unknown[] = []
+  for (const delivery of deliveries.toReversed()) ids.push(await groups.deliver(delivery))
   assert.deepEqual([groups.list(), groups.list('waiting', 0)], [texts, ids.reverse()])
 })
 
@@ -177,4 +181,16 @@ test('a lane keeps working if either group is restored to an earlier state', asy
     await groups.deliver(await groups.commit(add('after')))
     assert.deepEqual([groups.list(), groups.list('active')], [['after'], []])
   }
+})
+
+test('the log entries of cluster version 8 replay to the same replies and records', () => {
+  const file = new URL('../../../../test/compatibility/fixtures/outbox-1.json.gz', import.meta.url)
+  const { entries, records } = JSON.parse(gunzipSync(readFileSync(file)).toString())
+  const { host } = createKvClient()
+  for (const { command, context, reply } of entries)
+    assert.deepEqual(
+      host.execute(decodeCommand(new ByteReader(Buffer.from(command, 'base64'))), context).reply,
+      reply,
+    )
+  assert.deepEqual(host.records(), records)
 })

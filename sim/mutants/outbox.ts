@@ -1,0 +1,113 @@
+/** Bugs in the outbox, and in the grouping of tenants' commits. */
+import { edit, type Mutant } from './mutant.ts'
+
+type DirectedTest = { readonly file: string; readonly title: string }
+
+const BUCKET = 'src/kv/outbox/bucket-steps.ts'
+const QUEUE = 'src/kv/outbox/queue-steps.ts'
+const GATEWAY = 'src/server/collections/outbox'
+const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
+
+const step = (title: string): DirectedTest => ({ file: `${GATEWAY}/outbox-relay.test.ts`, title })
+const scenario = (title: string): DirectedTest => ({
+  file: 'sim/regressions/library/tenant-jobs.test.ts',
+  title,
+})
+
+/** The title of each test states the rule that the bug breaks. */
+const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof edit>]>> = {
+  'delivered-twice': [step('adds no second job'), QUEUE, 'if (sequence <= cursor)', 'if (false)'],
+  'predecessor-skipped': [
+    step('messages run in commit order'),
+    QUEUE,
+    'if (previous > cursor)',
+    'if (false)',
+  ],
+  'completion-needs-lease': [
+    step('counts as completed in its batch'),
+    QUEUE,
+    '? complete : undefined',
+    '? undefined : undefined',
+  ],
+  'lease-unchecked': [
+    step('a second attempt of a job writes nothing'),
+    QUEUE,
+    'checkLease(queue, args)',
+    'null',
+  ],
+  'receipt-ignored': [
+    step('a second attempt of a job writes nothing'),
+    BUCKET,
+    "typeof transaction.get(key) === 'string'",
+    'false',
+  ],
+  'fence-ignored': [
+    scenario('outlives the receipt, and writes nothing'),
+    BUCKET,
+    'checkedAt < fence',
+    'false',
+  ],
+  'receipt-kept': [
+    step('only two counters remain'),
+    BUCKET,
+    "receiptOf(lane, command), null, '')",
+    "receiptOf(lane, command), '', '')",
+  ],
+  'sequence-reused': [step('a lane keeps working'), BUCKET, 'transaction.timeMs * SEQUENCES_PER_MS', '0'],
+  'left-behind-by-move': [scenario('survives a move'), 'src/kv/record-keys.ts', '[OUTBOX_PREFIX, ', '['],
+  'removed-before-delivery': [
+    scenario('a stalled message is reported'),
+    `${GATEWAY}/outbox-sweeper.ts`,
+    'pages(lane, 0, cursor)',
+    'pages(lane, 0, 2 ** 53)',
+  ],
+  'direct-attempt-unfenced': [
+    scenario('applies once if a rebuild'),
+    COMMIT,
+    'await fenceDirectAttempts(call, request)',
+    'null',
+  ],
+  'shard-receipt-omitted': [
+    scenario('applies once if a rebuild'),
+    COMMIT,
+    'routing.jobs.length > 0',
+    'false',
+  ],
+  'stale-member-enqueues': [
+    scenario('only the committed attempt adds its job'),
+    COMMIT,
+    'jobs.filter(({ command }) => !stale.has(command))',
+    'jobs',
+  ],
+  'session-follows-version': [
+    scenario('has not seen the upgrade'),
+    COMMIT,
+    'deferredCommands(members)',
+    'deferredCommands(hasOutbox(call) ? members : [])',
+  ],
+  'group-placement-unchecked': [
+    scenario('commits keep their order'),
+    COMMIT,
+    'assumed !== undefined',
+    'false',
+  ],
+  'group-unordered': [
+    scenario('a delayed group cannot undo'),
+    'src/kv/execute-atomic.ts',
+    'outer.scope === null',
+    'true',
+  ],
+}
+
+export const OUTBOX_MUTANTS: readonly Mutant[] = Object.entries(BUGS).map(
+  ([name, [{ title }, ...change]]) => ({
+    name: `buckets-outbox-${name}`,
+    source: title,
+    edits: [edit(...change)],
+    isDirectedOnly: true,
+  }),
+)
+
+export const OUTBOX_TESTS: Readonly<Record<string, DirectedTest>> = Object.fromEntries(
+  Object.entries(BUGS).map(([name, [test]]) => [`buckets-outbox-${name}`, test]),
+)

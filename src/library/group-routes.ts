@@ -1,0 +1,50 @@
+/**
+ * Divides the commits or transactions of a handle by Raft group (docs/internals/design/atomic-commits.md#group-commit). A node
+ * reports the placement whenever it refuses a group, so an outdated one costs one request.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { isPlainObject } from '../api/arguments.ts'
+import type { RowChange } from '../api/operations/write-operations.ts'
+import { partsOf } from '../api/write-arguments.ts'
+import { bucketOf } from '../collections/sharding.ts'
+import type { Placement } from '../server/collections/commits/commit-request.ts'
+
+const TABLES_MAX = 4_096
+
+export class GroupRoutes {
+  /** Counts the changes of the known placement. */
+  version: number = 0
+  #routes: Placement['routes'] = []
+  readonly #shardKeys = new Map<string, string | null>()
+
+  learn(placement: Placement): void {
+    const known = this.placementOf(placement.shardKeys.map(([name]) => name))
+    if (this.#shardKeys.size > TABLES_MAX) this.#shardKeys.clear()
+    this.#routes = placement.routes
+    for (const [name, field] of placement.shardKeys) this.#shardKeys.set(name, field)
+    if (!isDeepStrictEqual(known, placement)) this.version += 1
+  }
+
+  /** Undefined if a table is unknown. */
+  placementOf(names: readonly string[]): Placement | undefined {
+    if (this.#routes.length === 0 || !names.every((name) => this.#shardKeys.has(name))) return undefined
+    return {
+      routes: this.#routes,
+      shardKeys: [...new Set(names)].sort().map((name) => [name, this.#shardKeys.get(name) ?? null]),
+    }
+  }
+
+  routeOfTenant(value: string | undefined): number {
+    return value === undefined ? 0 : (this.#routes[bucketOf(value)] ?? 0)
+  }
+
+  routeOfChanges(changes: readonly RowChange[]): number {
+    for (const { collection, rows } of changes.map(partsOf)) {
+      const [field, [row]] = [this.#shardKeys.get(collection), rows as readonly unknown[]]
+      const value = field ? (isPlainObject(row) ? row[field] : row) : undefined
+      if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint')
+        return this.routeOfTenant(String(value))
+    }
+    return 0
+  }
+}

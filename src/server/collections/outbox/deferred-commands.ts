@@ -1,0 +1,48 @@
+/** Finds the commands of a commit that go through the outbox. Placement is ignored, so all attempts of a request agree. */
+
+import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
+import { bucketOf } from '../../../collections/sharding.ts'
+import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
+import { type CommitOutcome, sendCommit } from '../commit-router.ts'
+import type { CommitRequest, MemberAccess } from '../commits/commit-request.ts'
+import { formerTargets } from '../commits/former-targets.ts'
+import type { Call } from '../service/call.ts'
+import type { Deferred } from './commit-jobs.ts'
+
+/** A member that names no tenant writes no sharded row, so its commands go directly to their queues. */
+export function deferredCommands(members: readonly MemberAccess[]): readonly Deferred[] {
+  let end = 0
+  return members.flatMap(({ accesses, commands }) => {
+    const first = end
+    end += commands.length
+    if (commands.length === 0 || !commands.every(isJobCommand)) return []
+    const [tenant] = accesses.flatMap(
+      ({ collection, shardValues }) => (isBucketed(collection.id) && shardValues?.slice(0, 1)) || [],
+    )
+    if (tenant === undefined) return []
+    const bucket = FIRST_BUCKET_SLOT + bucketOf(tenant)
+    return commands.map((command, at) => ({ command, position: first + at, bucket }))
+  })
+}
+
+/**
+ * If a name has just moved from an unsharded table, an earlier attempt may have used the session in its queue's slot. Returns the
+ * outcome of that attempt, or null once no such attempt can apply.
+ */
+export async function fenceDirectAttempts(
+  call: Call,
+  { rows, commands, tag, position }: CommitRequest,
+): Promise<CommitOutcome | null> {
+  const formers = tag === null ? [] : rows.flatMap((row) => formerTargets(call, call.catalog.known, row))
+  if (formers.every(({ collection }) => isBucketed(collection))) return null
+  const fence = {
+    checks: [],
+    shards: [],
+    commands: commands.slice(0, 1),
+    omits: 'keys',
+    tag,
+    position,
+  } as const
+  const outcome = await sendCommit(call.router, fence)
+  return outcome.kind === 'split' ? null : outcome
+}
