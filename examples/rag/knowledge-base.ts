@@ -1,7 +1,7 @@
 /**
  * The documents of all users, and the pipeline that makes them searchable.
  *
- * A document has a row, a key with its original text, and a row and a job for each chunk. One transaction writes all of them,
+ * A document has a row, a row with its original text, and a row and a job for each chunk. One transaction writes all of them,
  * so a crash never leaves a document half replaced or without its jobs.
  */
 import { randomUUID } from 'node:crypto'
@@ -12,12 +12,12 @@ import {
   type Queue,
   type QueueWorker,
   type RowOf,
+  type ShardedCollection,
   type Transaction,
-  type TypedCollection,
 } from 'holdfast'
 import { splitChunks } from './chunks.ts'
 import { highlight, type Span } from './highlight.ts'
-import { CHUNKS, countWords, DOCUMENTS, migrationsOf, originalKey } from './schema.ts'
+import { CHUNKS, countWords, DOCUMENTS, migrationsOf, ORIGINALS } from './schema.ts'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
@@ -33,8 +33,8 @@ const CANDIDATES = 32
 const LEASE_MS = 10_000
 
 export type Document = RowOf<typeof DOCUMENTS>
-/** The final job of a document has no chunk. */
-type Step = { readonly document: string; readonly chunk?: string }
+/** The final job of a document has no chunk. A job that was added before the tables were sharded has no owner. */
+type Step = { readonly owner?: string; readonly document: string; readonly chunk?: string }
 type Passage = {
   readonly name: string
   readonly text: string
@@ -48,8 +48,9 @@ export class InvalidInput extends Error {}
 export class KnowledgeBase {
   readonly jobs: Queue<Step>
   readonly #db: Database
-  readonly #documents: TypedCollection<typeof DOCUMENTS>
-  readonly #chunks: TypedCollection<typeof CHUNKS>
+  readonly #documents: ShardedCollection<typeof DOCUMENTS>
+  readonly #chunks: ShardedCollection<typeof CHUNKS>
+  readonly #originals: ShardedCollection<typeof ORIGINALS>
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
@@ -62,6 +63,7 @@ export class KnowledgeBase {
     this.#db = db
     this.#documents = db.collections.get('rag_documents', DOCUMENTS)
     this.#chunks = db.collections.get('rag_chunks', CHUNKS)
+    this.#originals = db.collections.get('rag_originals', ORIGINALS)
     this.#models = models
   }
 
@@ -73,16 +75,16 @@ export class KnowledgeBase {
     if (rows.length === 0) throw new InvalidInput('The file has no text.')
     if (rows.length > CHUNKS_MAX) throw new InvalidInput(`The file has more than ${CHUNKS_MAX} passages.`)
     const words = countWords(original)
-    const steps = rows.map((row) => ({ document: id, chunk: row.id }))
+    const steps = rows.map((row) => ({ owner, document: id, chunk: row.id }))
     await this.#db.transaction(async (tx) => {
       await this.#delete(tx, owner, name)
       await tx
         .collection(this.#documents)
         .insert([{ id, owner, name, words, status: 'embedding', chunks: rows.length, embedded: 0 }])
       await tx.collection(this.#chunks).insert(rows)
-      await tx.keys.set(originalKey(id), original)
+      await tx.collection(this.#originals).insert([{ owner, id, text: original }])
       // Groups take turns, so one user's large upload does not delay the others.
-      tx.enqueueBatch(this.jobs, steps, { final: { document: id }, group: owner, maxAttempts: 5 })
+      tx.enqueueBatch(this.jobs, steps, { final: { owner, document: id }, group: owner, maxAttempts: 5 })
     })
     return id
   }
@@ -97,10 +99,9 @@ export class KnowledgeBase {
 
   original(owner: string, name: string): Promise<string | null> {
     return this.#db.transaction(async (tx) => {
-      const [document] = await tx
-        .collection(this.#documents)
-        .query({ where: { owner, name }, fields: ['id'] })
-      return document === undefined ? null : tx.keys.get(originalKey(document.id))
+      const keys = await tx.collection(this.#documents).query({ where: { owner, name }, fields: ['id'] })
+      const [original] = await tx.collection(this.#originals).get(keys)
+      return original?.text ?? null
     })
   }
 
@@ -116,7 +117,8 @@ export class KnowledgeBase {
     const passages: Passage[] = []
     for (const { row } of hits)
       passages.push({
-        ...row,
+        name: row.name,
+        text: row.text,
         spans: highlight(row.text, question),
         score: await this.#models.score(question, row.text),
       })
@@ -132,15 +134,18 @@ export class KnowledgeBase {
    * document has been replaced or deleted, its IDs match no row and the job changes nothing.
    */
   async #runStep(job: Job<Step>): Promise<void> {
-    const { document, chunk } = job.data
+    const { document: id, chunk } = job.data
+    const owner = job.data.owner ?? (await this.#documents.query({ where: { id } }))[0]?.owner
+    if (owner === undefined) return
+    const document = { owner, id }
     const commit = this.#db.atomic()
     if (chunk === undefined) {
       const status = job.batch?.completed === job.batch?.total ? 'ready' : 'failed'
       commit.updateRows(this.#documents, [document], { status })
     } else {
-      const [row] = await this.#chunks.get([chunk], { fields: ['text'] })
+      const [row] = await this.#chunks.get([{ owner, id: chunk }], { fields: ['text'] })
       if (row === undefined) return
-      commit.updateRows(this.#chunks, [chunk], { vector: await this.#models.embed(row.text) })
+      commit.updateRows(this.#chunks, [row], { vector: await this.#models.embed(row.text) })
       commit.updateRows(this.#documents, [document], { embedded: increment(1) })
     }
     await commit.complete(job).commit()
@@ -151,6 +156,6 @@ export class KnowledgeBase {
     const [document] = await tx.collection(this.#documents).delete({ where }, { returning: ['id'] })
     if (document === undefined) return
     await tx.collection(this.#chunks).delete({ where })
-    await tx.keys.delete(originalKey(document.id))
+    await tx.collection(this.#originals).delete([document])
   }
 }

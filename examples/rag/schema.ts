@@ -1,27 +1,33 @@
 /** The collections of the application, and the migrations that bring a database of any age to their current schema. */
 import type { Database, Migration } from 'holdfast'
 
-/** A new application needs neither `hashTag` nor braces in its keys. They appear here because existing databases of the example have them. */
+/** Every table is sharded by owner, so one transaction can cover all rows of a user, and users spread over a cluster. */
+const BY_OWNER = { id: 'string', shardBy: 'owner' } as const
+
 const DOCUMENTS_V1 = {
   id: 'string',
-  hashTag: 'rag',
   schema: { owner: 'string', name: 'string', status: 'string', chunks: 'integer', embedded: 'integer' },
   unique: [['owner', 'name']],
 } as const
 /** `words` is optional, because instances of the previous version write rows without it during a rolling deployment. */
-export const DOCUMENTS = { ...DOCUMENTS_V1, schema: { ...DOCUMENTS_V1.schema, words: 'integer?' } } as const
+const DOCUMENTS_V2 = { ...DOCUMENTS_V1, schema: { ...DOCUMENTS_V1.schema, words: 'integer?' } } as const
+export const DOCUMENTS = { ...DOCUMENTS_V2, ...BY_OWNER } as const
 
-export const CHUNKS = {
+const CHUNKS_V1 = {
   id: 'string',
-  hashTag: 'rag',
   dimension: 384,
   optionalVector: true,
   analyzer: 'english',
   schema: { owner: 'string', name: 'string' },
   indexes: [['owner', 'name']],
 } as const
+export const CHUNKS = { ...CHUNKS_V1, ...BY_OWNER } as const
 
-export const originalKey = (document: string): string => `{rag}:original:${document}`
+/** An original has a row of its own, because every job rewrites the row of its document. */
+export const ORIGINALS = { ...BY_OWNER, schema: { owner: 'string', text: 'string' } } as const
+
+/** The key that holds an original until the third migration. */
+const originalKey = (document: string): string => `{rag}:original:${document}`
 export const countWords = (text: string): number => text.match(/[\p{L}\p{N}]\S*/gu)?.length ?? 0
 
 /** To change the schema, append a step. A new database runs every step, so each must keep the options that it has now. */
@@ -32,16 +38,32 @@ export function migrationsOf(db: Database): Migration[] {
       name: 'rag: create documents and chunks',
       async run() {
         await db.collections.create('rag_documents', DOCUMENTS_V1)
-        await db.collections.create('rag_chunks', CHUNKS)
+        await db.collections.create('rag_chunks', CHUNKS_V1)
       },
     },
     {
       name: 'rag: count words',
       async run({ backfill }) {
-        const documents = await db.collections.create('rag_documents', DOCUMENTS)
+        const documents = await db.collections.create('rag_documents', DOCUMENTS_V2)
         await backfill(documents, async ({ id }) => ({
           words: countWords((await db.keys.get(originalKey(id))) ?? ''),
         }))
+      },
+    },
+    {
+      name: 'rag: shard by owner',
+      async run() {
+        const documents = await db.collections.rebuild('rag_documents', DOCUMENTS, undefined, {
+          allowLoss: ['hashTag'],
+        })
+        await db.collections.rebuild('rag_chunks', CHUNKS, undefined, { allowLoss: ['hashTag'] })
+        const originals = await db.collections.create('rag_originals', ORIGINALS)
+        for await (const { owner, id } of documents.scan()) {
+          const text = await db.keys.get(originalKey(id))
+          // An interrupted run of this step may have moved the text.
+          if (text !== null) await originals.upsert([{ owner, id, text }])
+          await db.keys.delete(originalKey(id))
+        }
       },
     },
   ]

@@ -36,7 +36,7 @@ function textOf(serial: number): string {
   return Array.from({ length: 1 + (serial % 5) }, (_, at) => `## Part ${at}\n\nText ${serial}`).join('\n')
 }
 
-test('the key, rows and jobs of every document stay consistent through five leader kills', async (t) => {
+test('the rows and jobs of every document stay consistent through five leader kills', async (t) => {
   const cluster = await startCluster({ nodes: 3 })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
@@ -103,6 +103,7 @@ async function verify(db: Database, texts: Texts): Promise<void> {
       .query({ where: { name }, fields: ['text', 'vector'] })
     const expected = splitChunks(text).map(async (chunk, at) => ({
       id: `${id}#${at}`,
+      owner: OWNER,
       text: chunk,
       vector: [...(await embed(chunk))],
     }))
