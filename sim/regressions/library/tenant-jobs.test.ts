@@ -66,6 +66,12 @@ function intercept(
   )
 }
 
+const beforeReturn = (step: () => Promise<unknown>) => async (run: () => Promise<unknown>) => {
+  const result = await run()
+  await step()
+  return result
+}
+
 const bump = (db: Database) => db.atomic().updateRows('rows', { where: KEY }, { n: increment(1) })
 const counter = async (db: Database) => (await db.collections.get('rows', PLAIN).getBy(KEY))?.n
 const jobsOf = (db: Database, queue = 'q') => waitingJobs(db, queue)
@@ -80,8 +86,11 @@ function claim(db: Database): Promise<Job<unknown>> {
 scenario(
   'a commit whose reply is lost adds its job once, and returns the ID',
   async ({ db, loseNextReply, wait }, t) => {
-    intercept(t, ServiceClient.prototype, 'commit', (run) =>
-      run().finally(() => wait(1_500).then(loseNextReply)),
+    intercept(
+      t,
+      ServiceClient.prototype,
+      'commit',
+      beforeReturn(() => wait(1_500).then(loseNextReply)),
     )
     const result = await bump(db).enqueue('q', 1).commit()
     assert.deepEqual(
@@ -122,7 +131,12 @@ scenario(
     const slow = await connect(undefined, { deadlineMs: 60_000, attemptTimeoutMs: 60_000 })
     await db.queues.get('q').add(1)
     const job = await claim(db)
-    intercept(t, OutboxRelay.prototype, 'check', (run) => run().finally(() => wait(DRAIN_MS)))
+    intercept(
+      t,
+      OutboxRelay.prototype,
+      'check',
+      beforeReturn(() => wait(DRAIN_MS)),
+    )
     const late = slow
       .atomic()
       .upsertRows('rows', [{ ...KEY, id: 2, n: 0 }])
@@ -166,8 +180,11 @@ for (const [verb, from, to] of [
     async ({ db, connect, loseNextReply }, t) => {
       const { collections } = await connect(undefined, { onLog: () => {} })
       await collections.rebuild('rows', from)
-      intercept(t, ServiceClient.prototype, 'commit', (run) =>
-        run().finally(() => collections.rebuild('rows', to).then(loseNextReply)),
+      intercept(
+        t,
+        ServiceClient.prototype,
+        'commit',
+        beforeReturn(() => collections.rebuild('rows', to).then(loseNextReply)),
       )
       for (const data of [1, 2]) {
         const result = await bump(db).enqueue('q', data).commit()

@@ -53,7 +53,7 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       if (typeof key !== 'string') throw invalidArgument('a key must be a string')
       return readRevision(keys, key, requestId)
     },
-    async commit(checks, given, changes, isOrdered, isGroup, sizes = [], assumed = undefined) {
+    async commit(checks, given, changes, isOrdered, isGroup, sizes = [], assumed?) {
       if (!Array.isArray(sizes) || !sizes.every(isMemberSize))
         throw invalidArgument('each member of a group has a number of commands and of row changes')
       if (!Array.isArray(changes)) throw invalidArgument('a commit takes an array of row changes')

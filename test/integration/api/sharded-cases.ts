@@ -226,7 +226,8 @@ export const SHARDED_CASES: Cases = {
       },
       { concurrency: 16, onError: done.reject },
     )
-    await done.promise.finally(() => worker.stop())
+    await done.promise
+    await worker.stop()
     assert.equal(await table.count({ where: { n: 0 } }), TENANTS.length)
   },
 

@@ -99,7 +99,7 @@ export class OutboxRelay {
     if (!isError(reply)) return reply as Result
     const queues = [...new Set(carriedCommands(step).map(({ args }) => showBytes(args[1] ?? '')))]
     throw storageError('groupUnavailable', {
-      message: `the outbox step '${step.kind}' failed for the queues [${queues}]: ${reply.text}`,
+      message: `the outbox step '${step.kind}' failed for the queues [${queues.join(', ')}]: ${reply.text}`,
     })
   }
 }
