@@ -92,7 +92,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     'false',
   ],
   'group-unordered': [
-    scenario('a delayed group cannot undo'),
+    { file: 'src/server/collections/group-order.test.ts', title: 'a delayed write cannot undo' },
     'src/kv/execute-atomic.ts',
     'outer.scope === null',
     'true',

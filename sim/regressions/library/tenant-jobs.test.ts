@@ -287,25 +287,6 @@ scenario('commits keep their order after their table has lost its shard key', as
   assert.equal(await counter(db), 2)
 })
 
-scenario('a delayed group cannot undo a later commit to any of its buckets', async ({ connect, wait }, t) => {
-  const db = await connect(undefined, { deadlineMs: 1_000, attemptTimeoutMs: 1_000 })
-  const put = (tenant: string, n: number) =>
-    db
-      .atomic()
-      .upsertRows('rows', [{ tenant, id: 1, n }])
-      .commit()
-  const first =
-    TENANTS.find((tenant) => bucketOf(tenant) >= 8 && bucketOf(tenant) !== bucketOf(KEY.tenant)) ??
-    assert.fail()
-  intercept(t, ServiceClient.prototype, 'commit', (run) => wait(10_000).then(run))
-  await Promise.all(
-    [first, first, KEY.tenant].map((tenant) => assert.rejects(put(tenant, 1), { code: 'outcomeUnknown' })),
-  )
-  await put(KEY.tenant, 2)
-  await wait(10_000)
-  assert.equal(await counter(db), 2)
-})
-
 scenario(
   'a group applies once if its retry reaches a node that has not seen the upgrade',
   async ({ db, loseNextReply }, t) => {
