@@ -88,17 +88,20 @@ export class OutboxSweeper {
   }
 
   async #sweepLane(lane: Lane): Promise<void> {
-    const { relay } = this.#sources
+    const { clock, relay } = this.#sources
     const [cursor = 0] = (await relay.check(lane.queueSlot, [lane], [])).cursors
     for await (const page of relay.pages(lane, 0, cursor)) {
       const expired = page.filter((delivery) => !this.#isRetained(delivery))
       if (expired.length > 0) await relay.remove(lane, expired)
       if (expired.length < page.length) break
     }
+    const untilMs = clock.monotonicMs() + SWEEP_MS
     for await (const page of relay.pages(lane, cursor, Number.MAX_SAFE_INTEGER)) {
       // The gateway of a recent commit is probably still delivering it.
       if (this.#ageMs((page[0] as Delivery).sequence) < SWEEP_MS) break
       await relay.deliver(lane.queueSlot, page)
+      // A lane that keeps growing would otherwise prevent the next sweep of every bucket.
+      if (clock.monotonicMs() >= untilMs) break
     }
   }
 
