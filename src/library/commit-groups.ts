@@ -3,6 +3,7 @@
 import type { Operations } from '../api/operations/table.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import { AS_GROUP, hasCommitResult, partsOf } from '../api/write-arguments.ts'
+import { hasCrossRouteDependency } from '../kv/outbox/command-dependencies.ts'
 import { GroupRoutes } from './group-routes.ts'
 import type { Transport } from './transport.ts'
 
@@ -64,14 +65,21 @@ export function canJoinGroup([checks, commands, changes]: CommitArguments): bool
   )
 }
 
-/** Divides commits by Raft group. If a table is unknown, they stay together, because two parts might otherwise write one row. */
+/**
+ * Divides commits by Raft group. They stay together if a table is unknown, because two parts might otherwise write one row, and
+ * if the queue commands of two parts depend on their order.
+ */
 export function divideCommits<Item>(
   routes: GroupRoutes,
   items: readonly Item[],
   commitOf: (item: Item) => CommitArguments,
 ): readonly (readonly Item[])[] {
   if (routes.placementOf(namesIn(items.map(commitOf))) === undefined) return [items]
-  return [...Map.groupBy(items, (item) => routes.routeOfChanges(commitOf(item)[2])).values()]
+  const parts = [...Map.groupBy(items, (item) => routes.routeOfChanges(commitOf(item)[2])).values()]
+  const commands = parts.flatMap((part, route) =>
+    part.flatMap((item) => commitOf(item)[1].map((args) => ({ args, route }))),
+  )
+  return hasCrossRouteDependency(commands) ? [items] : parts
 }
 
 function namesIn(members: readonly CommitArguments[]): string[] {

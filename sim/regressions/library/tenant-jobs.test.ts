@@ -5,9 +5,10 @@ import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import { ServiceClient } from '../../../src/api/operations/service-client.ts'
-import type { Job } from '../../../src/api/queue-types.ts'
+import type { Job, JobOptions } from '../../../src/api/queue-types.ts'
 import { bucketOf } from '../../../src/collections/sharding.ts'
 import { OutboxRelay } from '../../../src/server/collections/outbox/outbox-relay.ts'
+import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { GroupRouter } from '../../../src/server/routing/group-router.ts'
 import { oldestMessageSeconds, stopAndCheckOutbox } from '../../checkers/outbox-records.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
@@ -266,6 +267,65 @@ scenario(
       }
     }
     assert.equal((await jobsOf(db, 'other')).length, 4 * TENANTS.length)
+  },
+)
+
+const [NEAR = '', ...NEIGHBOURS] = TENANTS.filter((tenant) => bucketOf(tenant) < 8)
+for (const [place, other] of [
+  ['no tenant', undefined],
+  ['another bucket', NEIGHBOURS.find((tenant) => bucketOf(tenant) !== bucketOf(NEAR)) ?? assert.fail()],
+  ['another Raft group', KEY.tenant],
+] as const)
+  scenario(`dependent queue commands keep the call order with a commit of ${place}`, async ({ connect }) => {
+    const begin = (db: Database, tenant: string | undefined) =>
+      tenant === undefined ? db.atomic() : db.atomic().upsertRows('rows', [{ tenant, id: 1, n: 0 }])
+    // A new handle has no backoff, and learns the placement from its first group.
+    const newHandle = async (): Promise<Database> => {
+      const db = await connect()
+      await Promise.all([NEAR, NEAR, KEY.tenant].map((tenant) => begin(db, tenant).commit()))
+      return db
+    }
+    const burst = async (queue: string, options: JobOptions, tenants: readonly (string | undefined)[]) => {
+      const db = await newHandle()
+      const results = await Promise.all(
+        tenants.map((tenant, n) => begin(db, tenant).enqueue(queue, n, options).commit()),
+      )
+      return { data: await dataOf(db, queue), ids: results.map((one) => one.ok && one.replies[0]) }
+    }
+    assert.deepEqual((await burst('a', { dedupeKey: 'k' }, [other, NEAR, other])).data, [2])
+    const { ids } = await burst('b', { orderKey: 'k' }, [NEAR, other, NEAR])
+    assert.deepEqual(ids, ids.toSorted())
+    const db = await newHandle()
+    const commits = [
+      begin(db, NEAR).enqueue('c', 0),
+      begin(db, other).enqueue('c', 1),
+      db.atomic().delete('c'),
+    ]
+    await Promise.all(commits.map((one) => one.commit()))
+    assert.deepEqual(await dataOf(db, 'c'), [])
+  })
+
+scenario(
+  'a busy lane is swept while the logical time is ahead of the clock',
+  async ({ db, cluster, wait }, t) => {
+    const { askOutbox } = ShardRouter.prototype
+    t.mock.method(
+      ShardRouter.prototype,
+      'askOutbox',
+      async function (this: ShardRouter, ...args: Parameters<typeof askOutbox>) {
+        if (args[0].step.kind === 'list') await wait(400)
+        return askOutbox.apply(this, args)
+      },
+    )
+    const removals = t.mock.method(OutboxRelay.prototype, 'remove').mock
+    await bump(db).commit()
+    cluster.nodes[0]?.clock?.jump(-60_000)
+    for (let n = 0; n < 40; n++) {
+      if (n === 20) removals.resetCalls()
+      await bump(db).enqueue('q', n).commit()
+      await wait(250)
+    }
+    assert.notEqual(removals.callCount(), 0)
   },
 )
 

@@ -28,7 +28,7 @@ import {
   deliverJobs,
   outboxPartOf,
 } from '../outbox/commit-jobs.ts'
-import { deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
+import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
 import type { Call } from '../service/call.ts'
 import { guardedStep } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
@@ -259,11 +259,12 @@ class Committer {
     const [call, request] = [this.#call, this.#request]
     const members = shardedMembers(request, resolved)
     const assumed = request.mode.kind === 'commitGroup' ? request.mode.assumed : undefined
-    const mustSplit =
-      !obeysShardRule(call, request, members) ||
-      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved)))
     // These decide the slot of the session, so they must not depend on the cluster version that this node has seen.
     const deferred = deferredCommands(members)
+    const mustSplit =
+      !obeysShardRule(call, request, members) ||
+      breaksCallOrder(request, deferred) ||
+      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved)))
     const jobs =
       deferred.length === 0 || mustSplit
         ? []

@@ -2,6 +2,7 @@
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
 import { bucketOf } from '../../../collections/sharding.ts'
+import { hasCrossRouteDependency } from '../../../kv/outbox/command-dependencies.ts'
 import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
 import { type CommitOutcome, sendCommit } from '../commit-router.ts'
 import type { CommitRequest, MemberAccess } from '../commits/commit-request.ts'
@@ -23,6 +24,13 @@ export function deferredCommands(members: readonly MemberAccess[]): readonly Def
     const bucket = FIRST_BUCKET_SLOT + bucketOf(tenant)
     return commands.map((command, at) => ({ command, position: first + at, bucket }))
   })
+}
+
+/** A group runs its direct commands first, and then the messages of one bucket after another. Transactions have no call order. */
+export function breaksCallOrder({ commands, mode }: CommitRequest, deferred: readonly Deferred[]): boolean {
+  if (mode.kind !== 'commitGroup' || deferred.length === 0) return false
+  const buckets = new Map(deferred.map(({ position, bucket }) => [position, bucket]))
+  return hasCrossRouteDependency(commands.map(({ args }, at) => ({ args, route: buckets.get(at) ?? 0 })))
 }
 
 /**
