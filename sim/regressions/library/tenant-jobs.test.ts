@@ -294,7 +294,10 @@ for (const [place, other] of [
     }
     assert.deepEqual((await burst('a', { dedupeKey: 'k' }, [other, NEAR, other])).data, [2])
     const { ids } = await burst('b', { orderKey: 'k' }, [NEAR, other, NEAR])
-    assert.deepEqual(ids, ids.toSorted())
+    assert.deepEqual(
+      ids,
+      ids.toSorted((left, right) => (String(left) < String(right) ? -1 : 1)),
+    )
     const db = await newHandle()
     const commits = [
       begin(db, NEAR).enqueue('c', 0),
@@ -308,6 +311,7 @@ for (const [place, other] of [
 scenario(
   'a busy lane is swept while the logical time is ahead of the clock',
   async ({ db, cluster, wait }, t) => {
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the router
     const { askOutbox } = ShardRouter.prototype
     t.mock.method(
       ShardRouter.prototype,

@@ -93,7 +93,7 @@ test('deduplication sessions move with their slots, even if the slots hold no ke
   await scenario.settle('the node stops', target.running?.stop() ?? assert.fail())
   const engine = await target.engines.open('group-2')
   const records = await engine.range({ from: 'M', to: 'N', limit: 1_000 })
-  const [session] = companionRangesOfSlots(SLOT, SLOT, 1)
+  const [_outbox, session] = companionRangesOfSlots(SLOT, SLOT, 1)
   assert.ok(records.some(({ key }) => key.includes(session?.from ?? assert.fail())))
 })
 
