@@ -41,5 +41,5 @@ function testExists(citation: string, files: readonly SourceFile[]): boolean {
 }
 
 function testFileExists(citation: string, files: readonly SourceFile[]): boolean {
-  return citation.includes('.test.') && files.some(({ path }) => citation === `\`${path}\``)
+  return /\.(test|spec)\./.test(citation) && files.some(({ path }) => citation === `\`${path}\``)
 }

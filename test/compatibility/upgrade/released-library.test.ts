@@ -2,9 +2,21 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as current from '../../../src/index.ts'
-import { importFromRelease, RELEASE_0_4, releasesSince } from '../../../tools/previous-release.ts'
+import {
+  importFromRelease,
+  RELEASE_0_4,
+  RELEASE_0_7,
+  releasesSince,
+} from '../../../tools/previous-release.ts'
+import { SHARDED_CASES } from '../../integration/api/sharded-cases.ts'
 import type * as Suite from '../../integration/api/suite.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
+
+/** Release 0.7.0 expects a tenant's transaction to refuse a job. The current case has all its other assertions. */
+const TENANT_CASE = 'a transaction covers one value in several sharded tables, and nothing else'
+const released = (await importFromRelease(RELEASE_0_7, 'test/integration/api/sharded-cases.ts')) as {
+  SHARDED_CASES: typeof SHARDED_CASES
+}
 
 for (const earlier of releasesSince(RELEASE_0_4)) {
   const previous = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
@@ -18,6 +30,8 @@ for (const earlier of releasesSince(RELEASE_0_4)) {
       const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
       await node.start(release)
       await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
+      if (release === 'current')
+        t.mock.method(released.SHARDED_CASES, TENANT_CASE, SHARDED_CASES[TENANT_CASE] ?? assert.fail())
       await runSuite(t, () => library.connect(`holdfast://127.0.0.1:${node.ports.redis}`))
     })
   }
