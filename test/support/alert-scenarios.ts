@@ -223,6 +223,14 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     nearlyGood: 600,
   },
   {
+    alert: 'HoldfastOutboxStalled',
+    metric: 'holdfast_outbox_oldest_message_seconds',
+    labels: {},
+    good: 11,
+    bad: 90,
+    nearlyGood: 45,
+  },
+  {
     alert: 'HoldfastEventLoopDelay',
     metric: 'holdfast_event_loop_delay_seconds',
     labels: { quantile: '0.99' },
