@@ -19,10 +19,15 @@ import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp } from '../test/faults/nemesis/resp-connection.ts'
 import { archiveStatusOf, untilArchived } from '../test/support/until-archived.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { type ArchiveRestore, type ArchiveRound, type ArchiveRun, renderArchive } from './archive-report.ts'
 import type { LoadClient } from './load/load-client.ts'
-import { fill, taskFor, withLoad, withNode } from './own-node.ts'
+import {
+  type ArchiveRestore,
+  type ArchiveRound,
+  type ArchiveRun,
+  renderArchive,
+} from './reports/archive-report.ts'
 import { RESULTS, type RunRecord, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
+import { fill, taskFor, withLoad, withNode } from './stores/own-node.ts'
 
 const ROUNDS = 7
 const SECONDS = 2

@@ -12,9 +12,9 @@ import { parseArgs } from 'node:util'
 import { connect, type Database, open } from '../src/index.ts'
 import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { type AtomicRound, type AtomicRun, renderAtomic } from './atomic-report.ts'
+import { type AtomicRound, type AtomicRun, renderAtomic } from './reports/atomic-report.ts'
+import { summarize } from './reports/rounds.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { summarize } from './rounds.ts'
 
 const CALLS = 200
 const DIMENSION = 384

@@ -17,9 +17,9 @@ import { succeeded } from '../test/integration/milvus-client.ts'
 import { denied } from '../test/integration/rbac-node.ts'
 import { numberOption } from '../tools/number-option.ts'
 import type { LoadFigures } from './load/load-task.ts'
-import { fill, printRows, type Row, taskFor, withLoad, withNode } from './own-node.ts'
-import { cpuMicroseconds } from './process-usage.ts'
-import { summarize } from './rounds.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
+import { summarize } from './reports/rounds.ts'
+import { fill, printRows, type Row, taskFor, withLoad, withNode } from './stores/own-node.ts'
 
 type Figures = Pick<LoadFigures, 'requestsPerSecond' | 'cpuUsPerRequest'>
 type Load = () => Promise<Figures>

@@ -11,7 +11,7 @@ import { connect } from '../src/index.ts'
 import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { temporaryDirectory } from './application/servers.ts'
-import { printRows } from './own-node.ts'
+import { printRows } from './stores/own-node.ts'
 
 const KEYS = 10_000
 const VALUE = 'v'.repeat(100)

@@ -19,8 +19,8 @@ import type { BackupStatus, FinishedBackup } from '../src/server/backup/backup-s
 import { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp, type TestConnection } from '../test/faults/nemesis/resp-connection.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { describeReading, probeEnvironment, readProbe, resetProbe } from './loop-reading.ts'
-import { printRows, type Row, withNode } from './own-node.ts'
+import { describeReading, probeEnvironment, readProbe, resetProbe } from './probes/loop-reading.ts'
+import { printRows, type Row, withNode } from './stores/own-node.ts'
 
 const MAIN = fileURLToPath(new URL('../src/cli/main.js', import.meta.url))
 const BATCH_KEYS = 1_000

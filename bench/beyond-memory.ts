@@ -14,8 +14,8 @@ import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp, type TestConnection } from '../test/faults/nemesis/resp-connection.ts'
 import { CAN_LIMIT_MEMORY, createMemoryCgroup } from '../test/support/memory-cgroup.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { printRows, type Row, withNode } from './own-node.ts'
-import { peakMib } from './process-usage.ts'
+import { peakMib } from './probes/process-usage.ts'
+import { printRows, type Row, withNode } from './stores/own-node.ts'
 
 const GIB = 2 ** 30
 const MIB = 2 ** 20

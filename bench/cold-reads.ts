@@ -11,7 +11,7 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { fill, printRows, type Row, taskFor, withLoad, withNode } from './own-node.ts'
+import { fill, printRows, type Row, taskFor, withLoad, withNode } from './stores/own-node.ts'
 
 const PIPELINE = 16
 /** JIT warm-up of the new process. */

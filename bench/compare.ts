@@ -18,10 +18,16 @@ import { PROJECT_ROOT } from '../tools/source-files.ts'
 import { choose } from './choose.ts'
 import { LoadClient } from './load/load-client.ts'
 import type { LoadFigures, LoadTask } from './load/load-task.ts'
-import { short, spread, table } from './markdown.ts'
-import { fill, taskFor } from './own-node.ts'
-import { summarize } from './rounds.ts'
-import { countCalls, probeEnvironment, renderTally, sampleThreads, totalOf } from './thread-profiles.ts'
+import {
+  countCalls,
+  probeEnvironment,
+  renderTally,
+  sampleThreads,
+  totalOf,
+} from './probes/thread-profiles.ts'
+import { short, spread, table } from './reports/markdown.ts'
+import { summarize } from './reports/rounds.ts'
+import { fill, taskFor } from './stores/own-node.ts'
 
 type Measurement = {
   readonly build: string

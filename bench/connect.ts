@@ -9,17 +9,17 @@ import { ConsistencyLevelEnum } from '@zilliz/milvus2-sdk-node'
 import { connect } from '../src/index.ts'
 import { withClients } from '../test/compatibility/fixtures/clients.ts'
 import { numberOption } from '../tools/number-option.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
 import {
   type CallFigures,
   type ConnectRound,
   type ConnectRun,
   connectTargets,
   renderConnect,
-} from './connect-report.ts'
-import { withNode } from './own-node.ts'
-import { cpuMicroseconds } from './process-usage.ts'
+} from './reports/connect-report.ts'
+import { targetTable } from './reports/targets.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { targetTable } from './targets.ts'
+import { withNode } from './stores/own-node.ts'
 
 /** `number` differs for each call. */
 type Call = (number: number) => Promise<unknown>

@@ -14,9 +14,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs, promisify } from 'node:util'
 import { distribution } from '../test/faults/nemesis/gap-meter.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { describeReading, probeEnvironment, readProbe, resetProbe } from './loop-reading.ts'
-import { printRows, type Row, withNode } from './own-node.ts'
-import { residentMib } from './process-usage.ts'
+import { describeReading, probeEnvironment, readProbe, resetProbe } from './probes/loop-reading.ts'
+import { residentMib } from './probes/process-usage.ts'
+import { printRows, type Row, withNode } from './stores/own-node.ts'
 
 const IDLE_MS = 5_000
 const BENCHMARK_TESTS = ['set', 'get', 'incr', 'mset', 'hset'] as const

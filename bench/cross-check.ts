@@ -7,9 +7,9 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { randomText } from '../src/cli/bench/requests.ts'
-import { cpuMicroseconds } from './process-usage.ts'
-import type { Cell, Rounds } from './rounds.ts'
-import type { Subject } from './subjects.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
+import type { Cell, Rounds } from './reports/rounds.ts'
+import type { Subject } from './stores/subjects.ts'
 
 export type CrossCheck = {
   readonly cell: Cell

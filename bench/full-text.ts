@@ -24,9 +24,9 @@ import { readWordnet } from '../test/compatibility/retrieval/wordnet.ts'
 import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { milvusAddress, succeeded } from '../test/integration/milvus-client.ts'
 import { makeColumn, makeField } from '../test/support/collections/arbitrary-rows.ts'
-import { printRows, type Row, withNode } from './own-node.ts'
-import { cpuMicroseconds } from './process-usage.ts'
-import { summarize } from './rounds.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
+import { summarize } from './reports/rounds.ts'
+import { printRows, type Row, withNode } from './stores/own-node.ts'
 
 /** Resolves to the number of hits. */
 type Search = (query: string) => number | Promise<number>

@@ -14,12 +14,12 @@ import type { RunningRedis } from '../test/compatibility/differential/redis-serv
 import { connectRespClient } from '../test/compatibility/differential/resp-client.ts'
 import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { type GeoRound, type GeoRun, geoTargets, renderGeo } from './geo-report.ts'
 import { LoadClient } from './load/load-client.ts'
+import { type GeoRound, type GeoRun, geoTargets, renderGeo } from './reports/geo-report.ts'
+import { targetTable } from './reports/targets.ts'
+import type { Sample } from './reports/types-report.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { startKvrocks } from './subjects.ts'
-import { targetTable } from './targets.ts'
-import type { Sample } from './types-report.ts'
+import { startKvrocks } from './stores/subjects.ts'
 
 const POINTS = 1_000_000
 const POINTS_PER_KM2 = 100

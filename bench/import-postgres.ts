@@ -16,8 +16,8 @@ import {
   postgresServer,
   temporaryDirectory,
 } from './application/servers.ts'
-import { printRows, type Row } from './own-node.ts'
-import { summarize } from './rounds.ts'
+import { summarize } from './reports/rounds.ts'
+import { printRows, type Row } from './stores/own-node.ts'
 
 type Figures = Record<'seconds' | 'sourceCpu' | 'targetCpu', number>
 

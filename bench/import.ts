@@ -23,8 +23,8 @@ import { encodeSchema } from '../src/milvus/schema-codec.ts'
 import { milvusAddress } from '../test/integration/milvus-client.ts'
 import { makeField } from '../test/support/collections/arbitrary-rows.ts'
 import { vectorOf, writeParquetRows } from '../test/support/import/parquet-rows.ts'
-import { printRows, type Row, withNode } from './own-node.ts'
-import { summarize } from './rounds.ts'
+import { summarize } from './reports/rounds.ts'
+import { printRows, type Row, withNode } from './stores/own-node.ts'
 
 type Fill = (connection: MilvusConnection, dataDir: string) => Promise<void>
 

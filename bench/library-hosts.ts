@@ -11,8 +11,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import type * as Library from '../src/index.ts'
-import { printRows, type Row } from './own-node.ts'
-import { summarize } from './rounds.ts'
+import { summarize } from './reports/rounds.ts'
+import { printRows, type Row } from './stores/own-node.ts'
 
 const ENTRY = new URL('../dist/index.js', import.meta.url).href
 const OWNER = `

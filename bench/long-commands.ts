@@ -15,9 +15,9 @@ import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { numberOption } from '../tools/number-option.ts'
 import type { LoadClient } from './load/load-client.ts'
 import { type Answered, fillHash, longReads, longWrites, send } from './long-work.ts'
-import { describeReading, probeEnvironment, readProbe, resetProbe } from './loop-reading.ts'
 import { expireAtOnce } from './mass-expiry.ts'
-import { fill, printRows, type Row, taskFor, withLoads, withNode } from './own-node.ts'
+import { describeReading, probeEnvironment, readProbe, resetProbe } from './probes/loop-reading.ts'
+import { fill, printRows, type Row, taskFor, withLoads, withNode } from './stores/own-node.ts'
 
 const TARGET = '≤ 20 ms CPU'
 const MIXED_MS = 5_000

@@ -5,7 +5,7 @@ import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
 import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp } from '../test/faults/nemesis/resp-connection.ts'
 import type { LoadClient } from './load/load-client.ts'
-import { fill } from './own-node.ts'
+import { fill } from './stores/own-node.ts'
 
 /** All keys must be written before they expire, even if the host slows down, so allow this multiple of the measured time. */
 const LEAD_TIME_FACTOR = 5

@@ -14,8 +14,8 @@ import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp } from '../test/faults/nemesis/resp-connection.ts'
 import { numberOption } from '../tools/number-option.ts'
 import type { LoadClient } from './load/load-client.ts'
-import { fill, printRows, type Row, taskFor, withLoad, withNode } from './own-node.ts'
-import { residentMib } from './process-usage.ts'
+import { residentMib } from './probes/process-usage.ts'
+import { fill, printRows, type Row, taskFor, withLoad, withNode } from './stores/own-node.ts'
 
 const IDLE_MS = 5_000
 const WRITING_MS = 2_000

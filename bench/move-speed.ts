@@ -6,8 +6,8 @@
 import { parseArgs } from 'node:util'
 import { askNode } from '../src/cli/ask-node.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { fill, printRows, withLoad, withNode } from './own-node.ts'
-import { cpuMicroseconds, residentMib } from './process-usage.ts'
+import { cpuMicroseconds, residentMib } from './probes/process-usage.ts'
+import { fill, printRows, withLoad, withNode } from './stores/own-node.ts'
 
 const MB = 1_000_000
 const POLL_MS = 20

@@ -15,7 +15,7 @@ import { parseArgs, promisify } from 'node:util'
 import { renderColumns } from '../src/cli/columns.ts'
 import { checkoutOf, LATEST_RELEASE } from '../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../tools/source-files.ts'
-import { summarize } from './rounds.ts'
+import { summarize } from './reports/rounds.ts'
 
 type Figure =
   | 'openMs'

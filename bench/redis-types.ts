@@ -15,14 +15,12 @@ import { isError } from '../test/compatibility/differential/resp-reply.ts'
 import { startPeer } from '../test/compatibility/redis-libraries/peer-servers.ts'
 import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { measureDisk } from './disk-rate.ts'
 import { runJobs, useExactTrimming } from './load/bullmq-load.ts'
 import { LoadClient } from './load/load-client.ts'
 import { CONNECTION, type LoadTask } from './load/load-task.ts'
-import { cpuMicroseconds } from './process-usage.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { startKvrocks } from './subjects.ts'
-import { targetTable } from './targets.ts'
+import { measureDisk } from './probes/disk-rate.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
+import { targetTable } from './reports/targets.ts'
 import {
   JOBS,
   loadName,
@@ -31,7 +29,9 @@ import {
   type StoreName,
   type TypesRun,
   typeTargets,
-} from './types-report.ts'
+} from './reports/types-report.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
+import { startKvrocks } from './stores/subjects.ts'
 
 const CLIENTS = 50
 const STRING_KEYS = 100_000

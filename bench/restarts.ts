@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { createSimRandom } from '../sim/world/random.ts'
 import type * as Library from '../src/index.ts'
-import { printRows, type Row } from './own-node.ts'
+import { printRows, type Row } from './stores/own-node.ts'
 import { randomText, TEXT_QUERY } from './zipf-texts.ts'
 
 const BATCH_ROWS = 1_000

@@ -14,8 +14,8 @@ import { type Collection, connect, increment, type Row, type RowKey } from '../s
 import { MAIN } from '../test/support/cli-main.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { temporaryDirectory } from './application/servers.ts'
-import { cpuMicroseconds } from './process-usage.ts'
-import { summarize } from './rounds.ts'
+import { cpuMicroseconds } from './probes/process-usage.ts'
+import { summarize } from './reports/rounds.ts'
 import { BenchNode } from './vectors/bench-node.ts'
 
 /** `orders` takes the writes, so that the searches of `documents` include no indexing. */

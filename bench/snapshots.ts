@@ -17,7 +17,7 @@ import { withClients } from '../test/compatibility/fixtures/clients.ts'
 import { succeeded } from '../test/integration/milvus-client.ts'
 import { createBulkCollection, encodeInserts, sendInserts } from '../test/support/collections/bulk-rows.ts'
 import { numberOption } from '../tools/number-option.ts'
-import { cpuMicroseconds, peakMib, residentMib } from './process-usage.ts'
+import { cpuMicroseconds, peakMib, residentMib } from './probes/process-usage.ts'
 import { BenchNode } from './vectors/bench-node.ts'
 
 const POLL_MS = 20

@@ -18,9 +18,9 @@ import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
 import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { numberOption } from '../tools/number-option.ts'
 import type { LoadClient } from './load/load-client.ts'
-import type { MemoryReading } from './memory-probe.ts'
-import { fill, printRows, type Row, taskFor, withLoads, withNode } from './own-node.ts'
-import { fitLine } from './slope.ts'
+import type { MemoryReading } from './probes/memory-probe.ts'
+import { fitLine } from './reports/slope.ts'
+import { fill, printRows, type Row, taskFor, withLoads, withNode } from './stores/own-node.ts'
 
 const BYTES_PER_MIB = 1_048_576
 const MS_PER_MINUTE = 60_000
@@ -127,7 +127,7 @@ function checkGrowth(found: readonly Window[]): readonly Row[] {
 const directory = await mkdtemp(join(tmpdir(), 'holdfast-probe-'))
 const file = join(directory, 'reading')
 const environment = {
-  NODE_OPTIONS: `--import ${new URL('memory-probe.ts', import.meta.url).href}`,
+  NODE_OPTIONS: `--import ${new URL('probes/memory-probe.ts', import.meta.url).href}`,
   MEMORY_PROBE_FILE: file,
 }
 try {

@@ -11,8 +11,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import type * as Library from '../src/index.ts'
-import { printRows, type Row } from './own-node.ts'
-import { summarize } from './rounds.ts'
+import { summarize } from './reports/rounds.ts'
+import { printRows, type Row } from './stores/own-node.ts'
 import { randomText, TEXT_QUERY } from './zipf-texts.ts'
 
 const BATCH_ROWS = 500

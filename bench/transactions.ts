@@ -11,10 +11,10 @@ import { connect, increment } from '../src/index.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { ConnectionPool } from './application/connection-pool.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from './application/servers.ts'
-import { ratioSpread } from './markdown.ts'
+import { ratioSpread } from './reports/markdown.ts'
+import { summarize } from './reports/rounds.ts'
 import { holdfastStore } from './request/holdfast-store.ts'
 import { loadChat } from './request/workload.ts'
-import { summarize } from './rounds.ts'
 
 type Client = {
   connect(): Promise<void>

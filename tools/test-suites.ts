@@ -50,7 +50,7 @@ const SWEEPS = [
   'src/cli/import/files/csv-layouts.test.ts',
   'src/cli/import/files/scripts.test.ts',
   'src/env-node/engine/rocksdb-corruption.test.ts',
-  'src/kv/parts.test.ts',
+  'src/kv/transactions/parts.test.ts',
   'src/storage/archive/archive.test.ts',
   'src/kv/types/aggregate/aggregates.test.ts',
   'src/kv/types/aggregate/stored-bytes.test.ts',
@@ -92,8 +92,8 @@ const SLOW_UNIT_TESTS = [
   'src/env-node/watchdog.test.ts',
   'src/kv/bounded-reads.test.ts',
   'src/raft/raft-random.test.ts',
-  'src/redis/resp-parser.test.ts',
-  'src/replica/applier.test.ts',
+  'src/redis/resp/resp-parser.test.ts',
+  'src/replica/apply/applier.test.ts',
   'src/replica/catching-up.test.ts',
   'src/replica/recovery/recovery.test.ts',
   'src/replica/recovery/scrub-log.test.ts',
@@ -102,8 +102,8 @@ const SLOW_UNIT_TESTS = [
   'src/server/control/growing.test.ts',
   'src/server/moves/moving-slots.test.ts',
   'src/server/collections/compaction/compaction-scheduler.test.ts',
-  'src/server/collections/view/scalar-indexes.test.ts',
-  'src/server/collections/view/segment-indexes.test.ts',
+  'src/server/collections/view-host/scalar-indexes.test.ts',
+  'src/server/collections/view-host/vector-indexes/segment-indexes.test.ts',
   'src/storage/backup/create-backup.test.ts',
   'src/storage/log/log-crash.test.ts',
   'src/storage/log/log-scrub.test.ts',
@@ -113,13 +113,16 @@ const SLOW_UNIT_TESTS = [
 ]
 
 /** The embedded library, and a node process with a Redis client. */
-const SMOKE_TESTS = ['test/integration/half-closed-client.test.ts', 'test/integration/library.test.ts']
+const SMOKE_TESTS = [
+  'test/integration/protocols/half-closed-client.test.ts',
+  'test/integration/library/library.test.ts',
+]
 
 /** Long tests that run only before a release: those of operator tools, of peripheral protocol features, and the widest sweeps. */
 const RELEASE_TESTS = [
-  /^test\/integration\/(cli-|users-|client-|milvus-(examples|rbac|rest|snapshots|tools))/,
-  /^test\/integration\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
-  /^test\/integration\/(inherited-snapshots|large-commands|limits|limits-under-load|migration-replay|open-files|overload|point-in-time)\./,
+  /^test\/integration\/\w+\/(cli-|users-|client-|milvus-(examples|rbac|rest|snapshots|tools))/,
+  /^test\/integration\/\w+\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
+  /^test\/integration\/\w+\/(inherited-snapshots|large-commands|limits|limits-under-load|migration-replay|open-files|overload|point-in-time)\./,
   /^sim\/(snapshots\/|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
 ]
 
@@ -132,7 +135,7 @@ export function isCore(name: string): boolean {
 export function findTestSuites(run: 'quick' | 'long'): TestSuites {
   const patterns = [
     '{src,sim,tools,bench}/**/*.test.ts',
-    'test/integration/*.test.ts',
+    'test/integration/{backups,cli,cluster,library,limits,manual,protocols,search,security,storage,tables}/*.test.ts',
     'test/faults/fuzz/*.test.ts',
   ]
   const all = globSync(patterns, { cwd: PROJECT_ROOT }).sort()

@@ -46,7 +46,7 @@ jobs:
       - run: >-
           node --test --test-concurrency=1
           test/faults/platforms/platform.test.ts
-          src/env-node/busy-files.test.ts
+          src/env-node/files/busy-files.test.ts
           src/env-node/engine/rocksdb-engine.test.ts
           src/env-node/vector-index/usearch-index.test.ts
           src/env-node/object-store/directory-store.test.ts

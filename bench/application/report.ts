@@ -1,8 +1,8 @@
 /** The results of the application benchmark as tables and as targets. */
-import { short, table } from '../markdown.ts'
+import { short, table } from '../reports/markdown.ts'
+import { summarize } from '../reports/rounds.ts'
+import type { Target } from '../reports/targets.ts'
 import type { RunRecord } from '../results.ts'
-import { summarize } from '../rounds.ts'
-import type { Target } from '../targets.ts'
 import { ROW_CALLS } from './workload.ts'
 
 export type StoreName = 'holdfast' | 'postgres'

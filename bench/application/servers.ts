@@ -5,7 +5,12 @@ import { cpus, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
-import { cpuMicroseconds, processTreeCpuMicroseconds, processTreeMib, residentMib } from '../process-usage.ts'
+import {
+  cpuMicroseconds,
+  processTreeCpuMicroseconds,
+  processTreeMib,
+  residentMib,
+} from '../probes/process-usage.ts'
 import { BenchNode } from '../vectors/bench-node.ts'
 import { startPostgres } from '../vectors/servers.ts'
 

@@ -10,7 +10,7 @@ import { DrillCluster, type DrillNode, LOOPBACK } from '../../src/cli/drill/dril
 import { KeyHost } from '../../src/cli/drill/key-host.ts'
 import { VectorHost } from '../../src/cli/drill/vector-host.ts'
 import { connectGrpc } from '../../src/cli/grpc-client.ts'
-import { startEtcd } from '../etcd-server.ts'
+import { startEtcd } from '../stores/etcd-server.ts'
 
 export type Operations = { readonly write: () => Promise<unknown>; readonly read: () => Promise<unknown> }
 export type Leader = { kill(): void; restart(): Promise<void> }

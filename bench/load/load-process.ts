@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { keysInTurn, type Requests, randomKeys } from '../../src/cli/bench/requests.ts'
 import { createRespRequests, LOAD_TESTS, type RequestWords } from '../../src/cli/bench/resp-requests.ts'
 import { startLoad } from '../../src/cli/bench/run-load.ts'
-import { cpuMicroseconds, residentMib } from '../process-usage.ts'
+import { cpuMicroseconds, residentMib } from '../probes/process-usage.ts'
 import { createEtcdRequests } from './etcd-requests.ts'
 import { CONNECTION, type LoadAnswer, type LoadFigures, type LoadTask } from './load-task.ts'
 

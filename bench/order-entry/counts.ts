@@ -1,6 +1,7 @@
 /** JavaScript function calls per transaction by thread, from V8's precise coverage. It needs no knowledge of the measured checkout. */
-import { short, table } from '../markdown.ts'
-import { countCalls, probeEnvironment, renderTally, type Tally, totalOf } from '../thread-profiles.ts'
+
+import { countCalls, probeEnvironment, renderTally, type Tally, totalOf } from '../probes/thread-profiles.ts'
+import { short, table } from '../reports/markdown.ts'
 
 /** The client is this process. `work` returns its number of transactions, and `top` is the number of functions to list. */
 export async function renderCounts(
@@ -10,7 +11,7 @@ export async function renderCounts(
   work: () => Promise<number>,
 ): Promise<string> {
   process.env['BENCH_PROBES'] = probeEnvironment()['BENCH_PROBES']
-  await import('../thread-probe.ts')
+  await import('../probes/thread-probe.ts')
   let transactions = 0
   const counted = await countCalls([process.pid, nodePid], async () => {
     transactions = await work()

@@ -6,7 +6,7 @@ import { isIncrement } from '../../src/api/increment.ts'
 import type * as Library from '../../src/connect.ts'
 import { ConnectionPool } from '../application/connection-pool.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from '../application/servers.ts'
-import { probeEnvironment } from '../thread-profiles.ts'
+import { probeEnvironment } from '../probes/thread-profiles.ts'
 import { INDEXES, SCHEMAS, TABLE_NAMES, type TableName } from './tables.ts'
 import type { Body, Selection, Table, Tables } from './workload.ts'
 

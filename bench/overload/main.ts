@@ -10,7 +10,7 @@ import { Worker } from 'node:worker_threads'
 import { renderColumns } from '../../src/cli/columns.ts'
 import type { Endpoint } from '../../test/faults/nemesis/node-process.ts'
 import { DATA_GROUP, type RealCluster, startCluster } from '../../test/faults/nemesis/real-cluster.ts'
-import { cpuMicroseconds, peakMib } from '../process-usage.ts'
+import { cpuMicroseconds, peakMib } from '../probes/process-usage.ts'
 import type { BystanderResult } from './bystander-worker.ts'
 import { CASES, type OverloadCase } from './cases.ts'
 

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connect } from '../../src/index.ts'
 import { holdfastServer } from '../application/servers.ts'
-import { type Target, targetTable } from '../targets.ts'
+import { type Target, targetTable } from '../reports/targets.ts'
 
 const RATE = { max: 50, perMs: 250 }
 const WINDOWS = 12

@@ -9,9 +9,9 @@ import { connect, type Queue } from '../../src/index.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
 import { choose } from '../choose.ts'
+import { summarize } from '../reports/rounds.ts'
+import { targetTable } from '../reports/targets.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
-import { summarize } from '../rounds.ts'
-import { targetTable } from '../targets.ts'
 import {
   bullMq,
   CONCURRENCY,

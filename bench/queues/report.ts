@@ -1,8 +1,8 @@
 /** The results of the queue benchmark as tables and as targets. */
-import { DASH, ratioSpread, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
+import { type Summary, summarize } from '../reports/rounds.ts'
+import type { Target } from '../reports/targets.ts'
 import type { RunRecord } from '../results.ts'
-import { type Summary, summarize } from '../rounds.ts'
-import type { Target } from '../targets.ts'
 
 export const TITLES = {
   exactlyOnce: 'Holdfast, exactly once',

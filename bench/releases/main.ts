@@ -13,8 +13,8 @@ import { parseArgs } from 'node:util'
 import { createMemoryCgroup } from '../../test/support/memory-cgroup.ts'
 import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { DASH, short, table } from '../markdown.ts'
-import { summarize } from '../rounds.ts'
+import { DASH, short, table } from '../reports/markdown.ts'
+import { summarize } from '../reports/rounds.ts'
 import type { CallFigures } from './calls.ts'
 
 const { values: flags } = parseArgs({

@@ -10,10 +10,10 @@ import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { untilIdle } from '../application/servers.ts'
 import { choose } from '../choose.ts'
+import { countCalls, renderTally, sampleThreads, totalOf } from '../probes/thread-profiles.ts'
+import { warmUpInTurns } from '../reports/round-ratios.ts'
+import { targetTable } from '../reports/targets.ts'
 import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
-import { warmUpInTurns } from '../round-ratios.ts'
-import { targetTable } from '../targets.ts'
-import { countCalls, renderTally, sampleThreads, totalOf } from '../thread-profiles.ts'
 import {
   type Cell,
   type Cells,

@@ -1,9 +1,9 @@
 /** The results of the request benchmark as tables and as targets. */
-import { DASH, ratioSpread, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
+import { ratioByRound } from '../reports/round-ratios.ts'
+import { type Summary, summarize } from '../reports/rounds.ts'
+import type { Target } from '../reports/targets.ts'
 import type { RunRecord } from '../results.ts'
-import { ratioByRound } from '../round-ratios.ts'
-import { type Summary, summarize } from '../rounds.ts'
-import type { Target } from '../targets.ts'
 import { CALLERS, LOADS, type LoadName } from './workload.ts'
 
 export const SUBJECTS = {

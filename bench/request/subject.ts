@@ -7,8 +7,8 @@ import {
   temporaryDirectory,
 } from '../application/servers.ts'
 import { startTaskProcess } from '../application/task-process.ts'
-import { cpuMicroseconds } from '../process-usage.ts'
-import { probeEnvironment } from '../thread-profiles.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import { probeEnvironment } from '../probes/thread-profiles.ts'
 import type { Done, Setup, Task } from './application-process.ts'
 import { HANDLES, type SubjectName } from './report.ts'
 import type { CallName } from './workload.ts'

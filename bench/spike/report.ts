@@ -1,5 +1,5 @@
 /** The table and the plot of the spike benchmark. */
-import { short, table } from '../markdown.ts'
+import { short, table } from '../reports/markdown.ts'
 
 /** `load` and `goodput` are multiples of the capacity. The latencies are medians, of good requests during the load and of all after it. */
 export type Point = {

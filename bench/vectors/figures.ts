@@ -1,6 +1,7 @@
 /** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
+
+import { type Summary, summarize } from '../reports/rounds.ts'
 import type { RunRecord } from '../results.ts'
-import { type Summary, summarize } from '../rounds.ts'
 import type { DataSetName } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
 import type { StoreName } from './stores.ts'

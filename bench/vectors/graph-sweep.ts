@@ -14,7 +14,7 @@ import type { BuildOptions, NearestIndex, VectorBatch } from '../../src/env/near
 import { createUsearchIndexes } from '../../src/env-node/vector-index/usearch-index.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { choose } from '../choose.ts'
-import { short, table } from '../markdown.ts'
+import { short, table } from '../reports/markdown.ts'
 import { DATA_SET_NAMES, DATA_SETS, LIMIT, prepareVectors, readBatches, readQueries } from './data-set.ts'
 import { readTruth } from './ground-truth.ts'
 

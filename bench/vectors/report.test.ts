@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { targetTable } from '../reports/targets.ts'
 import { startRun } from '../results.ts'
-import { targetTable } from '../targets.ts'
 import {
   commonTarget,
   ratioOf,

@@ -1,5 +1,5 @@
 /** The vector tables of the performance page: Holdfast's figures, and under each its ratio to every peer. */
-import { DASH, ratioSpread, short, table } from '../markdown.ts'
+import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
 import { DATA_SET_NAMES, DATA_SETS, type DataSet, rawMib } from './data-set.ts'
 import {
   defaultsOf,

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { product } from '../../src/env-node/vector-index/product-space.ts'
 import { type Database, open } from '../../src/index.ts'
-import { table } from '../markdown.ts'
+import { table } from '../reports/markdown.ts'
 import {
   DATA_SETS,
   type DataSet,

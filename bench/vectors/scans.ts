@@ -11,9 +11,9 @@ import { basename, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { connect } from '../../src/connect.ts'
 import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
-import { short, spread, table } from '../markdown.ts'
-import { cpuMicroseconds } from '../process-usage.ts'
-import { summarize } from '../rounds.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import { short, spread, table } from '../reports/markdown.ts'
+import { summarize } from '../reports/rounds.ts'
 import { BenchNode } from './bench-node.ts'
 import {
   cachePath,

@@ -1,5 +1,10 @@
 /** The messages between the benchmark and a store's process, and how either reads the store's resource use. */
-import { cpuMicroseconds, processTreeCpuMicroseconds, processTreeMib, residentMib } from '../process-usage.ts'
+import {
+  cpuMicroseconds,
+  processTreeCpuMicroseconds,
+  processTreeMib,
+  residentMib,
+} from '../probes/process-usage.ts'
 import type { Place } from './store.ts'
 import { STORES, type StoreName } from './stores.ts'
 

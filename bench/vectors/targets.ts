@@ -1,5 +1,5 @@
 /** The targets for vector search, with one client. Ratios are at a recall of 0.99. */
-import type { Bound, Target } from '../targets.ts'
+import type { Bound, Target } from '../reports/targets.ts'
 import { DATA_SETS, type DataSetName } from './data-set.ts'
 import {
   defaultsOf,

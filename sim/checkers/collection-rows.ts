@@ -16,7 +16,7 @@ import {
 import { FIRST_FIELD_ID } from '../../src/collections/schema.ts'
 import { parseShardId, sequenceOfBatch } from '../../src/collections/shard/shard-records.ts'
 import { shardPrefix } from '../../src/kv/record-keys.ts'
-import { shardOfIndexFile } from '../../src/server/collections/view/index-file-name.ts'
+import { shardOfIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
 import type { ViewRequest } from '../../src/server/collections/view-messages.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Held } from './engine-records.ts'

@@ -4,7 +4,7 @@
  * which the commit was conditional.
  */
 import assert from 'node:assert/strict'
-import type { Row } from '../workloads/row-model.ts'
+import type { Row } from '../workloads/rows/row-model.ts'
 
 export const DOCUMENTS = 3
 export const IDS_PER_DOCUMENT = 100

@@ -3,9 +3,9 @@
 import { RedisClient } from '../cluster/redis-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
-import { KEYS_PER_GROUP, type KeyName } from '../workloads/key-client.ts'
-import type { KeyHistory } from '../workloads/key-history.ts'
-import { answerOf } from '../workloads/key-model.ts'
+import { KEYS_PER_GROUP, type KeyName } from '../workloads/keys/key-client.ts'
+import type { KeyHistory } from '../workloads/keys/key-history.ts'
+import { answerOf } from '../workloads/keys/key-model.ts'
 import { createSimClock } from '../world/clock.ts'
 
 const RETRY_MS = 50

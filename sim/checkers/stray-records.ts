@@ -14,7 +14,7 @@ import {
   sessionReplyKey,
   slotOfMovingRecord,
 } from '../../src/kv/record-keys.ts'
-import { parseDedupSession } from '../../src/kv/session-record.ts'
+import { parseDedupSession } from '../../src/kv/sessions/session-record.ts'
 import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
 
 /** The key prefixes of session records: see docs/internals/formats/keyspace.md, "Sessions". */

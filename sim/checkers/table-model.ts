@@ -1,6 +1,6 @@
 /** A plain model of two collections behind one alias, as the library's row calls see them. */
 import { isDeepStrictEqual } from 'node:util'
-import { toWideJson } from '../../src/base/wide-json.ts'
+import { toWideJson } from '../../src/base/json/wide-json.ts'
 import type { Model } from './linearizability.ts'
 
 export type Key = number | bigint

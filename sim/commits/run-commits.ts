@@ -9,7 +9,7 @@ import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'
 import { commandsOnly, deleteChange, upsertChange } from '../workloads/document-messages.ts'
-import { createRequest } from '../workloads/row-messages.ts'
+import { createRequest } from '../workloads/rows/row-messages.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 

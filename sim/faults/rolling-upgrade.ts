@@ -11,7 +11,7 @@ import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { VALUE_LIMITS } from '../workloads/value-limit-client.ts'
+import { VALUE_LIMITS } from '../workloads/keys/value-limit-client.ts'
 import type { FaultContext, Injectors } from './fault-context.ts'
 
 const HOLD_SHARE = 0.2

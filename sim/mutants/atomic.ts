@@ -1,7 +1,7 @@
 /** Bugs in atomic commits. Each has a directed test (directed-tests.ts). */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const APPLY = 'src/kv/execute-atomic.ts'
+const APPLY = 'src/kv/transactions/execute-atomic.ts'
 const GATEWAY = 'src/server/collections/commits/resolve-statements.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {

@@ -41,7 +41,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   bug(
     'lagging-replica-loads-a-partial-shard',
     'a replica serves a restored shard only when it has all of it',
-    edit('src/server/collections/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
+    edit('src/server/collections/feeds/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
   ),
   bug(
     'catalog-change-is-not-logged',
@@ -61,7 +61,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     'compaction-ignores-the-pin',
     'records below a cut are immutable until they are exported',
     edit(SHARD, 'Number(first) < pinnedBelow(pins)', 'false'),
-    edit('src/server/collections/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
+    edit('src/server/collections/feeds/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
   ),
   bug(
     'drop-ignores-the-pin',

@@ -66,7 +66,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a paged read of the state skips the first record of the next page',
     edits: [
       edit(
-        'src/server/collections/shard-pages.ts',
+        'src/server/collections/feeds/shard-pages.ts',
         'from: prefix + batchKey(next),',
         'from: prefix + batchKey(next === 1 ? 1 : next + 1),',
       ),
@@ -78,7 +78,7 @@ const BUGS: readonly Mutant[] = [
       'a snapshot replaces the state, but the derived view is kept, so record batches are applied twice',
     edits: [
       edit(
-        'src/server/collections/shard-feed.ts',
+        'src/server/collections/feeds/shard-feed.ts',
         '    this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
         '    if (this.#run === 1) this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
       ),
@@ -88,7 +88,11 @@ const BUGS: readonly Mutant[] = [
     name: 'rows-follow-the-group-that-had-the-slot',
     source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
-      edit('src/server/collections/shard-feeds.ts', '!isWanted || !this.#belongs(feed, group)', '!isWanted'),
+      edit(
+        'src/server/collections/feeds/shard-feeds.ts',
+        '!isWanted || !this.#belongs(feed, group)',
+        '!isWanted',
+      ),
     ],
   },
   {
@@ -130,7 +134,7 @@ const BUGS: readonly Mutant[] = [
     source: 'compaction drops deleted rows from segments, but an index keeps the old row positions',
     edits: [
       edit(
-        'src/server/collections/view/segment-indexes.ts',
+        'src/server/collections/view-host/vector-indexes/segment-indexes.ts',
         'index.renumber(segment, kept)',
         'void [index, segment, kept]',
       ),
@@ -141,7 +145,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an index covers the first rows of a segment; later rows must be scanned',
     edits: [
       edit(
-        'src/collections/view/search-segment.ts',
+        'src/collections/view/search/search-segment.ts',
         '  const covered = approximate?.covered ?? 0\n',
         '  const covered = approximate === null ? 0 : searched.count\n',
       ),

@@ -10,7 +10,7 @@ import { OUTBOX_TESTS } from './outbox.ts'
 export type DirectedTest = { readonly file: string; readonly title: string }
 
 const BATCHES = 'sim/regressions/library/read-batches.test.ts'
-const PROGRAMS = 'src/server/collections/view/run-program.test.ts'
+const PROGRAMS = 'src/server/collections/view-host/run-program.test.ts'
 const RECEIPTS = 'sim/regressions/library/commit-receipts.test.ts'
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
 const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
@@ -36,11 +36,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'needs the grant of each row change',
   },
   'atomic-rollback-skipped': {
-    file: 'src/kv/execute-atomic.test.ts',
+    file: 'src/kv/transactions/execute-atomic.test.ts',
     title: 'a failed command discards the rows',
   },
   'atomic-scope-check-skipped': {
-    file: 'src/kv/execute-atomic.test.ts',
+    file: 'src/kv/transactions/execute-atomic.test.ts',
     title: 'unless it serves the slots of its shards',
   },
   ...OUTBOX_TESTS,
@@ -77,7 +77,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is served by at most one group at a time, and the other group redirects to it',
   },
   'index-outlives-its-segment': {
-    file: 'src/server/collections/view/segment-indexes.test.ts',
+    file: 'src/server/collections/view-host/vector-indexes/segment-indexes.test.ts',
     title: 'an index serves a compacted segment',
   },
   'last-changes-not-sent-and-not-missed': {
@@ -253,15 +253,15 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'read-snapshot-skips-loading': { file: READ_ONLY, title: 'waits for loading' },
   'read-snapshot-before-upgrade': { file: READ_ONLY, title: 'version 6' },
   'preload-ignores-changed-records': {
-    file: 'src/server/collections/shard-feed.test.ts',
+    file: 'src/server/collections/feeds/shard-feed.test.ts',
     title: 'a preloaded view',
   },
   'preload-ignores-outdated-page': {
-    file: 'src/server/collections/shard-feed.test.ts',
+    file: 'src/server/collections/feeds/shard-feed.test.ts',
     title: 'a preloaded view',
   },
   'handover-drops-early-writes': {
-    file: 'src/server/collections/shard-feed.test.ts',
+    file: 'src/server/collections/feeds/shard-feed.test.ts',
     title: 'a handover keeps',
   },
   'move-ignores-cold-views': {
@@ -296,7 +296,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'read-snapshot-exceeds-limit': {
-    file: 'src/server/collections/view/view-pins.test.ts',
+    file: 'src/server/collections/view-host/view-pins.test.ts',
     title: 'beyond the memory limit',
   },
 }

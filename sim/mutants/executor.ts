@@ -4,7 +4,7 @@ import { bug } from './scripted.ts'
 
 const EXECUTOR = 'src/collections/executor'
 const SERVER = 'src/server/collections'
-const RUN_PROGRAM = `${SERVER}/view/run-program.ts`
+const RUN_PROGRAM = `${SERVER}/view-host/run-program.ts`
 
 export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
@@ -66,7 +66,7 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
     'executor-batch-reveals-rows',
     'a batched preview that reveals rows needs Query',
-    'src/api/operations/read-batches.ts',
+    'src/api/operations/reads/read-batches.ts',
     "[method, 'Query']",
     '[method]',
   ),

@@ -7,11 +7,11 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'eRaft; MIT 6.824: duplicates after a retry',
     edits: [
       edit(
-        'src/kv/session.ts',
+        'src/kv/sessions/session.ts',
         '  if (run !== null) {\n    if (run.reply',
         '  if (run !== null && tag.sequence < 0) {\n    if (run.reply',
       ),
-      edit('src/kv/session-record.ts', '  assert(findRun(runs, sequence) === null)\n', ''),
+      edit('src/kv/sessions/session-record.ts', '  assert(findRun(runs, sequence) === null)\n', ''),
     ],
   },
   {
@@ -19,7 +19,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'Raft thesis 6.3, read as one reply per client: pipelined writes run twice',
     edits: [
       edit(
-        'src/kv/session.ts',
+        'src/kv/sessions/session.ts',
         'const kept = dropBelow(record.runs, lowest)',
         'const kept = dropBelow(record.runs, tag.sequence)',
       ),
@@ -29,13 +29,19 @@ export const KV_MUTANTS: readonly Mutant[] = [
     name: 'session-written-without-its-reply',
     source: 'a retry gets a different reply than the first attempt',
     edits: [
-      edit('src/kv/session.ts', '  const stored = formatReply(reply)\n', '  const stored = STORED_OK\n'),
+      edit(
+        'src/kv/sessions/session.ts',
+        '  const stored = formatReply(reply)\n',
+        '  const stored = STORED_OK\n',
+      ),
     ],
   },
   {
     name: 'watch-not-compared',
     source: 'check-and-set that sets without checking: lost updates',
-    edits: [edit('src/kv/execute-transaction.ts', '&& entry.revision ===', '&& entry.revision >=')],
+    edits: [
+      edit('src/kv/transactions/execute-transaction.ts', '&& entry.revision ===', '&& entry.revision >='),
+    ],
   },
   {
     name: 'expiry-index-not-moved',

@@ -9,13 +9,13 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'overtaken-write-applied',
     'a resent write is refused once a later write of its handle has been applied',
-    edit('src/kv/session.ts', 'if (isOvertaken) return', 'if (false) return'),
+    edit('src/kv/sessions/session.ts', 'if (isOvertaken) return', 'if (false) return'),
   ),
   {
     ...bug(
       'redirected-write-overtaken',
       'a write that follows its slot back to the first group is not refused',
-      edit('src/kv/session.ts', 'const next = isSettling ?', 'const next = false ?'),
+      edit('src/kv/sessions/session.ts', 'const next = isSettling ?', 'const next = false ?'),
     ),
     isDirectedOnly: true,
   },
@@ -108,7 +108,7 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'delete-counts-absent-rows',
     'a delete counts only the keys that have a row when it applies',
-    edit('src/server/collections/view/deletion-counts.ts', 'count = places.size', 'count = keys.length'),
+    edit('src/server/collections/view-host/deletion-counts.ts', 'count = places.size', 'count = keys.length'),
   ),
   bug(
     'cron-tick-fires-twice',

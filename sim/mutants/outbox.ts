@@ -93,7 +93,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   ],
   'group-unordered': [
     { file: 'src/server/collections/group-order.test.ts', title: 'a delayed write cannot undo' },
-    'src/kv/execute-atomic.ts',
+    'src/kv/transactions/execute-atomic.ts',
     'outer.scope === null',
     'true',
   ],

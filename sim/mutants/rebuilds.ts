@@ -3,7 +3,7 @@ import { edit, type Mutant } from './mutant.ts'
 
 const GUARDS = 'src/collections/shard/guarded-write.ts'
 const CATALOG = 'src/collections/catalog/change-rebuilds.ts'
-const OPERATIONS = 'src/api/operations/rebuild-operations.ts'
+const OPERATIONS = 'src/api/operations/schema/rebuild-operations.ts'
 const FROZEN = 'isAppending && fence.level >= FenceLevel.frozen'
 
 function bug(name: string, source: string, ...edits: readonly Parameters<typeof edit>[]): Mutant {

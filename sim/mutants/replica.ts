@@ -134,7 +134,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'expiry decided by each replica: Redis before 7',
     edits: [
       edit(
-        'src/replica/applier.ts',
+        'src/replica/apply/applier.ts',
         '      const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)\n',
         '      const timeMs = Math.max(this.#clock.wallMs(), this.#store.timeMs)\n',
       ),
@@ -150,7 +150,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
         'this.#lastStampMs = this.#clock.wallMs()',
       ),
       edit(
-        'src/replica/applier.ts',
+        'src/replica/apply/applier.ts',
         '      const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)\n',
         '      const { timeMs } = work.payload\n',
       ),
@@ -179,7 +179,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Jepsen TiDB 2.1.7: an unknown outcome is reported as a failure',
     edits: [
       edit(
-        'src/replica/failure-handler.ts',
+        'src/replica/health/failure-handler.ts',
         "    parts.proposer.failInflight({ kind: 'unknown' })\n    if (!isSoleVoter) {",
         "    parts.proposer.failInflight({ kind: 'notCommitted' })\n    if (!isSoleVoter) {",
       ),

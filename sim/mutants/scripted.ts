@@ -4,7 +4,7 @@ import { edit, type Mutant } from './mutant.ts'
 const LIBRARY = 'src/library/transactions'
 const CLAIMS = 'src/collections/shard/claims.ts'
 const SNAPSHOTS = 'src/server/collections/read-snapshots.ts'
-const VIEW = 'src/server/collections/view'
+const VIEW = 'src/server/collections/view-host'
 
 export function bug(name: string, source: string, ...change: Parameters<typeof edit>): Mutant {
   return { name, source, edits: [edit(...change)], isDirectedOnly: true }
@@ -162,7 +162,7 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   bug(
     'read-snapshot-before-upgrade',
     'a snapshot needs cluster version 7',
-    'src/api/operations/read-only-operations.ts',
+    'src/api/operations/reads/read-only-operations.ts',
     'FEATURE_VERSIONS.readSnapshots',
     '6',
   ),

@@ -267,7 +267,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-snapshot-taken-late',
     'a snapshot captures a view before its next write',
-    'src/server/collections/view/view-host.ts',
+    'src/server/collections/view-host/view-host.ts',
     'this.pins.capture(shard, view)',
     '',
   ),

@@ -21,7 +21,7 @@ import { createSimObjectStore, type SimObjectStore } from '../object-store/objec
 import { DocumentClients } from '../workloads/document-clients.ts'
 import { keyStateOf, READ_KEYS } from '../workloads/document-messages.ts'
 import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
-import { queryRequest, readQueryReply } from '../workloads/row-messages.ts'
+import { queryRequest, readQueryReply } from '../workloads/rows/row-messages.ts'
 import { createSimClock } from '../world/clock.ts'
 import { driveUntilSettled } from '../world/drive.ts'
 

@@ -30,35 +30,35 @@ import { createSimObjectStore, type SimObjectStore } from '../object-store/objec
 import { AccessClients } from '../workloads/access-clients.ts'
 import { ArchiveWorkload } from '../workloads/archive-workload.ts'
 import { BULK_KEY, BULK_SHARE, BulkClient } from '../workloads/bulk-client.ts'
-import { CACHED_KEY, CACHING_SHARE, CachingClient } from '../workloads/caching-client.ts'
 import { CollectionUsers } from '../workloads/collection-users.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'
+import { CACHED_KEY, CACHING_SHARE, CachingClient } from '../workloads/keys/caching-client.ts'
 import {
   FIELD_EXPIRY_KEY,
   FIELD_EXPIRY_SHARE,
   FieldExpiryClients,
-} from '../workloads/field-expiry-clients.ts'
+} from '../workloads/keys/field-expiry-clients.ts'
 import {
   KEYS_PER_GROUP,
   KeyClient,
   type KeyClientWorld,
   scatteredName,
   taggedName,
-} from '../workloads/key-client.ts'
-import { KeyHistory } from '../workloads/key-history.ts'
+} from '../workloads/keys/key-client.ts'
+import { KeyHistory } from '../workloads/keys/key-history.ts'
 import {
   LARGE_COMMAND_KEY,
   LARGE_COMMANDS_SHARE,
   LargeCommandClients,
-} from '../workloads/large-command-clients.ts'
+} from '../workloads/keys/large-command-clients.ts'
+import { SCRIPT_COUNTER, ScriptClients } from '../workloads/keys/script-clients.ts'
+import { TYPE_STEP_KEY, TYPES_SHARE, TypeClients } from '../workloads/keys/type-clients.ts'
+import { ValueLimitClient } from '../workloads/keys/value-limit-client.ts'
 import { QUEUE_KEY, QueueUsers } from '../workloads/queue-users.ts'
-import { SCRIPT_COUNTER, ScriptClients } from '../workloads/script-clients.ts'
 import { SerialClient, serialKey } from '../workloads/serial-client.ts'
 import { SlotOperator } from '../workloads/slot-operator.ts'
 import { SIM_SNAPSHOTS } from '../workloads/snapshot-user.ts'
 import { TenantClients } from '../workloads/tenant-clients.ts'
-import { TYPE_STEP_KEY, TYPES_SHARE, TypeClients } from '../workloads/type-clients.ts'
-import { ValueLimitClient } from '../workloads/value-limit-client.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'

@@ -6,7 +6,7 @@ import type { MachineClock } from '../cluster/sim-node.ts'
 import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
 import { type BalancingPlan, drawBalancing } from '../workloads/balancing-plan.ts'
 import type { CollectionUsersWorkload } from '../workloads/collection-users.ts'
-import type { KeyWorkload } from '../workloads/key-client.ts'
+import type { KeyWorkload } from '../workloads/keys/key-client.ts'
 import type { SerialWorkload } from '../workloads/serial-client.ts'
 import type { SimRandom } from '../world/random.ts'
 

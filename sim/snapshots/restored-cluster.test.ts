@@ -8,7 +8,7 @@ import { listBackups } from '../../src/storage/backup/backup-objects.ts'
 import type { Manifest } from '../../src/storage/backup/manifest.ts'
 import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
-import { ofCollection } from '../workloads/row-messages.ts'
+import { ofCollection } from '../workloads/rows/row-messages.ts'
 import { checkNothingRemains, createSnapshotWorld, type SnapshotWorld } from './snapshot-world.ts'
 
 async function backUp({ cluster, client, settle, bucket }: SnapshotWorld): Promise<Manifest> {

@@ -7,7 +7,7 @@ import { sleep } from '../../src/env/clock.ts'
 import type { SnapshotApi } from '../../src/server/collections/snapshots/snapshot-api.ts'
 import type { RestoreInfo } from '../../src/server/collections/snapshots/snapshot-info.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { createRequest, ofCollection, renameRequest } from '../workloads/row-messages.ts'
+import { createRequest, ofCollection, renameRequest } from '../workloads/rows/row-messages.ts'
 import { hasEnded, type ModelSnapshot } from '../workloads/snapshot-user.ts'
 import {
   checkNothingRemains,

@@ -18,8 +18,8 @@ import {
   readQueryReply,
   readSearchReply,
   searchRequest,
-} from './row-messages.ts'
-import { distanceTo, PARTITIONS, vectorOfSerial } from './row-model.ts'
+} from './rows/row-messages.ts'
+import { distanceTo, PARTITIONS, vectorOfSerial } from './rows/row-model.ts'
 
 const READ_SHARE = 0.1
 const SEARCH_SHARE = 0.3

@@ -15,7 +15,7 @@ import {
   indexRequest,
   ofCollection,
   PARTITION_NAMES,
-} from './row-messages.ts'
+} from './rows/row-messages.ts'
 
 const PAUSE_MS = 50
 

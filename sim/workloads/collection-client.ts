@@ -9,7 +9,7 @@ import type { MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { CollectionManager, UsedCollection } from './collection-manager.ts'
-import type { RowInvocation } from './row-history.ts'
+import type { RowInvocation } from './rows/row-history.ts'
 import {
   countRequest,
   deleteRequest,
@@ -21,8 +21,15 @@ import {
   readSearchReply,
   searchRequest,
   writeRequest,
-} from './row-messages.ts'
-import { DONE, distanceTo, PARTITIONS, type Row, type RowOperation, vectorOfSerial } from './row-model.ts'
+} from './rows/row-messages.ts'
+import {
+  DONE,
+  distanceTo,
+  PARTITIONS,
+  type Row,
+  type RowOperation,
+  vectorOfSerial,
+} from './rows/row-model.ts'
 
 const READ_SHARE = 0.5
 const DELETE_SHARE = 0.15

@@ -6,8 +6,8 @@ import { sleep } from '../../src/env/clock.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
 import { CollectionWorkload } from './collection-workload.ts'
-import { RowHistory } from './row-history.ts'
-import { ofCollection } from './row-messages.ts'
+import { RowHistory } from './rows/row-history.ts'
+import { ofCollection } from './rows/row-messages.ts'
 
 const POLL_INTERVAL_MS = 1_000
 const RELOAD_SHARE = 0.05

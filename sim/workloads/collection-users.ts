@@ -13,8 +13,8 @@ import { CollectionClient, type CollectionWorkload } from './collection-client.t
 import { CollectionManager } from './collection-manager.ts'
 import { LongValueClient } from './long-value-client.ts'
 import { RenamingClient } from './renaming-client.ts'
-import { RowRaceClient } from './row-race-client.ts'
-import { RowUpdateClient } from './row-update-client.ts'
+import { RowRaceClient } from './rows/row-race-client.ts'
+import { RowUpdateClient } from './rows/row-update-client.ts'
 import { SnapshotClient } from './snapshot-client.ts'
 import { TextClient } from './text-client.ts'
 

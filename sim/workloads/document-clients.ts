@@ -8,8 +8,8 @@ import assert from 'node:assert/strict'
 import { ConsistencyLevel } from '../../src/collections/request/read-plans.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { randomHex } from '../../src/env/random.ts'
-import { ABSENT_REVISION } from '../../src/kv/atomic-outcome.ts'
 import type { Reply } from '../../src/kv/reply.ts'
+import { ABSENT_REVISION } from '../../src/kv/transactions/atomic-outcome.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
 import type { CommitResult } from '../../src/server/collections/commits/atomic-commit.ts'
 import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
@@ -35,7 +35,7 @@ import {
   READ_KEYS,
   replaceRequest,
 } from './document-messages.ts'
-import { createRequest, readSearchReply, searchRequest } from './row-messages.ts'
+import { createRequest, readSearchReply, searchRequest } from './rows/row-messages.ts'
 
 const WRITERS = 3
 const TIMEOUT_MS = 4_000

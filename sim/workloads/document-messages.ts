@@ -15,8 +15,8 @@ import {
   NO_VERSION,
   rowsOfVersion,
 } from '../checkers/document-oracle.ts'
-import { type CollectionShape, createRequest, writeRequest } from './row-messages.ts'
-import type { Row } from './row-model.ts'
+import { type CollectionShape, createRequest, writeRequest } from './rows/row-messages.ts'
+import type { Row } from './rows/row-model.ts'
 
 export const DOCUMENT_TAG = 'documents'
 export const JOBS_KEY = `{${DOCUMENT_TAG}}jobs`

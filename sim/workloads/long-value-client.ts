@@ -12,7 +12,7 @@ import { makeField } from '../../test/support/collections/arbitrary-rows.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
 import { CollectionWorkload } from './collection-workload.ts'
-import { createRequest, fieldData, queryRequest, readQueryReply, writeRequest } from './row-messages.ts'
+import { createRequest, fieldData, queryRequest, readQueryReply, writeRequest } from './rows/row-messages.ts'
 
 const KEYS = 6
 const PAUSE_MS_MAX = 1_500

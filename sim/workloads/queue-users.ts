@@ -6,7 +6,7 @@ import { QueueOracle } from '../checkers/queue-oracle.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
-import type { KeyClientWorld } from './key-client.ts'
+import type { KeyClientWorld } from './keys/key-client.ts'
 
 export const QUEUE_KEY = '{queue}waiting'
 const DONE_KEY = '{queue}done'

@@ -9,7 +9,7 @@ import type { MilvusAnswer } from '../cluster/milvus-client.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
 import { CollectionWorkload } from './collection-workload.ts'
-import { deleteRequest, queryRequest, renameRequest, writeRequest } from './row-messages.ts'
+import { deleteRequest, queryRequest, renameRequest, writeRequest } from './rows/row-messages.ts'
 
 const PAUSE_MS_MAX = 4_000
 

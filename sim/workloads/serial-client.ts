@@ -10,7 +10,7 @@ import { type AppendOutcome, SerialOracle } from '../checkers/serial-oracle.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
-import type { KeyClientWorld, KeyWorkload } from './key-client.ts'
+import type { KeyClientWorld, KeyWorkload } from './keys/key-client.ts'
 
 const SERIALS_PER_VALUE = 150
 const READ_SHARE = 0.15

@@ -7,7 +7,7 @@ import type { Clock } from '../../src/env/clock.ts'
 import { slotOf } from '../../src/kv/slot.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import type { SimRandom } from '../world/random.ts'
-import type { KeyClientWorld } from './key-client.ts'
+import type { KeyClientWorld } from './keys/key-client.ts'
 
 export type PlacementWorkload = {
   readonly pauseMsMax: number

@@ -3,7 +3,7 @@ import { sleep } from '../../src/env/clock.ts'
 import type { SimObjectStore } from '../object-store/object-store.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'
-import { ofCollection } from './row-messages.ts'
+import { ofCollection } from './rows/row-messages.ts'
 import { hasEnded, SnapshotUser, UserStopped } from './snapshot-user.ts'
 
 const TIMEOUT_MS = 8_000

@@ -13,8 +13,14 @@ import type { SnapshotOptions } from '../../src/server/collections/snapshots/sna
 import { isBug } from '../checkers/broken-assertions.ts'
 import type { SimRandom } from '../world/random.ts'
 import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
-import { deleteRequest, ofCollection, queryRequest, readQueryReply, writeRequest } from './row-messages.ts'
-import type { Row } from './row-model.ts'
+import {
+  deleteRequest,
+  ofCollection,
+  queryRequest,
+  readQueryReply,
+  writeRequest,
+} from './rows/row-messages.ts'
+import type { Row } from './rows/row-model.ts'
 
 /** Snapshot options with sizes so small that a few writes fill several segments of several chunks. */
 export const SIM_SNAPSHOTS: Partial<SnapshotOptions> = {

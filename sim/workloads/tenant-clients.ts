@@ -18,7 +18,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { createSimClock } from '../world/clock.ts'
 import type { SimRandom } from '../world/random.ts'
-import { createRequest } from './row-messages.ts'
+import { createRequest } from './rows/row-messages.ts'
 
 const TENANT = 'tenant'
 const ORIGIN = { protocol: 'milvus', address: '' } as const

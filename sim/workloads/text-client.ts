@@ -21,7 +21,7 @@ import {
   readSearchReply,
   searchRequest,
   writeRequest,
-} from './row-messages.ts'
+} from './rows/row-messages.ts'
 
 const WORDS = ['log', 'log', 'log', 'vote', 'vote', 'term', 'lease', 'quorum', 'index', 'epoch']
 const KEYS = 24

@@ -5,7 +5,7 @@
 
 import { existsSync } from 'node:fs'
 import { Command, CommanderError } from 'commander'
-import { redactText } from '../base/redaction.ts'
+import { redactText } from '../base/display/redaction.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import { type CommandContext, EXIT_OK } from './command-context.ts'
 import { addBackupCommand } from './commands/backup.ts'

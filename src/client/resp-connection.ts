@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net'
 import type { ByteString } from '../base/bytes.ts'
-import { Queue } from '../base/queue.ts'
+import { Queue } from '../base/containers/queue.ts'
 import { isRespError, ReplyParser, type RespReply } from './resp-parser.ts'
 
 /** The server refused one command; the connection still works. The name is that of ioredis' error. */

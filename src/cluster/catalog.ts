@@ -6,6 +6,7 @@
 import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { rememberLast } from '../base/containers/remember-last.ts'
 import { FORMAT_VERSIONS, type VersionRange } from '../base/format-versions.ts'
 import {
   type GroupId,
@@ -16,7 +17,6 @@ import {
   type ReplicaId,
   SLOT_COUNT,
 } from '../base/ids.ts'
-import { rememberLast } from '../base/remember-last.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 

@@ -10,11 +10,11 @@ import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
+import { readJson } from '../base/json/read-json.ts'
+import { toWideJson } from '../base/json/wide-json.ts'
 import type { Done, Machine, MachineView, Need } from '../base/machine.ts'
 import { META_PARTITION, META_PREFIX } from '../base/machine.ts'
-import { readJson } from '../base/read-json.ts'
 import { unreachable } from '../base/unreachable.ts'
-import { toWideJson } from '../base/wide-json.ts'
 import {
   type Catalog,
   type Decision,

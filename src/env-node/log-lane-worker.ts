@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict'
 import { fdatasyncSync, writeSync } from 'node:fs'
 import { workerData } from 'node:worker_threads'
-import { verifyFiles } from './file-identity.ts'
+import { verifyFiles } from './files/file-identity.ts'
 import type { LaneThreadData } from './log-lane.ts'
 import {
   COMPLETED,

@@ -13,8 +13,8 @@ import assert from 'node:assert/strict'
 import { getSystemErrorName } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { DiskFault } from '../env/disk.ts'
-import type { DirectoryFence } from './directory-fence.ts'
-import { type FileIdentity, STALE_ERRNO } from './file-identity.ts'
+import { type FileIdentity, STALE_ERRNO } from './files/file-identity.ts'
+import type { DirectoryFence } from './locks/directory-fence.ts'
 import {
   ARENA_BYTES,
   allocateLaneMemory,

@@ -16,7 +16,7 @@ import type { KeepaliveUpdate } from './keepalive/keepalive-contract.ts'
 import type { KeepaliveSender } from './keepalive/keepalive-sender.ts'
 import { lazyImport } from './lazy-import.ts'
 import { isOutOfDescriptors } from './limits/open-files.ts'
-import { formatPrettyLine } from './pretty-line.ts'
+import { formatPrettyLine } from './logging/pretty-line.ts'
 import { createProgressMonitor, type Verdict } from './progress-monitor.ts'
 import {
   BEATS,

@@ -36,7 +36,7 @@ export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 1
 
 /**
  * Long vectors, such as text embeddings, get a denser graph: it reaches a high recall sooner, and its links add little to their
- * size. The measurements are in docs/internals/design/vector-records.md.
+ * size. The measurements are in docs/internals/design/collections/vector-records.md.
  */
 const DENSE_SETTINGS: IndexSettings = { ...INDEX_SETTINGS, connectivity: 32, expansionAdd: 200 }
 const DENSE_DIMENSION_MIN = 256
@@ -106,7 +106,7 @@ export interface NearestIndexes {
 }
 
 export interface NearestIndex {
-  /** Identifies the row of each label (collections/view/index-labels.ts). Empty in format versions 1 and 2. */
+  /** Identifies the row of each label (collections/view/search/index-labels.ts). Empty in format versions 1 and 2. */
   readonly rowIds: Uint32Array
   /** False if the index stores 32-bit floats or bits instead of 8-bit codes. */
   readonly hasCodes?: boolean

@@ -37,7 +37,7 @@ import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
-import { readJson } from '../base/read-json.ts'
+import { readJson } from '../base/json/read-json.ts'
 import { SHARD_ID_BYTES } from '../base/shard.ts'
 import type {
   AtomicPart,
@@ -49,12 +49,12 @@ import type {
   TransactionCommand,
   WatchedKey,
 } from './command.ts'
-import { DATABASE_COUNT } from './databases.ts'
+import { DATABASE_COUNT } from './keyspace/databases.ts'
 import type { OutboxCommand } from './outbox/outbox-command.ts'
 import { SESSION_ID_BYTES } from './record-keys.ts'
 import { decodeReply, encodeReply } from './reply-codec.ts'
 import { decodeSlotCommand, encodeSlotCommand } from './slots/slot-command-codec.ts'
-import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from './transaction-limits.ts'
+import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from './transactions/transaction-limits.ts'
 import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
 /** The maximum number of arguments in a command: the request limit, plus the two that `holdfast.of` adds. */

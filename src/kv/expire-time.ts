@@ -10,7 +10,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { invalidExpireTime, NOT_AN_INTEGER } from './errors.ts'
-import { parseInteger, type RedisInteger } from './integers.ts'
+import { parseInteger, type RedisInteger } from './numbers/integers.ts'
 import type { ErrorReply } from './reply.ts'
 
 const TIME_MIN = -0x8000_0000_0000_0000n

@@ -22,7 +22,7 @@ import {
   partitionOf,
   timeOfExpiryIndex,
 } from './record-keys.ts'
-import { expireSessions, idleSessionsRange } from './session.ts'
+import { expireSessions, idleSessionsRange } from './sessions/session.ts'
 import { clearSlots } from './slots/import-records.ts'
 import type { KvTransaction } from './transaction.ts'
 import { collectPages, type GarbagePage } from './types/aggregate/collect-pages.ts'

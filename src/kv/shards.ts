@@ -12,7 +12,7 @@ import type { ShardExecutor, ShardRecords } from '../base/shard.ts'
 import type { ShardCommand, ShardStep } from './command.ts'
 import { shardPrefix } from './record-keys.ts'
 import type { Reply } from './reply.ts'
-import { executeOnce } from './session.ts'
+import { executeOnce } from './sessions/session.ts'
 import type { KvTransaction } from './transaction.ts'
 
 /** The executor of a state machine that was created without shard support. */

@@ -31,10 +31,10 @@ import {
   RECORD_KEY_BYTES_MAX,
 } from '../base/machine.ts'
 import { type KvLimits, MEMORY_LIMIT_EXCEEDED, MemoryMeter } from './command-limits.ts'
-import { databasesAt } from './databases.ts'
 import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
-import { addCounts, countExpiry, countKey, type KeyCounts, storeCounts } from './key-counts.ts'
 import { expiryOf, type KeyEntry, makeKeyEntry, trailerFlagsOf } from './key-entry.ts'
+import { databasesAt } from './keyspace/databases.ts'
+import { addCounts, countExpiry, countKey, type KeyCounts, storeCounts } from './keyspace/key-counts.ts'
 import {
   hasFieldExpiry,
   isTombstoneRecord,

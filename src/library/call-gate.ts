@@ -5,7 +5,7 @@
  * Failure model: a call that rejects with `overloaded` was not sent.
  */
 import { HoldfastError } from '../api/holdfast-error.ts'
-import { Queue } from '../base/queue.ts'
+import { Queue } from '../base/containers/queue.ts'
 import type { ClientEnv } from '../client/client-env.ts'
 import type { Timer } from '../env/clock.ts'
 import { sourceOf, takeSignal } from './abortable.ts'

@@ -1,4 +1,4 @@
-/** Joins consecutive commits into one, and divides its result (docs/internals/design/atomic-commits.md#group-commit). */
+/** Joins consecutive commits into one, and divides its result (docs/internals/design/collections/atomic-commits.md#group-commit). */
 
 import type { Operations } from '../api/operations/table.ts'
 import { sizeOf } from '../api/operations/value-size.ts'

@@ -10,7 +10,7 @@
 
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { IN_CALL_ORDER } from '../api/write-arguments.ts'
-import { Queue } from '../base/queue.ts'
+import { Queue } from '../base/containers/queue.ts'
 import { DropSignal } from './abortable.ts'
 import {
   type CommitArguments,

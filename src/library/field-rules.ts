@@ -14,7 +14,7 @@ import { isIncrement } from '../api/increment.ts'
 import type { RuleOptions, Validator } from '../api/rule-types.ts'
 import { showValue } from '../collections/values/bad-value.ts'
 import { setMember } from '../collections/values/stored-values.ts'
-import { toPlainData } from './row-inputs.ts'
+import { toPlainData } from './tables/row-inputs.ts'
 
 export type HandleOptions = CollectionOptions & RuleOptions & { readonly schema?: unknown }
 

@@ -1,5 +1,5 @@
 /**
- * Divides the commits or transactions of a handle by Raft group (docs/internals/design/atomic-commits.md#group-commit). A node
+ * Divides the commits or transactions of a handle by Raft group (docs/internals/design/collections/atomic-commits.md#group-commit). A node
  * reports the placement whenever it refuses a group, so an outdated one costs one request.
  */
 import { isDeepStrictEqual } from 'node:util'

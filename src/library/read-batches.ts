@@ -1,12 +1,12 @@
 /**
- * Sends the short reads of one tick as one call (docs/internals/design/transactions.md#batches-of-reads).
+ * Sends the short reads of one tick as one call (docs/internals/design/collections/transactions.md#batches-of-reads).
  *
  * Failure model: a read that the node does not answer in the batch is sent again alone, and similar reads then stay out of batches.
  */
 
 import { BATCHED_OPERATIONS, BATCHED_READS_MAX } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
-import type { BatchedRead } from '../api/operations/read-batches.ts'
+import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
 import type { Statement } from '../api/operations/transaction-statements.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import type { Matching } from '../api/where-types.ts'

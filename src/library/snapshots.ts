@@ -5,9 +5,9 @@ import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { delay } from '../client/client-env.ts'
 import { abortable } from './abortable.ts'
-import { createCollections } from './collections.ts'
 import type { HandleTransport } from './handle-policy.ts'
 import { awaitedByStep } from './migrations/running-step.ts'
+import { createCollections } from './tables/collections.ts'
 
 const POLL_MS = 25
 

@@ -4,7 +4,7 @@ import type { Argument, Message, SubscribeOptions, Subscription } from '../api/a
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../base/bytes.ts'
-import { Queue } from '../base/queue.ts'
+import { Queue } from '../base/containers/queue.ts'
 import { signalOf } from './abortable.ts'
 import { encodeArgument } from './keys.ts'
 import { CLOSED, type Transport } from './transport.ts'

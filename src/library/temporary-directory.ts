@@ -8,8 +8,8 @@ import { mkdtempSync } from 'node:fs'
 import { lstat, open as openFile, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { isAlive, LOCK_FILE } from '../env-node/directory-lock.ts'
-import { tryLockFile } from '../env-node/file-lock.ts'
+import { isAlive, LOCK_FILE } from '../env-node/locks/directory-lock.ts'
+import { tryLockFile } from '../env-node/locks/file-lock.ts'
 
 const NAME = /^holdfast-memory-(\d+)-\w{6}$/
 /** A node has locked its directory and created its WAL by this age. */

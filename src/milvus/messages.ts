@@ -1,5 +1,5 @@
 /**
- * Milvus' messages in the form that env-node/grpc-codec.ts decodes (protocols/milvus_schema.proto): protocol field
+ * Milvus' messages in the form that env-node/grpc/grpc-codec.ts decodes (protocols/milvus_schema.proto): protocol field
  * names, 64-bit integers as strings, enums as numbers, and raw bytes. A `oneof` has only the member that was
  * set.
  */

@@ -4,7 +4,7 @@
  * Failure model: the same as for searches (search-request.ts).
  */
 
-import { UTC } from '../collections/filter/time-zone.ts'
+import { UTC } from '../collections/filter/time/time-zone.ts'
 import { parseOrderBy } from '../collections/request/order-by.ts'
 import { resolveQueryOutput } from '../collections/request/output-fields.ts'
 import { type QueryRequest, RESULTS_MAX, withTimeZone } from '../collections/request/read-plans.ts'

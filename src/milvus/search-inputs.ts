@@ -2,7 +2,7 @@
  * Splits a Search request into its inputs (the query vectors and the filter) and its plan (everything else), which
  * applications usually repeat unchanged.
  */
-import { UTC } from '../collections/filter/time-zone.ts'
+import { UTC } from '../collections/filter/time/time-zone.ts'
 import { type SearchInputs, type SearchRequest, withTimeZone } from '../collections/request/read-plans.ts'
 import type { Schema } from '../collections/schema.ts'
 import { decodeFilter } from './filter.ts'

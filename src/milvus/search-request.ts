@@ -5,7 +5,7 @@
  * rejected, because ignoring them would silently give wrong results.
  */
 
-import { UTC } from '../collections/filter/time-zone.ts'
+import { UTC } from '../collections/filter/time/time-zone.ts'
 import { resolveOutputFields } from '../collections/request/output-fields.ts'
 import {
   type HybridSearchRequest,

@@ -11,10 +11,10 @@ import type { ErrorReply } from '../kv/reply.ts'
 import { needsLua } from '../kv/script/script-names.ts'
 import { isAudited } from './acl/command-privileges.ts'
 import type { CatalogEntry, CommandCatalog } from './command-catalog.ts'
-import { type KnownNames, makeKnownNames } from './known-names.ts'
 import { lowerCase } from './lower-case.ts'
 import type { ConnectionStep, RedisCommandHandler, RedisCommandSpec } from './redis-command-spec.ts'
 import { unknownCommand, unknownSubcommand } from './redis-errors.ts'
+import { type KnownNames, makeKnownNames } from './resp/known-names.ts'
 
 export type TableEntry = CatalogEntry & {
   readonly kind: 'entry'

@@ -6,7 +6,7 @@
  * nothing after them is executed. If it reclaims replies, the connection closes at once.
  */
 import type { ReplyQueue } from './reply-queue.ts'
-import type { RespParser } from './resp-parser.ts'
+import type { RespParser } from './resp/resp-parser.ts'
 
 /** A connection stops reading when the total size of its unanswered requests exceeds this. */
 const EXECUTING_BYTES_MAX = 16 * 1024 * 1024

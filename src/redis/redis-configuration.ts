@@ -7,16 +7,16 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import { DATABASE_COUNT } from '../kv/databases.ts'
-import { parseInteger } from '../kv/integers.ts'
-import type { SlowLogSettings } from './command-statistics.ts'
+import { DATABASE_COUNT } from '../kv/keyspace/databases.ts'
+import { parseInteger } from '../kv/numbers/integers.ts'
 import {
   formatNotificationFlags,
   NOTIFICATION_FLAGS_ERROR,
   parseNotificationFlags,
 } from './keyspace-notifications.ts'
 import { lowerCase } from './lower-case.ts'
-import { MAX_BULK_BYTES, type ParserLimits } from './resp-parser.ts'
+import type { SlowLogSettings } from './monitoring/command-statistics.ts'
+import { MAX_BULK_BYTES, type ParserLimits } from './resp/resp-parser.ts'
 
 /** The current values, which change only through `set`. */
 export interface RedisConfiguration extends ParserLimits {

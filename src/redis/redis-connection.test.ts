@@ -12,7 +12,7 @@ import type { ByteString } from '../base/bytes.ts'
 import { OK, type Reply } from '../kv/reply.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 import { REQUESTS_PER_TURN } from './redis-connection.ts'
-import { encodeReply } from './resp-encoder.ts'
+import { encodeReply } from './resp/resp-encoder.ts'
 
 type Call = { readonly args: readonly ByteString[]; readonly respond: (reply: Reply) => void }
 

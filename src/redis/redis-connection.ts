@@ -23,24 +23,23 @@ import { type ErrorReply, error, isError, NIL_ARRAY, OK, type Reply } from '../k
 import { authorize, authorizeQueue, reauthorize, withCaller } from './acl/authorization.ts'
 import { needsAuthentication } from './authentication.ts'
 import { type BlockingRequest, blockingRequestOf, isEmptyReply } from './blocking-request.ts'
-import {
-  isObserved,
-  observeCommand,
-  observeRefusal,
-  observeTransaction,
-  stopPushes,
-} from './command-observers.ts'
-import type { ExecutedCommand } from './command-statistics.ts'
 import type { TableEntry } from './command-table.ts'
 import { ONCE_PREFIX_WORDS, parseOnce } from './commands/holdfast-once.ts'
 import { isRefusedWhileSubscribed } from './commands/subscribe.ts'
 import type { RedisConnection, RedisConnectionOptions } from './connection-contract.ts'
 import { ConnectionMemory } from './connection-memory.ts'
 import type { DataRequest } from './data-request.ts'
-import { commandOf, dataCommandsOf, joinReplies, withReceivers } from './exec-queue.ts'
 import { ImmediateAnswers } from './immediate-answers.ts'
 import { LibraryCalls } from './library-calls.ts'
 import { lowerCase } from './lower-case.ts'
+import {
+  isObserved,
+  observeCommand,
+  observeRefusal,
+  observeTransaction,
+  stopPushes,
+} from './monitoring/command-observers.ts'
+import type { ExecutedCommand } from './monitoring/command-statistics.ts'
 import { isDelayedByPause } from './paused-requests.ts'
 import { isDeferred, type LateReply, type Pushes, settle } from './redis-command-spec.ts'
 import {
@@ -53,10 +52,11 @@ import {
 import type { RedisSession } from './redis-session.ts'
 import { type ReplyForm, ReplyQueue } from './reply-queue.ts'
 import { RequestAdmission } from './request-admission.ts'
-import { encodePush } from './resp-encoder.ts'
-import { createRespParser, isSizeFailure, type RespParser } from './resp-parser.ts'
+import { encodePush } from './resp/resp-encoder.ts'
+import { createRespParser, isSizeFailure, type RespParser } from './resp/resp-parser.ts'
 import { trackWrites } from './tracking/track-commands.ts'
-import { watchKeys } from './watch-keys.ts'
+import { commandOf, dataCommandsOf, joinReplies, withReceivers } from './transactions/exec-queue.ts'
+import { watchKeys } from './transactions/watch-keys.ts'
 
 export const MAX_PIPELINED = 10_000
 export const MAX_OUTPUT_BYTES = 16 * 1024 * 1024

@@ -5,12 +5,12 @@ import type { Principal } from '../auth/access.ts'
 import { DEFAULT_USER } from '../auth/model.ts'
 import type { ByteString } from '../base/bytes.ts'
 import type { BlockedCommand } from './blocking-request.ts'
-import { ClientTransaction } from './client-transaction.ts'
 import type { CatalogEntry } from './command-catalog.ts'
-import type { ExecutedCommand } from './command-statistics.ts'
-import type { RespVersion } from './resp-encoder.ts'
+import type { ExecutedCommand } from './monitoring/command-statistics.ts'
+import type { RespVersion } from './resp/resp-encoder.ts'
 import type { Subscriber } from './subscriptions.ts'
 import type { Tracker } from './tracking/tracking-table.ts'
+import { ClientTransaction } from './transactions/client-transaction.ts'
 
 export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber & {
   /** Increases from 1 for the life of the process, and is never reused. */

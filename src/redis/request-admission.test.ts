@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises'
 import { storageError } from '../base/errors/errors.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../base/memory-lease.ts'
 import { RequestAdmission } from './request-admission.ts'
-import { createRespParser } from './resp-parser.ts'
+import { createRespParser } from './resp/resp-parser.ts'
 
 const KIB = 1024
 const encode = (words: string[]): string =>

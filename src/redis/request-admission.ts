@@ -9,7 +9,7 @@ import type { ByteString } from '../base/bytes.ts'
 import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import { holdRequest, MEMORY_COSTS, type MemoryLease, type MemoryLeases } from '../base/memory-lease.ts'
 import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
-import type { RespParser } from './resp-parser.ts'
+import type { RespParser } from './resp/resp-parser.ts'
 
 type Transaction = { readonly isOpen: boolean; readonly heldBytes: number }
 

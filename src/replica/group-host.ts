@@ -22,6 +22,7 @@ import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
+import { toReplicaFault } from './health/replica-fault.ts'
 import { bestSuccessor } from './leadership.ts'
 import {
   createGroupState,
@@ -38,7 +39,6 @@ import { cleanUpEngines, explainCorruption, lostGroup } from './recovery/lost-gr
 import { type RecoveryContext, recoverReplica } from './recovery/recover-replica.ts'
 import { RecoveryScheduler, type RecoveryStatus } from './recovery/recovery-scheduler.ts'
 import type { StateTransfer } from './recovery/state-transfer.ts'
-import { toReplicaFault } from './replica-fault.ts'
 import { createReturningState, LOST_VOTE, readTombstone, writeTombstone } from './replica-tombstone.ts'
 import { NoticeKind } from './request-kinds.ts'
 import { routeRaftSnapshots } from './snapshot/snapshot-routes.ts'

@@ -18,7 +18,10 @@ import { encodeRecordBatch, extractBatch } from '../collections/record-batch.ts'
 import { DataType } from '../collections/schema.ts'
 import { parseShardId, shardId, u64Bytes } from '../collections/shard/shard-records.ts'
 import { joinHits } from '../server/collections/merge-replies.ts'
-import { formatIndexFile, hexOfShard } from '../server/collections/view/index-file-name.ts'
+import {
+  formatIndexFile,
+  hexOfShard,
+} from '../server/collections/view-host/vector-indexes/index-file-name.ts'
 import type { Hits } from '../server/collections/view-messages.ts'
 import { ThreadViews } from './collections-thread.ts'
 

@@ -7,7 +7,7 @@
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from '../env/logger.ts'
-import { type DataDirectoryLock, lockDataDirectory } from '../env-node/directory-lock.ts'
+import { type DataDirectoryLock, lockDataDirectory } from '../env-node/locks/directory-lock.ts'
 import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 import { removeEndpoints } from './endpoints-file.ts'
 import { makeDirectory } from './make-directory.ts'

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isNodeId, type NodeId } from '../base/ids.ts'
 import type { Address } from '../env/network.ts'
-import { rename } from '../env-node/busy-files.ts'
+import { rename } from '../env-node/files/busy-files.ts'
 
 export const ENDPOINTS_FILE = 'endpoints.json'
 

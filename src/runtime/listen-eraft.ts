@@ -1,10 +1,10 @@
 /** Opens the port for eRaft clients, if one is configured (docs/reference/eraft.md). */
 import { fileURLToPath } from 'node:url'
 import type { Logger } from '../env/logger.ts'
-import type { GrpcListener } from '../env-node/grpc-server.ts'
-import type { GrpcService } from '../env-node/grpc-service.ts'
+import type { GrpcListener } from '../env-node/grpc/grpc-server.ts'
+import type { GrpcService } from '../env-node/grpc/grpc-service.ts'
 import type { PortLimiter } from '../env-node/limits/client-limits.ts'
-import type { TlsGate } from '../env-node/tls-gate.ts'
+import type { TlsGate } from '../env-node/network/tls-gate.ts'
 import type { EraftServices } from '../server/eraft/eraft-services.ts'
 import { Err } from '../server/eraft/messages.ts'
 import type { OptionValues } from './options/option-table.ts'
@@ -22,7 +22,7 @@ export async function listenEraft(
   limiter?: PortLimiter,
 ): Promise<GrpcListener | null> {
   if (port === null) return null
-  const { listenGrpc } = await import('../env-node/grpc-server.ts')
+  const { listenGrpc } = await import('../env-node/grpc/grpc-server.ts')
   const serviceIn = (file: string, name: keyof EraftServices): GrpcService => ({
     file: fileURLToPath(new URL(`${file}.proto`, PROTOCOLS)),
     name: `${file}pb.${name}`,

@@ -5,12 +5,12 @@ import { storageError } from '../base/errors/errors.ts'
 import { PermissionDenied } from '../collections/request/request-error.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
-import type { GrpcService } from '../env-node/grpc-service.ts'
-import { Status, StatusError } from '../env-node/grpc-status.ts'
+import type { GrpcService } from '../env-node/grpc/grpc-service.ts'
+import { Status, StatusError } from '../env-node/grpc/grpc-status.ts'
 import { lazyImport } from '../env-node/lazy-import.ts'
 import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
-import { type Endpoint, listenShared, type SharedPort } from '../env-node/shared-port.ts'
-import type { TlsGate } from '../env-node/tls-gate.ts'
+import { type Endpoint, listenShared, type SharedPort } from '../env-node/network/shared-port.ts'
+import type { TlsGate } from '../env-node/network/tls-gate.ts'
 import type { MilvusService } from '../server/collections/milvus/milvus-service.ts'
 
 const SERVING = 1
@@ -29,7 +29,7 @@ type MilvusBackend = {
   readonly isReady: () => boolean
 }
 
-const loadGrpc = lazyImport(() => import('../env-node/grpc-server.ts'))
+const loadGrpc = lazyImport(() => import('../env-node/grpc/grpc-server.ts'))
 const loadRest = lazyImport(() => import('./rest/rest-server.ts'))
 
 export function listenMilvus(

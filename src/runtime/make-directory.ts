@@ -4,7 +4,7 @@
  */
 import { mkdir } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { syncFolder } from '../env-node/sync-folder.ts'
+import { syncFolder } from '../env-node/files/sync-folder.ts'
 
 export async function makeDirectory(path: string, mode?: number): Promise<void> {
   // The outermost new directory; all directories below it on the path are new too.

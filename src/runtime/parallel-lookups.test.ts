@@ -16,8 +16,8 @@ import { finish } from '../collections/task.ts'
 import type { IndexBuilder, VectorBatch } from '../env/nearest-index.ts'
 import { Index } from '../env-node/vector-index/usearch-binding.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
-import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
-import { type Read, ViewHost } from '../server/collections/view/view-host.ts'
+import { SegmentIndexes } from '../server/collections/view-host/vector-indexes/segment-indexes.ts'
+import { type Read, ViewHost } from '../server/collections/view-host/view-host.ts'
 
 const SHARD = shardId({ collection: 5, number: 0 })
 const DIMENSION = 32

@@ -2,8 +2,8 @@
 import type { Logger } from '../env/logger.ts'
 import type { Network } from '../env/network.ts'
 import type { PortLimiter } from '../env-node/limits/client-limits.ts'
-import { createNodeNetwork } from '../env-node/node-network.ts'
-import { PeerCertificates } from '../env-node/peer-certificates.ts'
+import { createNodeNetwork } from '../env-node/network/node-network.ts'
+import { PeerCertificates } from '../env-node/network/peer-certificates.ts'
 
 /** The minimum interval between log lines about refused peers, which reconnect many times a second. */
 const LOG_INTERVAL_MS = 60_000

@@ -1,7 +1,7 @@
 /** Readings of this process for `/metrics`. */
 
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
-import { droppedLogLines } from '../env-node/log-sink.ts'
+import { droppedLogLines } from '../env-node/logging/log-sink.ts'
 import { processMemory } from '../env-node/process-memory.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 

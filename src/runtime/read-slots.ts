@@ -13,10 +13,10 @@
 import { Buffer } from 'node:buffer'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
 import type { ByteString } from '../base/bytes.ts'
-import type { TemplateValue } from '../collections/filter/parse-syntax.ts'
+import type { TemplateValue } from '../collections/filter/syntax/parse-syntax.ts'
 import { pooledArray } from '../collections/pooled-array.ts'
 import { EncodedRows, rowsBytes, writeRows } from '../collections/rows-codec.ts'
-import type { Read } from '../server/collections/view/view-host.ts'
+import type { Read } from '../server/collections/view-host/view-host.ts'
 import type { RowChoice, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 
 /** The number of slots. Unused slots cost no memory, because only the pages that reads have used are resident. */

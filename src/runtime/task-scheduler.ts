@@ -3,8 +3,8 @@
  * never waits for a long one. If it outlasts its time slice, it continues in later iterations of the event loop, where the clients
  * get equal shares of the time.
  */
-import { Backlog } from '../base/backlog.ts'
-import { Queue } from '../base/queue.ts'
+import { Backlog } from '../base/containers/backlog.ts'
+import { Queue } from '../base/containers/queue.ts'
 import type { Task } from '../collections/task.ts'
 
 const SLICE_MS = 1

@@ -7,7 +7,7 @@ import { DataType } from '../collections/schema.ts'
 import { u64Bytes } from '../collections/shard/shard-records.ts'
 import { finish } from '../collections/task.ts'
 import type { Logger } from '../env/logger.ts'
-import { ViewHost } from '../server/collections/view/view-host.ts'
+import { ViewHost } from '../server/collections/view-host/view-host.ts'
 import { ViewMemoryGuard } from './view-memory-guard.ts'
 
 const MIB = 2 ** 20

@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId } from '../base/ids.ts'
-import { readJson } from '../base/read-json.ts'
+import { readJson } from '../base/json/read-json.ts'
 import { writeJson } from '../cluster/cluster-machine.ts'
 import { executeShardStep, makesShardGrow } from '../collections/shard/execute-shard.ts'
 import type { KvCommand } from '../kv/command.ts'

@@ -1,8 +1,8 @@
 /** Valid arguments for every operation of the library. The type checker requires an entry for a new operation. */
 
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
-import type { BatchedRead } from '../../src/api/operations/read-batches.ts'
-import type { RebuildOperations } from '../../src/api/operations/rebuild-operations.ts'
+import type { BatchedRead } from '../../src/api/operations/reads/read-batches.ts'
+import type { RebuildOperations } from '../../src/api/operations/schema/rebuild-operations.ts'
 import type { Operations } from '../../src/api/operations/table.ts'
 import type { Statements } from '../../src/api/operations/transaction-operations.ts'
 import type { HostAddress } from '../../src/client/policy.ts'

@@ -3,8 +3,8 @@ import { test } from 'node:test'
 import { makeGroupId } from '../../../src/base/ids.ts'
 import { PermissionDenied } from '../../../src/collections/request/request-error.ts'
 import { shardId } from '../../../src/collections/shard/shard-records.ts'
-import { ABSENT_REVISION } from '../../../src/kv/atomic-outcome.ts'
 import { slotOf } from '../../../src/kv/slot.ts'
+import { ABSENT_REVISION } from '../../../src/kv/transactions/atomic-outcome.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import type { CommitRequest } from '../../../src/server/collections/commits/commit-request.ts'
 import { REQUEST_ID_HEADER } from '../../../src/server/collections/commits/request-tags.ts'
@@ -33,8 +33,8 @@ import {
   readKeysReply,
   readQueryReply,
   writeRequest,
-} from '../../workloads/row-messages.ts'
-import type { Row } from '../../workloads/row-model.ts'
+} from '../../workloads/rows/row-messages.ts'
+import type { Row } from '../../workloads/rows/row-model.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { sendPlacement } from './operator.ts'
 

@@ -11,6 +11,10 @@ import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import {
   createRequest,
   ofCollection,
@@ -18,11 +22,7 @@ import {
   readQueryReply,
   renameRequest,
   writeRequest,
-} from '../../../sim/workloads/row-messages.ts'
-import { driveUntilSettled } from '../../../sim/world/drive.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
-import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
+} from '../../workloads/rows/row-messages.ts'
 
 const SERVING_MS = 20_000
 /** Disables the cache, so every record that is not being written is read from the engine. */

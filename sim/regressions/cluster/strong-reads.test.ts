@@ -5,6 +5,12 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
+import { DataType } from '../../../src/collections/schema.ts'
+import { slotOf } from '../../../src/kv/slot.ts'
+import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import {
   createRequest,
   fieldSchema,
@@ -12,13 +18,7 @@ import {
   readSearchReply,
   searchRequest,
   writeRequest,
-} from '../../../sim/workloads/row-messages.ts'
-import { DataType } from '../../../src/collections/schema.ts'
-import { slotOf } from '../../../src/kv/slot.ts'
-import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
-import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
+} from '../../workloads/rows/row-messages.ts'
 import { sendPlacement } from './operator.ts'
 
 type Reply = Parameters<typeof readSearchReply>[0]

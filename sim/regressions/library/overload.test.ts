@@ -6,7 +6,7 @@ import { inspect } from 'node:util'
 import type { Collection, ConnectOptions, Database } from '../../../src/api/api.ts'
 import { DECLINED } from '../../../src/server/collections/view-messages.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
-import { queryRequest } from '../../workloads/row-messages.ts'
+import { queryRequest } from '../../workloads/rows/row-messages.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 type Rig = ConnectScenario & {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
-import { ORDERED_SESSION_PREFIX } from '../../../src/kv/ordered-session.ts'
+import { ORDERED_SESSION_PREFIX } from '../../../src/kv/sessions/ordered-session.ts'
 import { examine } from '../../../src/server/diagnosis/examine.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'

@@ -1,11 +1,11 @@
-/** A read in a batch has the result that it would have alone (docs/internals/design/transactions.md#batches-of-reads). */
+/** A read in a batch has the result that it would have alone (docs/internals/design/collections/transactions.md#batches-of-reads). */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { ShardView } from '../../../src/collections/view/shard-view.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { ShardFeed } from '../../../src/server/collections/shard-feed.ts'
+import { ShardFeed } from '../../../src/server/collections/feeds/shard-feed.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'

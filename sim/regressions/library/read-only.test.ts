@@ -5,8 +5,8 @@ import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
 import { encodeScope, NO_PEER } from '../../../src/kv/slots/scope.ts'
 import { Group } from '../../../src/replica/group.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
-import { LoadQueue } from '../../../src/server/collections/load-queue.ts'
-import { ViewPins } from '../../../src/server/collections/view/view-pins.ts'
+import { LoadQueue } from '../../../src/server/collections/feeds/load-queue.ts'
+import { ViewPins } from '../../../src/server/collections/view-host/view-pins.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

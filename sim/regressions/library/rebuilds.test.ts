@@ -1,4 +1,4 @@
-/** The guards of rebuilds and migrations (docs/internals/design/rebuilds.md), each against the delay or death that needs it. */
+/** The guards of rebuilds and migrations (docs/internals/design/collections/rebuilds.md), each against the delay or death that needs it. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'

@@ -10,7 +10,7 @@ import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { RESERVED_KEYS_HEADER } from '../../../src/server/collections/statements/auto-ids.ts'
 import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { StoredCounts } from '../../../src/server/collections/stored-counts.ts'
-import { createRequest, updateRequest } from '../../workloads/row-messages.ts'
+import { createRequest, updateRequest } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

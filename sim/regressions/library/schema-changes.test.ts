@@ -4,10 +4,10 @@ import { test } from 'node:test'
 import { Documents } from '../../../examples/change-model.ts'
 import type { Database } from '../../../src/api/api.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { LoadBudget } from '../../../src/server/collections/load-budget.ts'
-import { LoadQueue } from '../../../src/server/collections/load-queue.ts'
+import { LoadBudget } from '../../../src/server/collections/feeds/load-budget.ts'
+import { LoadQueue } from '../../../src/server/collections/feeds/load-queue.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
-import { createRequest } from '../../workloads/row-messages.ts'
+import { createRequest } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

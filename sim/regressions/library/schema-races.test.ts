@@ -10,7 +10,7 @@ import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { insertRows } from '../../../src/server/collections/statements/write-rows.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
-import { createRequest } from '../../workloads/row-messages.ts'
+import { createRequest } from '../../workloads/rows/row-messages.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { runConnected } from './connect-scenario.ts'
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
-import { createRequest, ofCollection } from '../../workloads/row-messages.ts'
+import { createRequest, ofCollection } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 
 type Execute = (method: string, request: object) => Promise<unknown>

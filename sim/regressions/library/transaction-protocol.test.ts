@@ -1,4 +1,4 @@
-/** Staged writes, read guards and groups of transactions (docs/internals/design/transactions.md). */
+/** Staged writes, read guards and groups of transactions (docs/internals/design/collections/transactions.md). */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'

@@ -10,7 +10,7 @@ import { formatTimestamp } from '../../collections/values/timestamps.ts'
 import { callerRights, findCollection } from '../../server/collections/service/call.ts'
 import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
 import { declaredType } from '../field-types.ts'
-import { indexedPaths } from '../operations/scalar-indexes.ts'
+import { indexedPaths } from '../operations/schema/scalar-indexes.ts'
 import type { ServiceClient } from '../operations/service-client.ts'
 
 export type FieldDescription = {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { utf8ToBytes } from '../../base/bytes.ts'
-import { parseShown, showBytes, showLines } from '../../base/show-bytes.ts'
+import { parseShown, showBytes, showLines } from '../../base/display/show-bytes.ts'
 import { shorten, showCell, showJson } from './display.ts'
 
 const AWKWARD = [

@@ -2,7 +2,7 @@
 
 import type { Principal } from '../../auth/access.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
-import { parseShown, showBytes, showLines, showText } from '../../base/show-bytes.ts'
+import { parseShown, showBytes, showLines, showText } from '../../base/display/show-bytes.ts'
 import type { DataReplies, KeySummary, RowsView } from '../../dashboard/data-types.ts'
 import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
 import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'

@@ -1,9 +1,9 @@
-/** Atomic commits and the revisions that they check (docs/internals/design/atomic-commits.md). */
+/** Atomic commits and the revisions that they check (docs/internals/design/collections/atomic-commits.md). */
 
 import type { ByteString } from '../../base/bytes.ts'
-import { ABSENT_REVISION } from '../../kv/atomic-outcome.ts'
 import type { WatchedKey } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
+import { ABSENT_REVISION } from '../../kv/transactions/atomic-outcome.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
 import type { ParsedCommand, ParsedTransaction, ReservedPosition } from '../../redis/data-request.ts'
 import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'

@@ -2,9 +2,9 @@
 
 import { FilterError } from '../../collections/filter/filter-error.ts'
 import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
-import { preparedSyntax } from '../../collections/filter/prepared-syntax.ts'
-import { TokenReader } from '../../collections/filter/read-tokens.ts'
-import type { Syntax } from '../../collections/filter/syntax.ts'
+import { preparedSyntax } from '../../collections/filter/syntax/prepared-syntax.ts'
+import { TokenReader } from '../../collections/filter/syntax/read-tokens.ts'
+import type { Syntax } from '../../collections/filter/syntax/syntax.ts'
 import type { Filter } from '../../collections/request/read-plans.ts'
 import { DataType, type Schema } from '../../collections/schema.ts'
 import { invalidArgument } from '../arguments.ts'

@@ -5,7 +5,7 @@
 import { isDate } from 'node:util/types'
 import { kindOfValue } from '../../collections/filter/compile-comparison.ts'
 import { nearNames } from '../../collections/filter/filter-error.ts'
-import { WHERE_TEMPLATE } from '../../collections/filter/parse-syntax.ts'
+import { WHERE_TEMPLATE } from '../../collections/filter/syntax/parse-syntax.ts'
 import { resolveFieldPath } from '../../collections/request/order-by.ts'
 import type { Filter, FilterValue } from '../../collections/request/read-plans.ts'
 import {

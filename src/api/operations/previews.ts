@@ -1,4 +1,4 @@
-/** Runs one statement of a transaction without writing (docs/internals/design/transactions.md#previews). */
+/** Runs one statement of a transaction without writing (docs/internals/design/collections/transactions.md#previews). */
 
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'

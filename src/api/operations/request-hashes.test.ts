@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { createRequest, deleteWhereRequest, writeRequest } from '../../../sim/workloads/row-messages.ts'
+import { createRequest, deleteWhereRequest, writeRequest } from '../../../sim/workloads/rows/row-messages.ts'
 import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
 import { makeDynamicField } from '../../collections/request/schema-rules.ts'
 import { DataType, type Field } from '../../collections/schema.ts'

@@ -2,7 +2,7 @@
  * Backpressure for callers without a socket: requests beyond the window wait instead of overloading the node. Each kind of read
  * waits in a lane of its own, and all other requests share one lane, which keeps their order. The lanes take turns.
  */
-import { Backlog } from '../../base/backlog.ts'
+import { Backlog } from '../../base/containers/backlog.ts'
 
 const WINDOW_REQUESTS = 1_024
 const WINDOW_BYTES = 8 * 1024 * 1024

@@ -31,9 +31,9 @@ import {
   aggregate,
   checkAggregateOptions,
   prepareAggregate,
-} from './aggregate.ts'
-import { countBy, type GroupOptions } from './grouped-counts.ts'
-import { cursorAt, parseCursor } from './query-cursor.ts'
+} from './reads/aggregate.ts'
+import { countBy, type GroupOptions } from './reads/grouped-counts.ts'
+import { cursorAt, parseCursor } from './reads/query-cursor.ts'
 import {
   byIds,
   countOption,
@@ -44,9 +44,9 @@ import {
   offsetOf,
   outputOf,
   QUERY_OPTIONS,
-} from './read-options.ts'
+} from './reads/read-options.ts'
+import { type Cursor, type Page, readBucketPage, readPage } from './reads/row-pages.ts'
 import { storedIds, visibleOutput } from './row-keys.ts'
-import { type Cursor, type Page, readBucketPage, readPage } from './row-pages.ts'
 import type { ServiceClient } from './service-client.ts'
 import { comparedOf } from './write-operations.ts'
 

@@ -1,10 +1,10 @@
 /**
- * The node's side of `db.transaction()` (docs/internals/design/transactions.md). It keeps no state between calls: `preview` runs
+ * The node's side of `db.transaction()` (docs/internals/design/collections/transactions.md). It keeps no state between calls: `preview` runs
  * one statement without writing, and `transact` commits if every result that the callback has seen still holds.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
-import { isCount } from '../../base/json-shape.ts'
+import { isCount } from '../../base/json/json-shape.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
 import {

@@ -1,6 +1,6 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
-import { isCount } from '../../base/json-shape.ts'
+import { isCount } from '../../base/json/json-shape.ts'
 import type { ReadGuard } from '../../server/collections/commits/read-guards.ts'
 import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
 import type { Call } from '../../server/collections/service/call.ts'

@@ -1,7 +1,7 @@
 /** Errors round-trip through JSON, and malformed or unknown input never decodes to the wrong error. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { REDACTED } from '../redaction.ts'
+import { REDACTED } from '../display/redaction.ts'
 import { errorNames } from './error-catalogue.ts'
 import { errorFromJson, errorToJson } from './error-json.ts'
 import {

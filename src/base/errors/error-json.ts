@@ -5,7 +5,7 @@
  * known one keeps its name, type, context and causes. The stack trace is not serialized.
  */
 
-import { type PlainRecord, redactText } from '../redaction.ts'
+import { type PlainRecord, redactText } from '../display/redaction.ts'
 import { errorNameOfCode, isErrorType } from './error-catalogue.ts'
 import type { ErrorType } from './error-row.ts'
 import { CAUSE_DEPTH_MAX, isCorruption, markCorruption, StorageError, toStorageError } from './errors.ts'

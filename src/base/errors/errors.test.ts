@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { REDACTED } from '../display/redaction.ts'
 import { errnoRows } from '../errno.ts'
-import { REDACTED } from '../redaction.ts'
 import { errorNames, errorRow } from './error-catalogue.ts'
 import { TYPE_ADVICE } from './error-row.ts'
 import {

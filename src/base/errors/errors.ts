@@ -7,8 +7,8 @@
  * layer has no clock, so the caller passes the time.
  */
 import assert from 'node:assert/strict'
+import { type PlainRecord, redact, redactText } from '../display/redaction.ts'
 import { errorNameOfErrno } from '../errno.ts'
-import { type PlainRecord, redact, redactText } from '../redaction.ts'
 import { type ErrorName, errorRow } from './error-catalogue.ts'
 import { type ErrorType, TYPE_ADVICE } from './error-row.ts'
 

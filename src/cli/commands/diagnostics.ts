@@ -5,7 +5,7 @@ import {
   PROFILE_MS_MAX,
   PROFILE_THREADS,
   type ProfileRequest,
-} from '../../redis/diagnostics-request.ts'
+} from '../../redis/monitoring/diagnostics-request.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { durationFlag } from './duration-flag.ts'
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'

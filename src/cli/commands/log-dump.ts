@@ -21,7 +21,7 @@ export function addLogDumpCommand(
 }
 
 export async function dump(flags: LogDumpFlags, context: CommandContext): Promise<number> {
-  const { createNodeDisk } = await import('../../env-node/node-disk.ts')
+  const { createNodeDisk } = await import('../../env-node/files/node-disk.ts')
   const { dumpLog } = await import('../../storage/log/log-dump.ts')
   const { LOG_DIRECTORY } = await import('../../storage/log/open-shared-log.ts')
   const { reportError } = await import('../report-error.ts')

@@ -35,7 +35,7 @@ export function withFilterFlag(
 
 /** Each filter must parse alone, because one such as `a) or (b` would escape its parentheses. */
 async function joinFilters(command: Command, filters: readonly string[]): Promise<string> {
-  const { parseSyntax } = await import('../../collections/filter/parse-syntax.ts')
+  const { parseSyntax } = await import('../../collections/filter/syntax/parse-syntax.ts')
   const terms = filters.filter((filter, at) => {
     try {
       return parseSyntax(filter, new Map()) !== null

@@ -2,7 +2,7 @@
 import { checkLimit } from '../../api/browse/read-command.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
-import { showText } from '../../base/show-bytes.ts'
+import { showText } from '../../base/display/show-bytes.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 

@@ -4,7 +4,7 @@ import type { KeyInfo, KeysPage } from '../../api/browse/list-keys.ts'
 import { pairsOf, VALUE_COLUMNS, type ValuePage } from '../../api/browse/read-value.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { parseShown, showBytes, textOf } from '../../base/show-bytes.ts'
+import { parseShown, showBytes, textOf } from '../../base/display/show-bytes.ts'
 import { renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 

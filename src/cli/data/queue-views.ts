@@ -4,7 +4,7 @@ import { showEntry } from '../../api/browse/display.ts'
 import { VALUE_COLUMNS, type ValuePage, type ValueQuery } from '../../api/browse/read-value.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
-import { parseShown, showBytes } from '../../base/show-bytes.ts'
+import { parseShown, showBytes } from '../../base/display/show-bytes.ts'
 import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   describeLimits,

@@ -1,7 +1,7 @@
 /** Runs one of the data commands. The result goes to standard output, and notes about it to standard error. */
 import { showJson } from '../../api/browse/display.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import { showText } from '../../base/show-bytes.ts'
+import { showText } from '../../base/display/show-bytes.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'

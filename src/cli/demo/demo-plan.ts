@@ -6,7 +6,7 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
-import { rename } from '../../env-node/busy-files.ts'
+import { rename } from '../../env-node/files/busy-files.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { OPTIONS } from '../../runtime/options/option-table.ts'

@@ -1,6 +1,6 @@
 /** Asks a node for a profile, shows the progress and saves the result. */
-import { showDuration } from '../../base/show-quantity.ts'
-import type { ProfileRequest } from '../../redis/diagnostics-request.ts'
+import { showDuration } from '../../base/display/show-quantity.ts'
+import type { ProfileRequest } from '../../redis/monitoring/diagnostics-request.ts'
 import { askNode } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'

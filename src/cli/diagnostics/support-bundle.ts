@@ -4,8 +4,9 @@
  * Failure model: a bundle is needed most when nodes are failing, so a part that cannot be fetched is recorded as missing and
  * reported, and the rest is still written.
  */
+
+import { redactText } from '../../base/display/redaction.ts'
 import { toStorageError } from '../../base/errors/errors.ts'
-import { redactText } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
 import { type Examined, examine } from '../../server/diagnosis/examine.ts'

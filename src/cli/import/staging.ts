@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { showText } from '../../base/show-bytes.ts'
+import { showText } from '../../base/display/show-bytes.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { HISTORY_PROPERTY } from '../../collections/catalog/schema-history.ts'
 import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'

@@ -9,8 +9,8 @@
 import { existsSync } from 'node:fs'
 import { mkdir, open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { rename } from '../../env-node/busy-files.ts'
-import { syncFolder } from '../../env-node/sync-folder.ts'
+import { rename } from '../../env-node/files/busy-files.ts'
+import { syncFolder } from '../../env-node/files/sync-folder.ts'
 import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 

@@ -8,7 +8,7 @@ import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { HttpResponse } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
-import { listenHttp } from '../../env-node/http-server.ts'
+import { listenHttp } from '../../env-node/network/http-server.ts'
 import {
   type Endpoints,
   readEndpoints,

@@ -3,7 +3,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
-import { findHolder, isAlive } from '../../env-node/directory-lock.ts'
+import { findHolder, isAlive } from '../../env-node/locks/directory-lock.ts'
 import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
 import { findSharedNode } from './shared-node.ts'
 

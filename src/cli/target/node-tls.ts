@@ -8,7 +8,12 @@ import { join } from 'node:path'
 import { checkServerIdentity, createSecureContext, getCACertificates } from 'node:tls'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
-import { type KeyPair, parseCertificates, parseKeyPair, readPemFile } from '../../env-node/pem-files.ts'
+import {
+  type KeyPair,
+  parseCertificates,
+  parseKeyPair,
+  readPemFile,
+} from '../../env-node/network/pem-files.ts'
 import type { EndpointsTls } from '../../runtime/endpoints-file.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'
-import { shortenDirectory } from '../../env-node/socket-path.ts'
+import { shortenDirectory } from '../../env-node/network/socket-path.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import {
   ELECTION_FILE,

@@ -3,10 +3,10 @@
  * head, an entry per collection, a record per name and a change log, so that a change costs the same in a catalog of any size.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { rememberLast } from '../../base/containers/remember-last.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import { fromWideJson, toWideJson } from '../../base/json/wide-json.ts'
 import { type Found, META_PREFIX } from '../../base/machine.ts'
-import { rememberLast } from '../../base/remember-last.ts'
-import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import { u64Bytes } from '../shard/shard-records.ts'
 import { type CatalogEntry, type CatalogHeader, type Collections, NO_COLLECTIONS } from './collections.ts'
 

@@ -1,5 +1,5 @@
 /**
- * Changes the fields of a collection without rewriting its rows (docs/internals/design/schema-changes.md). Pure. A change that is
+ * Changes the fields of a collection without rewriting its rows (docs/internals/design/collections/schema-changes.md). Pure. A change that is
  * already in effect succeeds.
  */
 

@@ -1,6 +1,6 @@
 /**
  * The catalog's part of a rebuild, which fills a staging collection and gives it the name of its source
- * (docs/internals/design/rebuilds.md). Pure. Every change is idempotent.
+ * (docs/internals/design/collections/rebuilds.md). Pure. Every change is idempotent.
  */
 
 import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'

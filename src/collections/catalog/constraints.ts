@@ -1,4 +1,4 @@
-/** The rules that gateways enforce on the rows of a collection, and their changes (docs/internals/design/transactions.md). */
+/** The rules that gateways enforce on the rows of a collection, and their changes (docs/internals/design/collections/transactions.md). */
 import { type Outcome, put, refuse } from './change.ts'
 import type {
   Collection,

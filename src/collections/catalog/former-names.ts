@@ -1,6 +1,6 @@
 /**
  * Records the names that collections lose, because the retry of a write must find the collection that an earlier attempt reached
- * (docs/internals/design/collection-names.md#retried-writes). Pure.
+ * (docs/internals/design/collections/collection-names.md#retried-writes). Pure.
  */
 import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
 import type { Alias, Collections } from './collections.ts'

@@ -15,7 +15,7 @@ import {
   oneOf,
   optional,
   recordOf,
-} from '../../base/json-shape.ts'
+} from '../../base/json/json-shape.ts'
 import { isJsonDefault } from '../missing-values.ts'
 import {
   ANALYZER_REVISIONS,

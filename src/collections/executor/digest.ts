@@ -4,7 +4,7 @@
  */
 
 import { sha256Hex } from '../../base/checksum.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 import { DataType, type Field } from '../schema.ts'
 import { type Cell, cellAt } from '../values/cells.ts'
 import { stringifyJson } from '../values/deep-json.ts'

@@ -1,5 +1,5 @@
 /**
- * The statement executor (docs/internals/design/transactions.md). It runs a program on one store for each shard, and returns results,
+ * The statement executor (docs/internals/design/collections/transactions.md). It runs a program on one store for each shard, and returns results,
  * record batches and the reads on which they depend. Pure: it changes no store.
  *
  * Failure model: an error that depends on the stored rows concludes the program. An invalid statement throws.

@@ -1,10 +1,10 @@
 /**
- * The input and the output of the executor (docs/internals/design/transactions.md). Both are plain data, because they cross threads.
+ * The input and the output of the executor (docs/internals/design/collections/transactions.md). Both are plain data, because they cross threads.
  * The gateway builds a program from statements that it has authorized and validated, so the executor resolves no name.
  */
 
-import type { TemplateValue } from '../filter/parse-syntax.ts'
 import type { Filter } from '../filter/plan.ts'
+import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
 import type { EncodedBatch, RecordBatch } from '../record-batch.ts'
 import type { Reads } from '../shard/predicates.ts'
 import type { Watches } from '../shard/watches.ts'

@@ -1,6 +1,6 @@
 /** Checks the rows of a draft against unique constraints. A row with a null in a constraint's fields conflicts with no other. */
 
-import type { TemplateValue } from '../filter/parse-syntax.ts'
+import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
 import { RequestError } from '../request/request-error.ts'
 import { DataType, type Field, type ScalarValue } from '../schema.ts'
 import type { Watch } from '../shard/watches.ts'

@@ -4,7 +4,7 @@
  * condition unknown. Shifts and bitwise operators accept only integers.
  */
 import { unreachable } from '../../base/unreachable.ts'
-import type { ArithmeticOperator } from './syntax.ts'
+import type { ArithmeticOperator } from './syntax/syntax.ts'
 
 export const INT64_MIN = -(1n << 63n)
 export const INT64_MAX = (1n << 63n) - 1n

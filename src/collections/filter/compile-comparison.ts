@@ -8,10 +8,10 @@ import type { ScalarValue } from '../schema.ts'
 import { fitsInt64, INT64_MAX, INT64_MIN, toSafe } from './arithmetic.ts'
 import type { Operand } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
-import { describeValue, foldComparison } from './fold-constants.ts'
 import { toUnique } from './json-members.ts'
 import type { Condition, Form, Source } from './plan.ts'
-import type { ComparisonOperator, List } from './syntax.ts'
+import { describeValue, foldComparison } from './syntax/fold-constants.ts'
+import type { ComparisonOperator, List } from './syntax/syntax.ts'
 import { makeTextSet, makeWideSet } from './value-sets.ts'
 
 const MIRRORED: Readonly<Record<ComparisonOperator, ComparisonOperator>> = {

@@ -26,11 +26,11 @@ import { splitImported } from './imported-columns.ts'
 import { makeJsonMembers } from './json-members.ts'
 import { compilePattern } from './like-pattern.ts'
 import { compileListEquality } from './list-equality.ts'
-import { parseInstant } from './parse-instant.ts'
 import { type Condition, costOf, type Source } from './plan.ts'
 import { compileSample } from './random-sample.ts'
-import type { List, Name, Syntax } from './syntax.ts'
+import type { List, Name, Syntax } from './syntax/syntax.ts'
 import { compileTextMatch } from './text-match.ts'
+import { parseInstant } from './time/parse-instant.ts'
 import { makeTextSet } from './value-sets.ts'
 
 export function compileCondition(context: Context, syntax: Syntax): Condition {

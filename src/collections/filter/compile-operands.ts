@@ -7,11 +7,11 @@ import { Buffer } from 'node:buffer'
 import { DataType, dynamicFieldOf, type Field, fieldNamed, isComparable, type Schema } from '../schema.ts'
 import { INTEGER_OPERATORS } from './arithmetic.ts'
 import { FilterError, nearNames } from './filter-error.ts'
-import { assertFitsInt64 } from './fold-constants.ts'
 import { FILTER_DEPTH_MAX } from './limits.ts'
 import type { Source } from './plan.ts'
 import type { JsonPath } from './read-json.ts'
-import type { Constant, List, Name, Syntax } from './syntax.ts'
+import { assertFitsInt64 } from './syntax/fold-constants.ts'
+import type { Constant, List, Name, Syntax } from './syntax/syntax.ts'
 
 export type Context = {
   readonly schema: Schema

@@ -3,11 +3,11 @@
  * neither doubles nor 64-bit integers represent all of them.
  */
 import type { Block } from './blocks.ts'
-import { holds } from './fold-constants.ts'
 import { readExactNumber } from './json-members.ts'
 import type { Condition } from './plan.ts'
 import { findJson } from './read-json.ts'
 import { loadTexts } from './row-blocks.ts'
+import { holds } from './syntax/fold-constants.ts'
 import { FALSE, makeTruths, TRUE, type Truths, UNKNOWN } from './truth.ts'
 
 export function testExactJson(

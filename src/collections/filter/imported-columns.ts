@@ -4,7 +4,7 @@
  */
 import { DYNAMIC_FIELD_NAME, fieldOfColumn, type Schema } from '../schema.ts'
 import { FILTER_DEPTH_MAX } from './limits.ts'
-import type { Name, Syntax } from './syntax.ts'
+import type { Name, Syntax } from './syntax/syntax.ts'
 
 /** Null unless the name is the dynamic form of an imported column. */
 export function importedName(schema: Schema, syntax: Name): Name | null {

@@ -13,7 +13,7 @@ import { findJsonMember, makeJsonMembers, ordinalOfMember } from './json-members
 import type { Condition, ListItems } from './plan.ts'
 import { findJson, firstItem, isJsonList, nextItem } from './read-json.ts'
 import { columnOf, loadTexts, missingOf, sliceDoubles, sliceLongs, sliceTexts } from './row-blocks.ts'
-import type { List } from './syntax.ts'
+import type { List } from './syntax/syntax.ts'
 import { FALSE, makeTruths, markUnknown, TRUE, type Truths, UNKNOWN } from './truth.ts'
 import { hasBytesAt } from './value-sets.ts'
 

@@ -6,8 +6,8 @@ import { DataType, fieldNamed, primaryKeyOf, type ScalarValue, type Schema } fro
 import { type ShardValues, shardKeyOf, valuesOfKeys } from '../sharding.ts'
 import { fitsInt64 } from './arithmetic.ts'
 import type { FilterTemplates } from './parse-filter.ts'
-import { preparedSyntax } from './prepared-syntax.ts'
-import type { Syntax } from './syntax.ts'
+import { preparedSyntax } from './syntax/prepared-syntax.ts'
+import type { Syntax } from './syntax/syntax.ts'
 
 /** Returns null for any other filter. */
 export function keysNamedBy(

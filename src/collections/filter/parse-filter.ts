@@ -5,9 +5,9 @@
 import type { Schema } from '../schema.ts'
 import { compileCondition } from './compile-condition.ts'
 import type { Context } from './compile-operands.ts'
-import { SEED_TEMPLATE, type TemplateValue } from './parse-syntax.ts'
 import type { Filter } from './plan.ts'
-import { preparedSyntax } from './prepared-syntax.ts'
+import { SEED_TEMPLATE, type TemplateValue } from './syntax/parse-syntax.ts'
+import { preparedSyntax } from './syntax/prepared-syntax.ts'
 
 /** Values for `{name}`: scalars, and lists of scalars. */
 export type FilterTemplates = ReadonlyMap<string, TemplateValue>

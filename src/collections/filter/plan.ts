@@ -5,11 +5,11 @@
  */
 
 import type { AnalyzerSettings, Token } from '../text/analyzer.ts'
-import type { Interval } from './interval.ts'
 import type { JsonMembers } from './json-members.ts'
 import type { LikePattern } from './like-pattern.ts'
 import type { JsonPath } from './read-json.ts'
-import type { ArithmeticOperator, ComparisonOperator } from './syntax.ts'
+import type { ArithmeticOperator, ComparisonOperator } from './syntax/syntax.ts'
+import type { Interval } from './time/interval.ts'
 import type { TextSet, WideSet } from './value-sets.ts'
 
 /**

@@ -7,7 +7,7 @@ import type { Context } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
 import type { Condition } from './plan.ts'
 import { columnOf } from './row-blocks.ts'
-import type { Syntax } from './syntax.ts'
+import type { Syntax } from './syntax/syntax.ts'
 import { FALSE, makeTruths, TRUE, type Truths } from './truth.ts'
 
 export function compileSample(

@@ -7,9 +7,9 @@ import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
 import { pooledArray } from '../pooled-array.ts'
 import { calculateFloat, calculateInteger, calculateSafeInteger } from './arithmetic.ts'
 import type { Block, DoubleBlock, LongBlock, Missing, TextBlock } from './blocks.ts'
-import { addInterval } from './interval.ts'
 import { loadJsonDoubles, loadJsonTexts } from './load-json.ts'
 import type { Source } from './plan.ts'
+import { addInterval } from './time/interval.ts'
 
 export function columnOf({ columns }: Rows, field: number): Column {
   return columns.get(field) ?? assert.fail(`the rows lack the column ${field}`)

@@ -8,7 +8,7 @@ import { type Context, findField } from './compile-operands.ts'
 import { FilterError } from './filter-error.ts'
 import type { Condition } from './plan.ts'
 import { columnOf, missingOf } from './row-blocks.ts'
-import type { Syntax } from './syntax.ts'
+import type { Syntax } from './syntax/syntax.ts'
 import { makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
 
 type TextMatch = Extract<Condition, { readonly kind: 'textMatch' }>

@@ -3,9 +3,9 @@
  * skipped.
  */
 import type { TextBlock } from './blocks.ts'
-import { holds } from './fold-constants.ts'
 import { type LikePattern, matchesPattern, prefixOf, startsWith } from './like-pattern.ts'
-import type { ComparisonOperator } from './syntax.ts'
+import { holds } from './syntax/fold-constants.ts'
+import type { ComparisonOperator } from './syntax/syntax.ts'
 import { FALSE, makeTruths, TRUE, type Truths, UNKNOWN } from './truth.ts'
 import { findText, hasBytesAt, type TextSet } from './value-sets.ts'
 

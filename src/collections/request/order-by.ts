@@ -3,7 +3,7 @@
 import { findField } from '../filter/compile-operands.ts'
 import { FilterError } from '../filter/filter-error.ts'
 import { importedName } from '../filter/imported-columns.ts'
-import { parseSyntax } from '../filter/parse-syntax.ts'
+import { parseSyntax } from '../filter/syntax/parse-syntax.ts'
 import { DataType, isComparable, type Schema } from '../schema.ts'
 import { typeName } from '../type-names.ts'
 import type { OrderKey } from '../view/row-order.ts'

@@ -1,7 +1,7 @@
 /** Interprets the properties of collections and databases, which the catalog stores as strings. */
 import type { Collection, Properties } from '../catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../catalog/row-life.ts'
-import { isTimeZone, UTC } from '../filter/time-zone.ts'
+import { isTimeZone, UTC } from '../filter/time/time-zone.ts'
 import { RequestError } from './request-error.ts'
 
 /** Values that leave a property disabled. */

@@ -1,9 +1,9 @@
 /** Validated queries and searches, as the Milvus decoders and the library pass them to the collection service. */
 
 import type { Column } from '../column.ts'
-import { TIME_ZONE_TEMPLATE } from '../filter/parse-syntax.ts'
 import type { Filter as CompiledFilter } from '../filter/plan.ts'
-import { UTC } from '../filter/time-zone.ts'
+import { TIME_ZONE_TEMPLATE } from '../filter/syntax/parse-syntax.ts'
+import { UTC } from '../filter/time/time-zone.ts'
 import type { Field, ScalarValue } from '../schema.ts'
 import type { OrderKey } from '../view/row-order.ts'
 import type { OutputFields } from './output-fields.ts'

@@ -9,7 +9,7 @@ import { type FileHandle, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { VerifyPace } from '../../env/engine.ts'
-import { retryWhileBusy } from '../busy-files.ts'
+import { retryWhileBusy } from '../files/busy-files.ts'
 import {
   corruption,
   listFiles,

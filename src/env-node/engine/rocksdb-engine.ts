@@ -42,7 +42,7 @@ import {
   type VerifyPace,
 } from '../../env/engine.ts'
 import type { CompactionOutcome, EngineUsage } from '../../env/engine-space.ts'
-import type { DirectoryFence } from '../directory-fence.ts'
+import type { DirectoryFence } from '../locks/directory-fence.ts'
 import { hasWitness, listFiles, sizeOf, sumManifest, type Witness, writeWitness } from './engine-files.ts'
 import { sumTables, VerifyCount, verifyIdentity, verifyLog, verifyTables } from './engine-verify.ts'
 import { freeBuffer } from './free-buffer.ts'

@@ -7,7 +7,7 @@
  * never corruption: a replica must not discard its data on a guess.
  */
 import { EngineFault } from '../../env/engine.ts'
-import { PINNED_PATHS } from '../file-identity.ts'
+import { PINNED_PATHS } from '../files/file-identity.ts'
 
 const ERRNO_OF_TEXT: readonly (readonly [string, string])[] = [
   ['No space left on device', 'ENOSPC'],

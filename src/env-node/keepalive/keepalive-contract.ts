@@ -1,6 +1,6 @@
 /** The messages that the main thread sends to the thread that transmits keepalives. */
 import type { KeepaliveTarget } from '../../env/keepalive.ts'
-import type { Certificates } from '../peer-certificates.ts'
+import type { Certificates } from '../network/peer-certificates.ts'
 
 export type KeepaliveUpdate = {
   /** One element: `sharedClockMs()` when the event loop last ran a timer. */

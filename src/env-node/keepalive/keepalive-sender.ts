@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs'
 import type { KeepaliveTarget } from '../../env/keepalive.ts'
 import type { Connection } from '../../env/network.ts'
-import { createNodeNetwork } from '../node-network.ts'
+import { createNodeNetwork } from '../network/node-network.ts'
 import { type KeepaliveUpdate, sharedClockMs } from './keepalive-contract.ts'
 
 /**

@@ -1,6 +1,6 @@
 /** The main thread's side of `Keepalive`: records event loop iterations and passes the targets to the sending thread. */
 import type { Keepalive, KeepaliveTarget } from '../../env/keepalive.ts'
-import type { PeerCertificates } from '../peer-certificates.ts'
+import type { PeerCertificates } from '../network/peer-certificates.ts'
 import { type KeepaliveUpdate, sharedClockMs } from './keepalive-contract.ts'
 
 export interface NodeKeepalive extends Keepalive {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { IncomingMessage, RequestListener } from 'node:http'
 import type { Socket } from 'node:net'
 import type { LimitName } from '../../env/network.ts'
-import { STATUS_CODES } from '../http-module.ts'
+import { STATUS_CODES } from '../network/http-module.ts'
 import { type ConnectionSlot, RequestCharge } from './connection-slot.ts'
 import { OVERHEAD_BYTES, UNAUTHENTICATED_PIPELINE_MAX } from './limit-settings.ts'
 

@@ -3,7 +3,7 @@
  * only, so every other table travels as an array whose first item is a tag.
  */
 import assert from 'node:assert/strict'
-import { formatDouble } from '../../base/format-double.ts'
+import { formatDouble } from '../../base/display/format-double.ts'
 import type { LuaValue } from '../../env/lua.ts'
 import { isWireArray, type WireValue } from './lua-wire.ts'
 

@@ -8,7 +8,7 @@
  *   act under a lock (`folder-lock.ts`).
  * - The directory must exist. Creating it could write into the empty mount point of an unmounted disk.
  *
- * Only a busy path on Windows is retried (`../busy-files.ts`); other local file system errors are rarely transient.
+ * Only a busy path on Windows is retried (`../files/busy-files.ts`); other local file system errors are rarely transient.
  */
 import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
@@ -28,9 +28,9 @@ import {
   type ObjectStoreAbilities,
   type PutCondition,
 } from '../../env/object-store.ts'
-import { retryWhileBusy } from '../busy-files.ts'
-import type { DirectoryFence } from '../directory-fence.ts'
-import { syncFolder } from '../sync-folder.ts'
+import { retryWhileBusy } from '../files/busy-files.ts'
+import { syncFolder } from '../files/sync-folder.ts'
+import type { DirectoryFence } from '../locks/directory-fence.ts'
 import { foldersIn, walkFiles } from './directory-walk.ts'
 import { createFolderLock, type FolderLock } from './folder-lock.ts'
 import { assertPut, assertRange, refuseWhole } from './object-arguments.ts'

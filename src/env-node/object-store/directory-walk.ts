@@ -5,7 +5,7 @@
 import type { Dirent } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { retryWhileBusy } from '../busy-files.ts'
+import { retryWhileBusy } from '../files/busy-files.ts'
 
 /** Valid parts of object names. Other files in the directory are ignored. */
 const OBJECT_NAME_PART = /^[A-Za-z0-9._=-]+$/

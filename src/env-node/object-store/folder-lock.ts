@@ -2,14 +2,14 @@
  * A lock that lets one writer at a time check and replace a name, across processes and, on a network file
  * system with locking, across hosts.
  *
- * The operating system holds the lock (through SQLite, as in `../directory-lock.ts`), so it is released when
+ * The operating system holds the lock (through SQLite, as in `../locks/directory-lock.ts`), so it is released when
  * its process exits and is never stale. If the holder is frozen, other writers wait and then fail with
  * `resourceBusy`; they never take the lock over.
  */
 import type { DatabaseSync } from 'node:sqlite'
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError } from '../../base/errors/errors.ts'
-import { openLockFile } from '../sqlite-lock-file.ts'
+import { openLockFile } from '../locks/sqlite-lock-file.ts'
 
 const SQLITE_BUSY = 5
 /** The lock is held for two system calls, so a longer wait means a frozen holder or a hung disk. */

@@ -31,7 +31,7 @@ import {
   settingsFor,
   type VectorBatch,
 } from '../../env/nearest-index.ts'
-import { syncFolderBlocking } from '../sync-folder.ts'
+import { syncFolderBlocking } from '../files/sync-folder.ts'
 import { calibrate, isCalibrationDue } from './calibration.ts'
 import { checkIndexFile, checksumOf, type IndexTuning, sealIndexFile } from './index-file.ts'
 import { ProductSpace } from './product-space.ts'

@@ -3,9 +3,9 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../command-spec.ts'
-import { databasesAt, NO_SUCH_DATABASE, parseDatabase } from '../databases.ts'
-import { flushAll, flushDatabase } from '../flush.ts'
-import { readCounts } from '../key-counts.ts'
+import { databasesAt, NO_SUCH_DATABASE, parseDatabase } from '../keyspace/databases.ts'
+import { flushAll, flushDatabase } from '../keyspace/flush.ts'
+import { readCounts } from '../keyspace/key-counts.ts'
 import { error, OK } from '../reply.ts'
 
 /** DBSIZE */

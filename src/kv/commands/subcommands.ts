@@ -1,6 +1,6 @@
 /** The command table rows of the subcommands that read keys. */
 import type { KvCommandSpec } from '../command-spec.ts'
-import { countKeysInSlot, getKeysInSlot } from '../slot-keys.ts'
+import { countKeysInSlot, getKeysInSlot } from '../keyspace/slot-keys.ts'
 import { memoryUsage } from '../types/generic/memory-usage.ts'
 
 /** CLUSTER COUNTKEYSINSLOT slot */

@@ -1,10 +1,10 @@
-/** Stores a large decoded DUMP payload in parts (kv/parts.ts). The first part replaces the key, and the others append to it. */
+/** Stores a large decoded DUMP payload in parts (kv/transactions/parts.ts). The first part replaces the key, and the others append to it. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import { chunksOf, type Parts } from '../parts.ts'
 import { makeMember } from '../record.ts'
 import { memberKey } from '../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
+import { chunksOf, type Parts } from '../transactions/parts.ts'
 import { openKey } from '../types/aggregate/aggregate-key.ts'
 import { guarded } from '../types/aggregate/control-flow.ts'
 import { pack } from '../types/aggregate/packing.ts'

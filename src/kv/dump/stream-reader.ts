@@ -8,7 +8,7 @@
  */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
-import { parseInteger } from '../integers.ts'
+import { parseInteger } from '../numbers/integers.ts'
 import { readU32 } from '../record-keys.ts'
 import type { PendingEntry } from '../types/stream/consumer-group.ts'
 import { ID_BYTES, MIN_ID, type StreamId } from '../types/stream/stream-ids.ts'

@@ -6,7 +6,6 @@
  */
 import { type ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'
-import type { AtomicOutcome } from '../atomic-outcome.ts'
 import {
   laneKey,
   messageKey,
@@ -18,6 +17,7 @@ import {
 } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'
+import type { AtomicOutcome } from '../transactions/atomic-outcome.ts'
 import { LEASE_LOST } from '../types/queue/leases.ts'
 import {
   type Appended,

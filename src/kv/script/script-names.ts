@@ -1,6 +1,6 @@
 /** Which commands need the Lua interpreter, and where scripts and functions are stored. */
 import type { ByteString } from '../../base/bytes.ts'
-import { parseInteger } from '../integers.ts'
+import { parseInteger } from '../numbers/integers.ts'
 import { type ErrorReply, error } from '../reply.ts'
 
 /** The group that serves this slot stores the cluster's scripts and functions, and runs scripts without keys. */

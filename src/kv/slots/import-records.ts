@@ -8,8 +8,8 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type KeyRange, META_PARTITION } from '../../base/machine.ts'
-import { databasesAt } from '../databases.ts'
-import { countExpiry, countKey } from '../key-counts.ts'
+import { databasesAt } from '../keyspace/databases.ts'
+import { countExpiry, countKey } from '../keyspace/key-counts.ts'
 import { readBatch } from '../read-batch.ts'
 import {
   countedExpiryOfStored,
@@ -30,7 +30,7 @@ import {
   sessionIdleKeyOf,
 } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'
-import { parseDedupSession } from '../session-record.ts'
+import { parseDedupSession } from '../sessions/session-record.ts'
 import type { KvTransaction } from '../transaction.ts'
 import { progressOf, writeProgress } from './move-progress.ts'
 import { changeSlots, rangeOfMove } from './scope.ts'

@@ -4,7 +4,7 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'
-import type { KeyCounts } from '../key-counts.ts'
+import type { KeyCounts } from '../keyspace/key-counts.ts'
 import { MOVE_FLOOR_KEY, moveProgressKey, readU64, u64Bytes } from '../record-keys.ts'
 import type { KvTransaction } from '../transaction.ts'
 

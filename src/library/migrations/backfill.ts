@@ -10,7 +10,7 @@ import type { MigrationStep } from '../../api/migration-types.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { unpackRows } from '../../api/packed-rows.ts'
 import type { Where } from '../../api/where-types.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 import {
   BUCKET_JOURNAL,
   bucketOf,
@@ -18,9 +18,9 @@ import {
   compositeKey,
   valueInKey,
 } from '../../collections/sharding.ts'
-import { declaredFields } from '../collections.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
+import { declaredFields } from '../tables/collections.ts'
 import { OutsideWriteError } from '../transactions/outside-writes.ts'
 import { entryOf } from './function-calls.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position } from './journal.ts'

@@ -1,6 +1,6 @@
 /**
  * `collections.rebuild()`: copies a frozen collection through the application's transform, and switches to the copy
- * (docs/internals/design/rebuilds.md).
+ * (docs/internals/design/collections/rebuilds.md).
  *
  * Failure model: any error aborts the rebuild, which makes the original writable again. If this process dies, its lease expires.
  */
@@ -9,19 +9,19 @@ import type { Collection, Collections, Id, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RebuildOptions, RowProgress } from '../../api/migration-types.ts'
-import type { CreateOptions } from '../../api/operations/collection-schema.ts'
-import type { RebuildPlan } from '../../api/operations/rebuild-operations.ts'
-import type { Page } from '../../api/operations/row-pages.ts'
+import type { Page } from '../../api/operations/reads/row-pages.ts'
+import type { CreateOptions } from '../../api/operations/schema/collection-schema.ts'
+import type { RebuildPlan } from '../../api/operations/schema/rebuild-operations.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 import { delay } from '../../client/client-env.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { signalOf } from '../abortable.ts'
-import { splitOptions } from '../declaration.ts'
 import type { FieldRules } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
+import { splitOptions } from '../tables/declaration.ts'
 import { entryOf } from './function-calls.ts'
 import {
   currentStep,

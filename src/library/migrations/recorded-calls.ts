@@ -2,11 +2,11 @@
  * Intercepts the calls that a migration step makes, so that a repeated step skips the changes that it has applied. Most are
  * idempotent, but a sequence is not: "drop a, rename b to a" would drop both.
  */
-import type { FieldHistory } from '../../api/operations/alter-operations.ts'
+import type { FieldHistory } from '../../api/operations/schema/alter-operations.ts'
 import type { Operations } from '../../api/operations/table.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { sha256Hex } from '../../base/checksum.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import type { Transport } from '../transport.ts'
 import { creates, isRedoable, isReset } from './row-calls.ts'

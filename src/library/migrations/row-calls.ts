@@ -5,7 +5,7 @@
 import { invalidArgument } from '../../api/arguments.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { hasCode } from '../queues/queue-calls.ts'
-import { hasGeneratedIds } from '../row-changes.ts'
+import { hasGeneratedIds } from '../tables/row-changes.ts'
 import { DESTRUCTIVE, DISPLACING, type Entry, type RowCalls, type StepRecord } from './step-record.ts'
 
 /** Bounds the size of an entry. */

@@ -1,5 +1,5 @@
 /**
- * The ordered record of an unfinished step's calls (docs/internals/design/migrations.md). Each call of a repeated step claims the
+ * The ordered record of an unfinished step's calls (docs/internals/design/collections/migrations.md). Each call of a repeated step claims the
  * entry that an earlier run wrote for it.
  *
  * Failure model: an entry is stored before its call is sent, so a call without an entry has had no effect.

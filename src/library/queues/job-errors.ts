@@ -1,7 +1,7 @@
 /** How a worker treats the errors of its handlers: the delay after a shortage, and the default report. */
 import { format } from 'node:util'
 import type { JobInfo } from '../../api/queue-types.ts'
-import { showText } from '../../base/show-bytes.ts'
+import { showText } from '../../base/display/show-bytes.ts'
 import { hasCode } from './queue-calls.ts'
 
 const SHORTAGE_DELAY_MS_MAX = 30_000

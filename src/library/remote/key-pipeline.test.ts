@@ -7,7 +7,7 @@ import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
-import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
+import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
 import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
 import type { RemoteHost } from './remote-host.ts'
 

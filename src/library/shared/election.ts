@@ -16,7 +16,7 @@ import {
   isDisplaced,
   type PinnedDirectory,
   pinDirectory,
-} from '../../env-node/file-identity.ts'
+} from '../../env-node/files/file-identity.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { findOwner, type Greeting, type Owner, tryElectionLock } from '../../runtime/sharing/local-sockets.ts'
 import type { NodeThread } from '../node-thread.ts'

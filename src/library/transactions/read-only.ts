@@ -2,14 +2,14 @@
 import type { ReadOnlyTransaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { ReadToken } from '../../api/operations/read-only-operations.ts'
+import type { ReadToken } from '../../api/operations/reads/read-only-operations.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import type { TransactionOptions } from '../../api/transaction-types.ts'
 import { abortable, takeSignal, unlessAborted } from '../abortable.ts'
 import { nameOf } from '../atomic.ts'
-import { createCollection, declaredFields } from '../collections.ts'
 import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
+import { createCollection, declaredFields } from '../tables/collections.ts'
 
 const READS: readonly string[] = ['get', 'query', 'page', 'scan', 'count', 'countBy', 'aggregate']
 

@@ -4,7 +4,7 @@ import type { Id, QueryOptions } from '../../api/api.ts'
 import type { Statement } from '../../api/operations/transaction-statements.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { partsOf } from '../../api/write-arguments.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 
 export type Touched = { readonly read: Set<string>; readonly written: Set<string> }
 

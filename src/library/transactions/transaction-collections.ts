@@ -8,10 +8,10 @@ import type { ChangeResult, RowChange } from '../../api/operations/write-operati
 import type { TransactionCollection } from '../../api/transaction-types.ts'
 import { takeSignal, writeSignalOf } from '../abortable.ts'
 import { nameOf } from '../atomic.ts'
-import { createCollection, declaredFields } from '../collections.ts'
 import { copyOf } from '../copy-values.ts'
-import type { Declaration } from '../declaration.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
+import { createCollection, declaredFields } from '../tables/collections.ts'
+import type { Declaration } from '../tables/declaration.ts'
 import type { CallbackRun } from './callback-run.ts'
 
 type Run = (statement: Statement, signal?: AbortSignal) => Promise<unknown>

@@ -11,6 +11,8 @@ import { createRequestWindow } from '../../api/operations/request-window.ts'
 import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
+import { Queue } from '../../base/containers/queue.ts'
+import { redact } from '../../base/display/redaction.ts'
 import {
   COPY_COSTS,
   holdRequest,
@@ -19,8 +21,6 @@ import {
   UNLIMITED_LEASES,
 } from '../../base/memory-lease.ts'
 import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
-import { Queue } from '../../base/queue.ts'
-import { redact } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { ReplyParser } from '../../client/resp-parser.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'

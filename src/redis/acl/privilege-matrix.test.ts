@@ -93,7 +93,7 @@ test(`each of ${COMMANDS.length} commands is allowed or denied according to the 
       executed = 0
       const reply = await send(...before, callOf(info))
       const found = /^-(?:EXECABORT .*: )?(NOPERM|NOAUTH)(?! HELLO)/.exec(reply)?.[1] ?? 'allowed'
-      // HOLDFAST.CALL is authorized per operation, not as a command (test/integration/connect-privileges.test.ts).
+      // HOLDFAST.CALL is authorized per operation, not as a command (test/integration/security/connect-privileges.test.ts).
       const isCall = info.name === 'holdfast.call'
       const expected =
         PUBLIC.includes(info.name) || allows(info) || (isCall && refusal !== 'NOAUTH') ? 'allowed' : refusal

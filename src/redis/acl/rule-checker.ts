@@ -5,7 +5,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { commandKeys } from '../../kv/command-keys.ts'
-import { matchesGlob } from '../../kv/glob.ts'
+import { matchesGlob } from '../../kv/keyspace/glob.ts'
 import { lowerCase } from '../lower-case.ts'
 import { categoriesOf } from './categories.ts'
 import { KeyAccess, PRIVILEGES, type Privilege } from './command-privileges.ts'

@@ -1,7 +1,7 @@
 /** ACL: the container, and the subcommands that a node answers from its own state. */
 import type { ByteString } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER, wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'
 import type { AclLogEntry } from '../acl/acl-log.ts'
 import { CATEGORIES, categoriesOf } from '../acl/categories.ts'

@@ -1,7 +1,7 @@
 /** CLIENT LIST [TYPE type] | [ID id …]: the open connections, one per line. */
 import type { ByteString } from '../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'

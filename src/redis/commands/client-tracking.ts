@@ -1,7 +1,7 @@
 /** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: client-side caching. */
 import type { ByteString } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../kv/reply.ts'
 import { isAdmin } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'

@@ -2,7 +2,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { arityFits, commandKeys } from '../../kv/command-keys.ts'
 import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { matchesGlob } from '../../kv/glob.ts'
+import { matchesGlob } from '../../kv/keyspace/glob.ts'
 import { error, type Reply } from '../../kv/reply.ts'
 import { categoriesOf } from '../acl/categories.ts'
 import type { CatalogEntry, CommandCatalog } from '../command-catalog.ts'

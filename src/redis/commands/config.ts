@@ -2,7 +2,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { CommandFlag } from '../../kv/command-info.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
-import { matchesGlob } from '../../kv/glob.ts'
+import { matchesGlob } from '../../kv/keyspace/glob.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'
 import { audit, isAdmin, requireAdminRole } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'

@@ -1,9 +1,9 @@
 /** The small commands that test a connection or change its state. */
 
-import { parseDatabase } from '../../kv/databases.ts'
 import { wrongArity } from '../../kv/errors.ts'
+import { parseDatabase } from '../../kv/keyspace/databases.ts'
 import { OK, status } from '../../kv/reply.ts'
-import { stopPushes } from '../command-observers.ts'
+import { stopPushes } from '../monitoring/command-observers.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 const PONG = status('PONG')

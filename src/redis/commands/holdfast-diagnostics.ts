@@ -1,7 +1,7 @@
 /** HOLDFAST.DIAGNOSTICS: profiles and facts about this node's process. `holdfast profile` and `support-bundle` use it. */
 import { wrongArity } from '../../kv/errors.ts'
 import { error } from '../../kv/reply.ts'
-import { PROFILE_KINDS, PROFILE_MS_MAX, PROFILE_THREADS } from '../diagnostics-request.ts'
+import { PROFILE_KINDS, PROFILE_MS_MAX, PROFILE_THREADS } from '../monitoring/diagnostics-request.ts'
 import {
   describeCommand,
   helpReply,

@@ -1,7 +1,7 @@
 /** HOLDFAST.PLACEMENT: shows and changes the nodes, groups and slot assignments. `holdfast cluster` uses it. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import {

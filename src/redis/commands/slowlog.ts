@@ -1,9 +1,9 @@
 /** SLOWLOG: recent slow commands, with the latency that their clients saw. */
 import type { ByteString } from '../../base/bytes.ts'
 import { wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'
-import type { SlowCommand } from '../command-statistics.ts'
+import type { SlowCommand } from '../monitoring/command-statistics.ts'
 import {
   describeCommand,
   helpReply,

@@ -7,7 +7,7 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/integers.ts'
+import { parseInteger } from '../../kv/numbers/integers.ts'
 import { type ErrorReply, error } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

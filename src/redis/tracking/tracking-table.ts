@@ -7,7 +7,7 @@
 
 import type { Principal } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { encodePush } from '../resp-encoder.ts'
+import { encodePush } from '../resp/resp-encoder.ts'
 import type { Subscriber } from '../subscriptions.ts'
 import { OwnWrites } from './own-writes.ts'
 

@@ -5,7 +5,7 @@
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { GroupOptions } from '../group-options.ts'
-import type { Stalls } from '../stall.ts'
+import type { Stalls } from '../health/stall.ts'
 
 /**
  * If the WAL or the state machine stalls for this long, the replica counts as behind, because its log would show the outcome

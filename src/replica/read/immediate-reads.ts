@@ -11,7 +11,7 @@
 import type { Machine, QueryContext } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Raft } from '../../raft/raft.ts'
-import { ExecutionView } from '../execution.ts'
+import { ExecutionView } from '../apply/execution.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { CopyLimit } from './copy-limit.ts'
 import { nextSeed } from './read-seed.ts'

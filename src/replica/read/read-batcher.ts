@@ -9,8 +9,8 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
-import { ExecutionView } from '../execution.ts'
-import { AHEAD_KEYS_MIN, nextKeysMax } from '../look-ahead.ts'
+import { ExecutionView } from '../apply/execution.ts'
+import { AHEAD_KEYS_MIN, nextKeysMax } from '../apply/look-ahead.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { ReadMemory } from './read-memory.ts'
 

@@ -4,8 +4,8 @@
  *
  * Queued reads still fetch their records concurrently. Each is then parked, and executes again once it is first.
  */
-import { Queue } from '../../base/queue.ts'
-import type { ExecutionView } from '../execution.ts'
+import { Queue } from '../../base/containers/queue.ts'
+import type { ExecutionView } from '../apply/execution.ts'
 import type { Responder } from '../outcome.ts'
 
 /** The fetched bytes that a lane retains for parked reads. Further reads use the cache or fetch again. */

@@ -6,10 +6,10 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
+import { Queue } from '../../base/containers/queue.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 import { COPY_COSTS, MEMORY_COSTS, type MemoryLease, type MemoryLeases } from '../../base/memory-lease.ts'
 import { AMPLE_OFFER_BYTES, CHECKED_BYTES_MIN, UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
-import { Queue } from '../../base/queue.ts'
 import type { BatchSize, EngineReader } from '../../env/engine.ts'
 import { bytesOf, type Guard, isExhausted } from '../state/engine-fetch.ts'
 

@@ -6,7 +6,7 @@ import { emptyStore } from '../../../test/support/replica-helpers.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { KeyRange } from '../../base/machine.ts'
-import { ExecutionView } from '../execution.ts'
+import { ExecutionView } from '../apply/execution.ts'
 import { RangeCache } from './range-cache.ts'
 import type { StateStore } from './state-store.ts'
 

@@ -9,7 +9,7 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import { KeyOrder } from '../../base/key-order.ts'
+import { KeyOrder } from '../../base/containers/key-order.ts'
 
 const PROBES_MAX = 64
 const SLOTS_FIRST = 16

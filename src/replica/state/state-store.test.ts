@@ -10,7 +10,7 @@ import { StateHash } from '../../base/hash64.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { type KeyValue, partOf, type Write } from '../../base/machine.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
-import { ExecutionView } from '../execution.ts'
+import { ExecutionView } from '../apply/execution.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,

@@ -8,7 +8,7 @@ export const FrameType = { hello: 1, raft: 2, notice: 3, request: 4, response: 5
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]
 
 /**
- * The frame size limit. It fits the largest client request (256 MB, redis/resp-parser.ts) as one entry, plus the other
+ * The frame size limit. It fits the largest client request (256 MB, redis/resp/resp-parser.ts) as one entry, plus the other
  * messages that are batched for the same peer.
  */
 export const FRAME_BYTES_MAX = 320 * 1024 * 1024

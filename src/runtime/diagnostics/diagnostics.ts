@@ -2,11 +2,11 @@
 
 import { availableParallelism, freemem, loadavg, release, totalmem, type } from 'node:os'
 import { getHeapStatistics } from 'node:v8'
+import { type PlainRecord, REDACTED, redactText } from '../../base/display/redaction.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import { type PlainRecord, REDACTED, redactText } from '../../base/redaction.ts'
 import type { Logger } from '../../env/logger.ts'
 import { lazyImport } from '../../env-node/lazy-import.ts'
-import type { DiagnosticsRequest } from '../../redis/diagnostics-request.ts'
+import type { DiagnosticsRequest } from '../../redis/monitoring/diagnostics-request.ts'
 import { OPTION_NAMES, specOf } from '../options/option-table.ts'
 import type { ResolvedOptions } from '../options/resolved-options.ts'
 import { RecentLog } from './recent-log.ts'

@@ -1,5 +1,5 @@
 /** Keeps the last log lines in memory for support bundles, because the node does not know where its standard error goes. */
-import { type PlainRecord, redact } from '../../base/redaction.ts'
+import { type PlainRecord, redact } from '../../base/display/redaction.ts'
 import { type LogFields, type Logger, USER_TEXT_FIELD } from '../../env/logger.ts'
 
 const LINES_MAX = 1_000

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { storageError } from '../../base/errors/errors.ts'
 import { inspectThisThread, inspectWorker } from '../../env-node/inspector-client.ts'
-import type { ProfileRequest } from '../../redis/diagnostics-request.ts'
+import type { ProfileRequest } from '../../redis/monitoring/diagnostics-request.ts'
 
 const METHODS = {
   cpu: { domain: 'Profiler', start: 'start', stop: 'stop' },

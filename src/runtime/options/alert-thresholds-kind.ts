@@ -1,5 +1,5 @@
 /** The value of `alert-thresholds`: `DiskLow=20%,NoLeader=30s,HighErrorRate=100,BackupFailed=off`. */
-import { showDuration } from '../../base/show-quantity.ts'
+import { showDuration } from '../../base/display/show-quantity.ts'
 import type { AlertRule } from '../../server/alerts/alert-rule.ts'
 import { ALERT_RULES } from '../../server/alerts/alert-rules.ts'
 import type { AlertThresholds } from '../../server/alerts/alert-thresholds.ts'

@@ -1,7 +1,7 @@
 /** Checks the files and directories that options refer to, as a start would, without changing anything. */
 import { statSync } from 'node:fs'
-import { PeerCertificates } from '../../env-node/peer-certificates.ts'
-import { parseRootBundle, readPemFile } from '../../env-node/pem-files.ts'
+import { PeerCertificates } from '../../env-node/network/peer-certificates.ts'
+import { parseRootBundle, readPemFile } from '../../env-node/network/pem-files.ts'
 import { ClientCertificates } from '../tls/client-certificates.ts'
 import { loadBackupKey, loadPassword } from './load-options.ts'
 import type { OptionProblem } from './option-problem.ts'

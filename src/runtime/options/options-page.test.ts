@@ -6,7 +6,7 @@ import { OPTION_NAMES } from './option-table.ts'
 import { renderOptionsPage } from './options-page.ts'
 import { resolveOptions } from './resolve-options.ts'
 
-test('docs/reference/options.md matches the option table (update: node tools/write-options-page.ts)', () => {
+test('docs/reference/options.md matches the option table (update: node tools/generators/write-options-page.ts)', () => {
   const page = readFileSync(new URL('../../../docs/reference/options.md', import.meta.url), 'utf8')
   assert.equal(page, renderOptionsPage())
 })

@@ -10,7 +10,7 @@ import {
 
 const INTRODUCTION = `# Options of \`holdfast start\`
 
-<!-- Written by tools/write-options-page.ts from src/runtime/options/option-table.ts: change that, not this. -->
+<!-- Written by tools/generators/write-options-page.ts from src/runtime/options/option-table.ts: change that, not this. -->
 
 Set an option as a flag (\`--redis-port 6379\`), an environment variable (\`HOLDFAST_REDIS_PORT=6379\`) or a key
 (\`redis-port: 6379\`) in the YAML file named by \`--config\` or \`HOLDFAST_CONFIG\`. Flags override the environment, which

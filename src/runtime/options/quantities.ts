@@ -1,6 +1,6 @@
 /** Parses and formats durations and sizes. The parsers return null for invalid or ambiguous input. */
 
-export { showDuration, showSize } from '../../base/show-quantity.ts'
+export { showDuration, showSize } from '../../base/display/show-quantity.ts'
 
 const DURATION_SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, 1],

@@ -11,7 +11,7 @@ import {
   refuseMalformed,
 } from '../../env-node/limits/http-limits.ts'
 import { HEADER_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
-import type { Endpoint } from '../../env-node/shared-port.ts'
+import type { Endpoint } from '../../env-node/network/shared-port.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import type { MilvusService } from '../../server/collections/milvus/milvus-service.ts'
 import { RestExchange, type RestParts } from './rest-exchange.ts'

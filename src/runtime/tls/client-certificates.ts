@@ -7,8 +7,8 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import type { Logger } from '../../env/logger.ts'
-import { type PemFile, parseKeyPair, parseRootBundle, readPemFile } from '../../env-node/pem-files.ts'
-import type { ServerCertificates } from '../../env-node/tls-gate.ts'
+import { type PemFile, parseKeyPair, parseRootBundle, readPemFile } from '../../env-node/network/pem-files.ts'
+import type { ServerCertificates } from '../../env-node/network/tls-gate.ts'
 
 export type CertificatePaths = { readonly directory: string; readonly clientCaFile: string | null }
 

@@ -1,6 +1,6 @@
 /** TLS for the client ports of a node (`client-tls-dir`): one gate per port, and certificate reloads. Loaded only if it is on. */
 import type { Logger } from '../../env/logger.ts'
-import { type GateOptions, TlsGate } from '../../env-node/tls-gate.ts'
+import { type GateOptions, TlsGate } from '../../env-node/network/tls-gate.ts'
 import { type CertificatePaths, ClientCertificates } from './client-certificates.ts'
 
 type Port = 'redis' | 'milvus' | 'eraft' | 'http'

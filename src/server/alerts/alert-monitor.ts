@@ -2,7 +2,7 @@
  * The alerts of one node. Evaluates its metrics periodically, logs when an alert fires or clears, notifies
  * the webhook if there is one, and lists the firing alerts.
  */
-import { isoTime } from '../../base/iso-time.ts'
+import { isoTime } from '../../base/display/iso-time.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Labels, Metric } from '../monitoring/metrics-text.ts'

@@ -6,8 +6,8 @@
  * notification of each alert is kept. It is retried with backoff until it is delivered or expires.
  */
 import { backoff } from '../../base/backoff.ts'
+import { isoTime } from '../../base/display/iso-time.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import { isoTime } from '../../base/iso-time.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { HttpClient } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -5,10 +5,10 @@
  * It blocks the event loop for a few milliseconds at a time.
  */
 import assert from 'node:assert/strict'
+import { redactText } from '../../base/display/redaction.ts'
 import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { redactText } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'

@@ -16,8 +16,8 @@ import type { ByteWriter } from '../../base/byte-writer.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { errorFromJson, errorToJson } from '../../base/errors/error-json.ts'
 import type { StorageError } from '../../base/errors/errors.ts'
+import { readJson } from '../../base/json/read-json.ts'
 import type { KeyValue } from '../../base/machine.ts'
-import { readJson } from '../../base/read-json.ts'
 
 export const Step = { freeze: 0, page: 1, check: 2, close: 3 } as const
 

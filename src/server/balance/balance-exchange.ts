@@ -4,8 +4,8 @@
  */
 
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import { isBoolean, isCount, isString, listOf, nullable, objectWith } from '../../base/json-shape.ts'
-import { readJson } from '../../base/read-json.ts'
+import { isBoolean, isCount, isString, listOf, nullable, objectWith } from '../../base/json/json-shape.ts'
+import { readJson } from '../../base/json/read-json.ts'
 import type { GroupView } from '../../cluster/balance-plan.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
 import type { LeaderTransfer } from '../../cluster/leader-plan.ts'

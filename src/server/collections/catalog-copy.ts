@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { serialOf } from '../../base/buckets.ts'
-import { PersistentMap } from '../../base/persistent-map.ts'
+import { PersistentMap } from '../../base/containers/persistent-map.ts'
 import { type CatalogUpdate, catalogOf } from '../../collections/catalog/catalog-records.ts'
 import {
   type CatalogEntry,

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { gunzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { ControlState, creation } from '../../../test/support/control-state.ts'
-import { fromWideJson } from '../../base/wide-json.ts'
+import { fromWideJson } from '../../base/json/wide-json.ts'
 import {
   CHANGE_LOG_LENGTH,
   COLLECTIONS_KEY,

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { toWideJson } from '../../base/wide-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
 import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catalog/catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
 import type { Collection, Collections } from '../../collections/catalog/collections.ts'

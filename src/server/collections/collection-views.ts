@@ -2,10 +2,10 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import { extractBatch } from '../../collections/record-batch.ts'
-import type { SegmentIndexes } from './view/segment-indexes.ts'
-import type { ShardSelection, ShardStatus } from './view/shard-status.ts'
-import { ViewHost } from './view/view-host.ts'
-import type { MemoryPressure, ViewMemory } from './view/view-memory.ts'
+import type { ShardSelection, ShardStatus } from './view-host/shard-status.ts'
+import type { SegmentIndexes } from './view-host/vector-indexes/segment-indexes.ts'
+import { ViewHost } from './view-host/view-host.ts'
+import type { MemoryPressure, ViewMemory } from './view-host/view-memory.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
 
 export interface CollectionViews {

@@ -1,19 +1,19 @@
 /**
- * Sends an atomic commit (kv/execute-atomic.ts) to the group that owns all of its slots.
+ * Sends an atomic commit (kv/transactions/execute-atomic.ts) to the group that owns all of its slots.
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 
 import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import { type AtomicOutcome, outcomeOfReply } from '../../kv/atomic-outcome.ts'
 import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../kv/command.ts'
-import { SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
 import type { OutboxPart } from '../../kv/outbox/outbox-command.ts'
 import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
+import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { slotsOfCommand } from '../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
+import { type AtomicOutcome, outcomeOfReply } from '../../kv/transactions/atomic-outcome.ts'
 import type { ParsedCommand, ReservedPosition } from '../../redis/data-request.ts'
 import { failureOfReply } from '../redis/failure-reply.ts'
 import { CROSS_SLOT } from '../redis/request-route.ts'
@@ -35,7 +35,7 @@ export type Commit = {
   readonly omits?: 'commands' | 'keys' | undefined
   /** The commands that this attempt runs, if not all. The others still choose the group and the slot of the session. */
   readonly kept?: Commit['commands'] | undefined
-  /** It consists of several commits of one handle (docs/internals/design/atomic-commits.md#group-commit). */
+  /** It consists of several commits of one handle (docs/internals/design/collections/atomic-commits.md#group-commit). */
   readonly isGroup?: boolean | undefined
   /** The outcome is `split`, unless an earlier attempt was applied. */
   readonly mustSplit?: boolean

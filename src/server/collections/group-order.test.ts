@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { createKvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
 import { BUCKETED_ID_OFFSET } from '../../base/buckets.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
-import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../kv/ordered-session.ts'
+import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
 import { encodeScope, NO_PEER } from '../../kv/slots/scope.ts'
 import { sendCommit } from './commit-router.ts'
 

@@ -5,9 +5,9 @@ import { isLargerCloser, type Metric } from '../../collections/distance/metric.t
 import { gatherRows } from '../../collections/gather-rows.ts'
 import { joinRows } from '../../collections/join-rows.ts'
 import { primaryKeyOf, type Schema } from '../../collections/schema.ts'
-import { pickGroups } from '../../collections/view/group-hits.ts'
 import { compareKeys } from '../../collections/view/key-order.ts'
 import { firstRows, type OrderKey, rowComparator, withKeyOrder } from '../../collections/view/row-order.ts'
+import { pickGroups } from '../../collections/view/search/group-hits.ts'
 import type { Hits, ViewRequest } from './view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>

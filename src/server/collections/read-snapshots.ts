@@ -1,5 +1,5 @@
 /**
- * The snapshots that this node's replicas hold for read-only transactions (docs/internals/design/transactions.md).
+ * The snapshots that this node's replicas hold for read-only transactions (docs/internals/design/collections/transactions.md).
  *
  * Failure model: a snapshot exists only in the memory of one node, and ends by a timeout if its client disappears.
  */
@@ -12,10 +12,10 @@ import type { Clock, Timer } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
-import type { ShardFeed } from './shard-feed.ts'
-import type { ShardFeeds } from './shard-feeds.ts'
+import type { ShardFeed } from './feeds/shard-feed.ts'
+import type { ShardFeeds } from './feeds/shard-feeds.ts'
 import { isServed } from './shard-scope.ts'
-import { RELOADED } from './view/view-pins.ts'
+import { RELOADED } from './view-host/view-pins.ts'
 import { type SnapshotUse, snapshotLost, type ViewReply } from './view-messages.ts'
 
 const IDLE_MS = 60_000

@@ -57,7 +57,7 @@ export class ShardRouter {
     return catalog === null ? null : groupOfSlot(catalog, slotOfShard(shard))
   }
 
-  /** Whether an ordered session orders its writes across these slots, because one watermark covers them (kv/session.ts). */
+  /** Whether an ordered session orders its writes across these slots, because one watermark covers them (kv/sessions/session.ts). */
   ordersAllSlots(slots: ReadonlySet<number>): boolean {
     const catalog = this.#world.catalog()
     if (catalog === null || soleGroup(catalog) === null) return false
@@ -209,7 +209,7 @@ function bytesOf(reply: Reply): ByteString {
   throw refused(isError(reply) ? reply.text : JSON.stringify(reply))
 }
 
-/** The group rejected the command's session tag (kv/session.ts). */
+/** The group rejected the command's session tag (kv/sessions/session.ts). */
 function refused(text: string): StorageError {
   return storageError('outcomeUnknown', { message: `the group answered: ${text}` })
 }

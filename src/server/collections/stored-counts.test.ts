@@ -8,7 +8,7 @@ import {
   longsOf,
   ofCollection,
   queryRequest,
-} from '../../../sim/workloads/row-messages.ts'
+} from '../../../sim/workloads/rows/row-messages.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import type { RunningNode } from '../node-options.ts'
 

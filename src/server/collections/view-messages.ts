@@ -16,7 +16,7 @@ import type { TermStatistics } from '../../collections/text/bm25.ts'
 import type { AggregateGroup, Aggregation } from '../../collections/view/group-table.ts'
 import type { ReadPlan } from '../../collections/view/read-plan.ts'
 import type { OrderKey } from '../../collections/view/row-order.ts'
-import type { SparseSearch } from '../../collections/view/search-segment.ts'
+import type { SparseSearch } from '../../collections/view/search/search-segment.ts'
 import type { GraphSettings, IndexMetric } from '../../env/nearest-index.ts'
 
 /** A shard's schema and indexes. */

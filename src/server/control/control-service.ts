@@ -6,7 +6,7 @@
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import { readJson } from '../../base/read-json.ts'
+import { readJson } from '../../base/json/read-json.ts'
 import { type Catalog, hasJoined, type NodeFacts } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'

@@ -7,8 +7,8 @@
 
 import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { showBytes, showText } from '../../base/display/show-bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { showBytes, showText } from '../../base/show-bytes.ts'
 import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { keySlotOwner } from '../../cluster/key-slots.ts'
 import type { Clock } from '../../env/clock.ts'

@@ -2,6 +2,7 @@
 
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { fromWideJson } from '../../base/json/wide-json.ts'
 import {
   type Context,
   type Done,
@@ -11,7 +12,6 @@ import {
   type Need,
   type Write,
 } from '../../base/machine.ts'
-import { fromWideJson } from '../../base/wide-json.ts'
 import type { Refusal } from '../../collections/catalog/change.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import {

@@ -1,7 +1,8 @@
 /** Turns the reports of all nodes into the dashboard's view of the cluster. Pure. */
+
+import { redactText } from '../../base/display/redaction.ts'
+import { showDuration } from '../../base/display/show-quantity.ts'
 import { CONTROL_GROUP, type NodeId } from '../../base/ids.ts'
-import { redactText } from '../../base/redaction.ts'
-import { showDuration } from '../../base/show-quantity.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { BackupView, DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
 import { type Address, UNBOUND_PORT } from '../../env/network.ts'

@@ -6,9 +6,9 @@
  */
 
 import { BUCKET_COUNT } from '../../base/buckets.ts'
+import { showSize } from '../../base/display/show-quantity.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
-import { showSize } from '../../base/show-quantity.ts'
 import type { QueryTotals } from '../../dashboard/state.ts'
 import { SATURATION } from '../alerts/alert-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'

@@ -1,7 +1,7 @@
 /** Request kind `processes`: a node lists, for each member, the newest process that it has seen. The reply is JSON. */
 import type { ByteReader } from '../../base/byte-reader.ts'
-import { integerBetween, isBoolean, isString, listOf, objectWith } from '../../base/json-shape.ts'
-import { readJson } from '../../base/read-json.ts'
+import { integerBetween, isBoolean, isString, listOf, objectWith } from '../../base/json/json-shape.ts'
+import { readJson } from '../../base/json/read-json.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
 import type { Address } from '../../env/network.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'

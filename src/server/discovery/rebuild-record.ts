@@ -3,7 +3,7 @@
  * (docs/internals/formats/identity.md). It marks the data with the recorded directory ID as stale, and is kept after that
  * data is replaced.
  */
-import { isCount, isString, listOf, objectWith, oneOf } from '../../base/json-shape.ts'
+import { isCount, isString, listOf, objectWith, oneOf } from '../../base/json/json-shape.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Address } from '../../env/network.ts'
 import { STALE_CAUSES, type StaleCause } from '../../replica/recovery/log-conflicts.ts'

@@ -3,7 +3,7 @@
  * as JSON on request, and otherwise a one-word summary.
  */
 
-import { isoTime } from '../../base/iso-time.ts'
+import { isoTime } from '../../base/display/iso-time.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { DatedHealth, NodeStatus, PartHealth } from './node-status.ts'
 

@@ -7,7 +7,7 @@
 
 import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { copyString } from '../../base/copy-string.ts'
-import { showBytes, showText } from '../../base/show-bytes.ts'
+import { showBytes, showText } from '../../base/display/show-bytes.ts'
 import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'

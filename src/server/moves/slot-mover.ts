@@ -15,8 +15,8 @@ import type { KeyRange } from '../../base/machine.ts'
 import type { SlotMove } from '../../cluster/catalog.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import { databasesAt } from '../../kv/databases.ts'
-import type { KeyCounts } from '../../kv/key-counts.ts'
+import { databasesAt } from '../../kv/keyspace/databases.ts'
+import type { KeyCounts } from '../../kv/keyspace/key-counts.ts'
 import {
   companionRangesOfSlots,
   dataRangesOfSlots,

@@ -6,8 +6,8 @@
  * Commands also wait here for flow control (command-flow.ts).
  */
 import assert from 'node:assert/strict'
+import { Queue } from '../../base/containers/queue.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { Queue } from '../../base/queue.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { ErrorReply, Reply } from '../../kv/reply.ts'
 import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'

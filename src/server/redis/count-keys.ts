@@ -1,8 +1,8 @@
 /** The key counts of a node's data groups, for INFO and status. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import { databasesAt } from '../../kv/databases.ts'
-import { type DatabaseCounts, readCounts } from '../../kv/key-counts.ts'
+import { databasesAt } from '../../kv/keyspace/databases.ts'
+import { type DatabaseCounts, readCounts } from '../../kv/keyspace/key-counts.ts'
 import type { Reply } from '../../kv/reply.ts'
 import type { Group } from '../../replica/group.ts'
 

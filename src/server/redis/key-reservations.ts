@@ -1,10 +1,10 @@
 /**
- * Delays the writes to keys that a starving transaction has read (docs/internals/design/transactions.md).
+ * Delays the writes to keys that a starving transaction has read (docs/internals/design/collections/transactions.md).
  *
  * Failure model: every gateway keeps the reservations in memory. One that is lost or expires only costs another attempt.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { Queue } from '../../base/queue.ts'
+import { Queue } from '../../base/containers/queue.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { WatchedKey } from '../../kv/command.ts'
 import { commandKeys } from '../../kv/command-keys.ts'

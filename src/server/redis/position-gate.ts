@@ -2,7 +2,7 @@
  * Reserves a position in a connection's command order for a request that is not built yet, such as an atomic commit whose
  * collections must be resolved. Later requests wait here until the position is released.
  */
-import { Queue } from '../../base/queue.ts'
+import { Queue } from '../../base/containers/queue.ts'
 import type { Reply } from '../../kv/reply.ts'
 import type { DataRequest, ReservedPosition } from '../../redis/data-request.ts'
 import type { PopGate } from './blocking/pop-gate.ts'

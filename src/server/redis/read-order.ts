@@ -5,8 +5,9 @@
  * redirected or routed differently has no such order, so it and all later reads in flight are discarded and repeated. The oldest
  * read has no predecessor to contradict and keeps its reply, which guarantees progress.
  */
+
+import { Queue } from '../../base/containers/queue.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { Queue } from '../../base/queue.ts'
 import type { Reply } from '../../kv/reply.ts'
 
 /** The limit on replies that wait for an earlier read. Further ones are discarded. */

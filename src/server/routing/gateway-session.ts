@@ -11,11 +11,11 @@ import type { DedupTag } from '../../kv/command.ts'
 
 const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
-/** Renews a session whose start time is this far in the future. A group accepts up to an hour (kv/session.ts). */
+/** Renews a session whose start time is this far in the future. A group accepts up to an hour (kv/sessions/session.ts). */
 const AHEAD_MS_MAX = 10 * 60_000
 /**
  * The maximum number of unacknowledged writes; further writes wait. It is well below the number of replies that a session
- * retains (kv/session.ts).
+ * retains (kv/sessions/session.ts).
  */
 export const OPEN_SEQUENCES_MAX = 2_048
 

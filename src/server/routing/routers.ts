@@ -143,7 +143,7 @@ function usableReplicas({ localGroup, isMovingAway }: RoutersOptions): RoutersOp
   }
 }
 
-/** The group no longer accepts this session's commands (kv/session.ts). */
+/** The group no longer accepts this session's commands (kv/sessions/session.ts). */
 function isDedupError(reply: Reply): boolean {
   return isError(reply) && reply.text.startsWith('SESSION')
 }

@@ -20,7 +20,7 @@ import type { KvCommand } from '../../kv/command.ts'
 import { memoryLimits } from '../../kv/command-limits.ts'
 import { mayBeAbsent, pageKeysAround } from '../../kv/record-keys.ts'
 import type { Message, Receivers } from '../../redis/subscriptions.ts'
-import { ExecutionView } from '../../replica/execution.ts'
+import { ExecutionView } from '../../replica/apply/execution.ts'
 import type { PreparationBatch } from '../../replica/preparation.ts'
 import { inSmallSteps } from '../../replica/read/read-memory.ts'
 

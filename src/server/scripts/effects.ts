@@ -14,12 +14,12 @@ import {
 import type { KvCommand } from '../../kv/command.ts'
 import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED, memoryLimits } from '../../kv/command-limits.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
-import { stepSeed } from '../../kv/execute-transaction.ts'
-import { ReadLedger } from '../../kv/read-ledger.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { replyBytes } from '../../kv/reply-size.ts'
-import { StagedView } from '../../kv/staged-view.ts'
-import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
+import { stepSeed } from '../../kv/transactions/execute-transaction.ts'
+import { ReadLedger } from '../../kv/transactions/read-ledger.ts'
+import { StagedView } from '../../kv/transactions/staged-view.ts'
+import { transactionCommandsMax } from '../../kv/transactions/transaction-limits.ts'
 
 /**
  * The maximum size of effects whose staged result the leader reuses at apply. It is far below the limits on the reads,

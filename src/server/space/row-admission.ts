@@ -21,8 +21,8 @@ import type { Logger } from '../../env/logger.ts'
 import { type Memory, memoryAdvice, type ProcessMemory } from '../../env/memory.ts'
 import type { Refusal } from '../../replica/space-gate.ts'
 import type { CollectionViews } from '../collections/collection-views.ts'
-import type { ShardFeed } from '../collections/shard-feed.ts'
-import { NO_VIEW_MEMORY, type ViewMemory } from '../collections/view/view-memory.ts'
+import type { ShardFeed } from '../collections/feeds/shard-feed.ts'
+import { NO_VIEW_MEMORY, type ViewMemory } from '../collections/view-host/view-memory.ts'
 import { formatMib } from './disk-budget.ts'
 
 /** The assumed memory per byte of a record, indexes included, until the views are measured again. */

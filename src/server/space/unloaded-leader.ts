@@ -7,7 +7,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
-import type { ShardFeed } from '../collections/shard-feed.ts'
+import type { ShardFeed } from '../collections/feeds/shard-feed.ts'
 import { successorsOf } from '../control/membership-reconciler.ts'
 
 const PROBE_TIMEOUT_MS = 1_000

@@ -17,7 +17,7 @@ import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/comm
 import { namesDatabases } from '../../kv/command-codec.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
-import { SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
+import { SMALL_TRANSACTION_MAX } from '../../kv/transactions/transaction-limits.ts'
 import { type ControlCommand, createsShardedTable } from '../control/control-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)

@@ -19,7 +19,7 @@ import {
   matching,
   nullable,
   objectWith,
-} from '../../base/json-shape.ts'
+} from '../../base/json/json-shape.ts'
 import { type Chunk, type ChunkCodec, type ChunkName, packChunk } from '../objects/chunk.ts'
 import { frameManifest, unframeManifest } from '../objects/manifest-frame.ts'
 

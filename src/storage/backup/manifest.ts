@@ -20,7 +20,7 @@ import {
   objectWith,
   oneOf,
   type Shape,
-} from '../../base/json-shape.ts'
+} from '../../base/json/json-shape.ts'
 import { backupError } from '../objects/backup-error.ts'
 import type { BackupKey } from '../objects/backup-key.ts'
 import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'

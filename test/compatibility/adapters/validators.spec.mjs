@@ -1,4 +1,4 @@
-/** Valibot validates fields in every call form. test/integration/field-rules.test.ts uses Zod. */
+/** Valibot validates fields in every call form. test/integration/tables/field-rules.test.ts uses Zod. */
 import * as v from 'valibot'
 import { expect, test } from 'vitest'
 import { startDatabase } from './database.mjs'

@@ -1,6 +1,6 @@
 /** The input for both servers: malformed bytes, unusual inline requests, and connection commands. */
 import type { ByteString } from '../../../src/base/bytes.ts'
-import { splitInlineRequest } from '../../../src/redis/inline-request.ts'
+import { splitInlineRequest } from '../../../src/redis/resp/inline-request.ts'
 import { encodeRequest } from './resp-request.ts'
 
 export const PASSWORD = 'secret'

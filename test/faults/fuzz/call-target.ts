@@ -7,7 +7,7 @@ import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../src/base
 import { NotRespError, ReplyParser, type RespReply } from '../../../src/client/resp-parser.ts'
 import type { Reply } from '../../../src/kv/reply.ts'
 import { parseCall } from '../../../src/redis/commands/holdfast-call.ts'
-import { encodeReply } from '../../../src/redis/resp-encoder.ts'
+import { encodeReply } from '../../../src/redis/resp/resp-encoder.ts'
 import type { Format } from './fuzzer.ts'
 import { randomChunks, several } from './mutator.ts'
 

@@ -8,7 +8,7 @@ import {
   SEED_TEMPLATE,
   type TemplateValue,
   TIME_ZONE_TEMPLATE,
-} from '../../../src/collections/filter/parse-syntax.ts'
+} from '../../../src/collections/filter/syntax/parse-syntax.ts'
 import { DataType, type Field, type Schema } from '../../../src/collections/schema.ts'
 import { type IndexedRows, InvertedIndex } from '../../../src/collections/text/inverted-index.ts'
 import { SegmentColumn } from '../../../src/collections/view/segment-column.ts'

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { ByteString } from '../../../src/base/bytes.ts'
-import { makeKnownNames } from '../../../src/redis/known-names.ts'
+import { makeKnownNames } from '../../../src/redis/resp/known-names.ts'
 import {
   createRespParser,
   MAX_ARGUMENTS_RESTRICTED,
@@ -11,7 +11,7 @@ import {
   MAX_BULK_BYTES_RESTRICTED,
   MAX_LINE_BYTES,
   MAX_REQUEST_BYTES_RESTRICTED,
-} from '../../../src/redis/resp-parser.ts'
+} from '../../../src/redis/resp/resp-parser.ts'
 import { GENERATORS, randomCall } from '../../compatibility/differential/random-commands.ts'
 import { encodeRequest } from '../../compatibility/differential/resp-request.ts'
 import type { Format } from './fuzzer.ts'

@@ -8,9 +8,9 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BroadcastChannel, isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { type Collection, type Database, HoldfastError, open } from '../../../src/index.ts'
-import { createCollections } from '../../../src/library/collections.ts'
 import { createPolicy } from '../../../src/library/handle-policy.ts'
 import { NodeThread } from '../../../src/library/node-thread.ts'
+import { createCollections } from '../../../src/library/tables/collections.ts'
 import { EXIT_CODE, FAULT_CHANNEL, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
 
 type Opened = Pick<Database, 'collections' | 'close'>

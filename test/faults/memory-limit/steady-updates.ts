@@ -9,7 +9,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { summarize } from '../../../bench/rounds.ts'
+import { summarize } from '../../../bench/reports/rounds.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { open } from '../../../src/index.ts'
 

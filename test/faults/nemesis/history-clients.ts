@@ -11,12 +11,12 @@ import {
   type KeyName,
   type KeyWorkload,
   scatteredName,
-} from '../../../sim/workloads/key-client.ts'
-import { KeyHistory } from '../../../sim/workloads/key-history.ts'
-import { answerOf } from '../../../sim/workloads/key-model.ts'
+} from '../../../sim/workloads/keys/key-client.ts'
+import { KeyHistory } from '../../../sim/workloads/keys/key-history.ts'
+import { answerOf } from '../../../sim/workloads/keys/key-model.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
+import { createNodeNetwork } from '../../../src/env-node/network/node-network.ts'
 import { createNodeClock } from '../../../src/env-node/node-clock.ts'
-import { createNodeNetwork } from '../../../src/env-node/node-network.ts'
 import type { Endpoint } from './node-process.ts'
 
 const WORKLOAD: KeyWorkload = {

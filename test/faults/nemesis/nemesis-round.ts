@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Verdict } from '../../../sim/checkers/linearizability.ts'
-import type { KeyHistory } from '../../../sim/workloads/key-history.ts'
+import type { KeyHistory } from '../../../sim/workloads/keys/key-history.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { Fault } from './faults/fault.ts'
 import { HistoryClients } from './history-clients.ts'

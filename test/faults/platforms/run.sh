@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../../.."
 NODES=$PWD/.programs/platforms/node_modules
 # The GitHub workflow has the same list.
 FILES=${FILES:-test/faults/platforms/platform.test.ts
-  src/env-node/busy-files.test.ts
+  src/env-node/files/busy-files.test.ts
   src/env-node/engine/rocksdb-engine.test.ts
   src/env-node/vector-index/usearch-index.test.ts
   src/env-node/object-store/directory-store.test.ts}

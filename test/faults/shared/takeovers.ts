@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { findHolder } from '../../../src/env-node/directory-lock.ts'
+import { findHolder } from '../../../src/env-node/locks/directory-lock.ts'
 import { open } from '../../../src/index.ts'
 import { Member } from './members.ts'
 

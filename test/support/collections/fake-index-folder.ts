@@ -1,7 +1,7 @@
 /** An index folder in memory, whose indexes propose their first labels. */
 import assert from 'node:assert/strict'
 import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../src/env/nearest-index.ts'
-import type { IndexFolder } from '../../../src/server/collections/view/index-folder.ts'
+import type { IndexFolder } from '../../../src/server/collections/view-host/vector-indexes/index-folder.ts'
 
 export type Stored = { readonly labels: readonly number[] } & Pick<
   NearestIndex,

@@ -1,6 +1,6 @@
 /** One shard in a `ViewHost`, written and read with plain values. */
 import { Buffer } from 'node:buffer'
-import { parseIndex } from '../../../src/api/operations/scalar-indexes.ts'
+import { parseIndex } from '../../../src/api/operations/schema/scalar-indexes.ts'
 import type { CompoundIndex } from '../../../src/collections/catalog/compound-indexes.ts'
 import { scalarIndexesOf } from '../../../src/collections/catalog/scalar-indexes.ts'
 import type { Rows } from '../../../src/collections/column.ts'
@@ -8,7 +8,7 @@ import { hybridTime } from '../../../src/collections/hybrid-time.ts'
 import { encodeRecordBatch, extractBatch, type RecordBatch } from '../../../src/collections/record-batch.ts'
 import { dynamicFieldOf, type Field, fieldNamed, type Schema } from '../../../src/collections/schema.ts'
 import { u64Bytes } from '../../../src/collections/shard/shard-records.ts'
-import { ViewHost } from '../../../src/server/collections/view/view-host.ts'
+import { ViewHost } from '../../../src/server/collections/view-host/view-host.ts'
 import type {
   RowChoice,
   ShardDefinition,

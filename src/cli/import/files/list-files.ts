@@ -12,7 +12,7 @@ import {
   matching,
   objectWith,
   optional,
-} from '../../../base/json-shape.ts'
+} from '../../../base/json/json-shape.ts'
 import { type ExportManifest, MANIFEST_SUFFIX } from '../../export/manifest.ts'
 import { DATA_FILE_NAME } from '../readers/open-file.ts'
 import { invalidInput } from '../source.ts'

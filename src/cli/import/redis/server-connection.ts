@@ -5,7 +5,7 @@ import { ReplyError, RespConnection } from '../../../client/resp-connection.ts'
 import { isRespError, NotRespError, type RespReply } from '../../../client/resp-parser.ts'
 import { describeFailure, openSocket, type TlsSettings } from '../../../client/tls-socket.ts'
 import type { Address } from '../../../env/network.ts'
-import { MAX_REQUEST_BYTES } from '../../../redis/resp-parser.ts'
+import { MAX_REQUEST_BYTES } from '../../../redis/resp/resp-parser.ts'
 import { showAddress } from '../../../runtime/options/value-kinds.ts'
 
 const SILENCE_MS_MAX = 60_000

@@ -6,9 +6,9 @@
  * it finishes them instead. Either way, the tables never come from two snapshots.
  */
 import { hash, randomUUID } from 'node:crypto'
+import { showText } from '../../../base/display/show-bytes.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { MIGRATION_JOURNAL } from '../../../base/ids.ts'
-import { showText } from '../../../base/show-bytes.ts'
 import { checkName } from '../../../collections/request/schema-rules.ts'
 import { writableFields } from '../../../milvus/json/column-builder.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'

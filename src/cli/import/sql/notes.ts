@@ -1,5 +1,5 @@
 /** The differences between a SQL database and its copy, and the closing summary of those that change an application's results. */
-import { showText } from '../../../base/show-bytes.ts'
+import { showText } from '../../../base/display/show-bytes.ts'
 
 /** In the order of the summary. */
 const EFFECTS = {

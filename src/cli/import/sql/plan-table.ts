@@ -5,7 +5,7 @@
 
 import { Buffer } from 'node:buffer'
 import { parseSchema } from '../../../api/field-types.ts'
-import { parseDefinition, schemaOf } from '../../../api/operations/collection-schema.ts'
+import { parseDefinition, schemaOf } from '../../../api/operations/schema/collection-schema.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { DEFAULT_BYTES_MAX } from '../../../collections/missing-values.ts'
 import { makeDynamicField } from '../../../collections/request/schema-rules.ts'

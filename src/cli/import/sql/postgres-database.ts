@@ -3,8 +3,9 @@
  *
  * Failure model: any error of the server or the connection ends the import. No message quotes the URL, which may hold a password.
  */
+
+import { showText } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { showText } from '../../../base/show-bytes.ts'
 import { COLLATION, describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
 import { decodeCopy } from './postgres-rows.ts'
 import type { SchemaFlags, SqlDatabase } from './sql-database.ts'

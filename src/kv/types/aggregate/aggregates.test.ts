@@ -9,7 +9,7 @@ import {
 } from '../../../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { kvCommands } from '../../command-table.ts'
-import { RecordReplay } from '../../replay-records.ts'
+import { RecordReplay } from '../../replay/replay-records.ts'
 import type { Reply } from '../../reply.ts'
 import { ELEMENTS_MAX } from './limits.ts'
 

@@ -1,7 +1,7 @@
 /** Argument parsers of the aggregate commands. They fail with the error texts of Redis. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import { fail } from './control-flow.ts'
 import { parseDouble } from './doubles.ts'

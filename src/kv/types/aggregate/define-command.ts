@@ -4,7 +4,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandDocs, CommandFlag, CommandInfo, KeyPositions } from '../../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../../command-spec.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { guarded } from './control-flow.ts'
 
 /** The arguments of a command. The arity check has ensured that the mandatory ones exist. */

@@ -2,11 +2,11 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../../base/machine.ts'
 import { INVALID_CURSOR } from '../../errors.ts'
-import { matchesGlob } from '../../glob.ts'
+import { matchesGlob } from '../../keyspace/glob.ts'
+import { parseCursor, parseScanOptions, readPositions } from '../../keyspace/scan.ts'
 import { memberExpireMs, memberValue } from '../../record.ts'
 import { MEMBER_POSITION_END, readU32, u32Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
-import { parseCursor, parseScanOptions, readPositions } from '../../scan.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail, loaded } from './control-flow.ts'
 

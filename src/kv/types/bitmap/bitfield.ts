@@ -2,7 +2,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { paddedBytes } from '../string/string-view.ts'

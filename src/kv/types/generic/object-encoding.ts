@@ -3,7 +3,7 @@
  * reports the encoding that Redis would choose if the value were written in one command.
  */
 import type { ByteString } from '../../../base/bytes.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { hasFieldExpiry, parseAggregate, recordType, stringValue, ValueType } from '../../record.ts'
 import type { Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

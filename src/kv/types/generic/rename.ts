@@ -1,7 +1,7 @@
 /** RENAME, RENAMENX, COPY and MOVE: move or copy a value and its expiry to another key. */
 import type { ByteString } from '../../../base/bytes.ts'
-import { parseDatabase } from '../../databases.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
+import { parseDatabase } from '../../keyspace/databases.ts'
 import { memberVersion, NO_MEMBERS } from '../../record.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

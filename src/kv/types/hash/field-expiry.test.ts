@@ -6,9 +6,9 @@ import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts
 import { createKvClient, type KvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import type { KvCommand } from '../../command.ts'
-import { RecordReplay } from '../../replay-records.ts'
+import { RecordReplay } from '../../replay/replay-records.ts'
 import { isError, type MapReply, NIL_ARRAY, OK } from '../../reply.ts'
-import { splitCommand } from '../../split-command.ts'
+import { splitCommand } from '../../transactions/split-command.ts'
 
 const FIXTURE = new URL('../../../../test/compatibility/fixtures/field-expiry-1.json.gz', import.meta.url)
 

@@ -10,8 +10,8 @@ import {
   VALUE_NAN_OR_INFINITY,
   wrongArity,
 } from '../../errors.ts'
-import { addIntegers, parseInteger } from '../../integers.ts'
-import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../long-double.ts'
+import { addIntegers, parseInteger } from '../../numbers/integers.ts'
+import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../numbers/long-double.ts'
 import { memberValue, ValueType } from '../../record.ts'
 import { memberKey } from '../../record-keys.ts'
 import { OK, type Reply } from '../../reply.ts'

@@ -1,9 +1,9 @@
-/** Runs the write commands with a FIELDS clause in parts (kv/parts.ts). The rules are part of the replicated format. */
+/** Runs the write commands with a FIELDS clause in parts (kv/transactions/parts.ts). The rules are part of the replicated format. */
 import type { ByteString } from '../../../base/bytes.ts'
-import { parseInteger } from '../../integers.ts'
-import { chunksOf, PART_ELEMENTS, type Part, type Parts, type Splitter } from '../../parts.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import type { Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
+import { chunksOf, PART_ELEMENTS, type Part, type Parts, type Splitter } from '../../transactions/parts.ts'
 import { guarded } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'
 import { checkValueSize, withinReplyLimit } from '../aggregate/limits.ts'

@@ -1,7 +1,7 @@
 /** Argument parsers of the queue commands. */
 import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
 import { INVALID_CURSOR } from '../../errors.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { fail } from '../aggregate/control-flow.ts'

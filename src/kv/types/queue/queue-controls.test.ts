@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { createKvClient } from '../../../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { STATES, start } from '../../../../test/support/queue-client.ts'
-import { RecordReplay } from '../../replay-records.ts'
+import { RecordReplay } from '../../replay/replay-records.ts'
 import { isError, type Reply } from '../../reply.ts'
 import { slotOf } from '../../slot.ts'
 

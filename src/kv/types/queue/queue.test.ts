@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib'
 import { createKvClient, showReply, TEST_START_MS } from '../../../../test/support/kv-client.ts'
 import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { STATES, start } from '../../../../test/support/queue-client.ts'
-import { RecordReplay } from '../../replay-records.ts'
+import { RecordReplay } from '../../replay/replay-records.ts'
 import { isError, type Reply } from '../../reply.ts'
 import { QUEUE_COMMANDS } from './queue-commands.ts'
 

@@ -1,9 +1,9 @@
 /** Sorted set commands that read, count, store, remove or pop a range. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
-import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
+import { PART_ELEMENTS, type Parts } from '../../transactions/parts.ts'
 import { openKeys, openPair } from '../aggregate/aggregate-key.ts'
 import { checkTimeout, integer, integerFrom, parseMultiPop } from '../aggregate/arguments.ts'
 import { fail, guarded } from '../aggregate/control-flow.ts'

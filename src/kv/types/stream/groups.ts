@@ -1,8 +1,8 @@
 /** The XGROUP subcommands, and the lookups that all group commands share. */
 import type { ByteString } from '../../../base/bytes.ts'
-import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
+import { PART_ELEMENTS, type Parts } from '../../transactions/parts.ts'
 import { integer } from '../aggregate/arguments.ts'
 import { fail, guarded } from '../aggregate/control-flow.ts'
 import type { Args } from '../aggregate/define-command.ts'

@@ -4,7 +4,7 @@
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
-import { parseInteger } from '../../integers.ts'
+import { parseInteger } from '../../numbers/integers.ts'
 import { recordType, stringValue, ValueType } from '../../record.ts'
 import { type ErrorReply, error, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

@@ -10,8 +10,8 @@ import {
   STRING_TOO_LONG,
   WRONG_TYPE,
 } from '../../errors.ts'
-import { negateInteger, parseInteger } from '../../integers.ts'
-import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../long-double.ts'
+import { negateInteger, parseInteger } from '../../numbers/integers.ts'
+import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../numbers/long-double.ts'
 import {
   makeStringRecord,
   NO_EXPIRY,

@@ -2,7 +2,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { INCREMENT_OVERFLOW, NOT_AN_INTEGER, STRING_TOO_LONG, WRONG_TYPE, wrongArity } from '../../errors.ts'
 import { type ExpireUnit, parsePositiveExpireMs } from '../../expire-time.ts'
-import { addIntegers, parseInteger, type RedisInteger } from '../../integers.ts'
+import { addIntegers, parseInteger, type RedisInteger } from '../../numbers/integers.ts'
 import {
   makeStringRecord,
   NO_EXPIRY,

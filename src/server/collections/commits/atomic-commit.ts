@@ -1,6 +1,6 @@
 /**
  * Plans and sends an atomic commit or a transaction: checks, key commands and row changes in one log entry
- * (docs/internals/design/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
+ * (docs/internals/design/collections/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
  * row changes.
  *
  * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error

@@ -1,6 +1,6 @@
 /**
  * The alias fence of writes that a client may send more than once. If a name has moved, another attempt may have reached a former
- * target, or may still do so (docs/internals/design/collection-names.md#retried-writes).
+ * target, or may still do so (docs/internals/design/collections/collection-names.md#retried-writes).
  */
 
 import type { ByteString } from '../../../base/bytes.ts'

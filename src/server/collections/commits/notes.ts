@@ -2,7 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
-import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
+import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import type { Effect } from '../../../collections/executor/program.ts'
 import { Rejection } from '../../../collections/executor/rejection.ts'
 import { encodeRows } from '../../../collections/rows-codec.ts'

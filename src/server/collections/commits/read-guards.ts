@@ -1,5 +1,5 @@
 /**
- * Lets a commit skip a costly read whose result cannot have changed since its preview (docs/internals/design/transactions.md).
+ * Lets a commit skip a costly read whose result cannot have changed since its preview (docs/internals/design/collections/transactions.md).
  *
  * Failure model: a guard that cannot be checked fails, and the read is executed again.
  */

@@ -8,7 +8,7 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
-import { toWideJson } from '../../../base/wide-json.ts'
+import { toWideJson } from '../../../base/json/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'

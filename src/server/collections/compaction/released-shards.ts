@@ -10,7 +10,7 @@ import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-sh
 import { MERGES_KEY, parseMerges } from '../../../collections/shard/shard-records.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
-import type { ShardFeeds } from '../shard-feeds.ts'
+import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 

@@ -7,7 +7,7 @@ import {
   itemsRequest,
   ofCollection,
   queryRequest,
-} from '../../../../sim/workloads/row-messages.ts'
+} from '../../../../sim/workloads/rows/row-messages.ts'
 import { CollectionClient } from '../../../../test/support/collections/collection-client.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import type { RunningNode } from '../../node-options.ts'

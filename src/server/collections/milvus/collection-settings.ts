@@ -6,7 +6,7 @@
 import { withProperties } from '../../../collections/catalog/change.ts'
 import type { Properties } from '../../../collections/catalog/collections.ts'
 import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
-import { UTC } from '../../../collections/filter/time-zone.ts'
+import { UTC } from '../../../collections/filter/time/time-zone.ts'
 import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
 import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'

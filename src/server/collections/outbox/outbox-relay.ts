@@ -1,11 +1,11 @@
 /**
- * Moves outbox messages from buckets to queues (docs/internals/design/outbox.md). Any number of nodes may relay a lane at once.
+ * Moves outbox messages from buckets to queues (docs/internals/design/collections/outbox.md). Any number of nodes may relay a lane at once.
  *
  * Failure model: rejects with a `StorageError`. The messages then stay in their bucket.
  */
 
+import { showBytes } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { showBytes } from '../../../base/show-bytes.ts'
 import {
   carriedCommands,
   type Delivery,

@@ -7,8 +7,8 @@
  */
 import assert from 'node:assert/strict'
 import { RESULTS_MAX } from '../../../collections/request/read-plans.ts'
-import { groupName } from '../../../collections/view/group-hits.ts'
 import { isResultSizeError } from '../../../collections/view/result-size.ts'
+import { groupName } from '../../../collections/view/search/group-hits.ts'
 import type { Hits } from '../view-messages.ts'
 import { selectHits } from './reorder-hits.ts'
 import type { Batch } from './search-batches.ts'

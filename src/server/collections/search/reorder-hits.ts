@@ -6,8 +6,8 @@ import { evaluateFilter } from '../../../collections/filter/evaluate-filter.ts'
 import { randomShare } from '../../../collections/filter/random-sample.ts'
 import { gatherRows } from '../../../collections/gather-rows.ts'
 import type { Boost, Boosts, ScoreMode } from '../../../collections/request/read-plans.ts'
-import { groupName } from '../../../collections/view/group-hits.ts'
 import { type OrderKey, rowComparator } from '../../../collections/view/row-order.ts'
+import { groupName } from '../../../collections/view/search/group-hits.ts'
 import type { Hits } from '../view-messages.ts'
 
 /** The fields that `boostHits` reads. */

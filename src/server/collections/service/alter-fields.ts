@@ -1,5 +1,5 @@
 /**
- * Changes the fields of a collection in place (docs/internals/design/schema-changes.md).
+ * Changes the fields of a collection in place (docs/internals/design/collections/schema-changes.md).
  *
  * Failure model: an interrupted `requireField` leaves a field that refuses new nulls. Calling it again validates or relaxes the field.
  */

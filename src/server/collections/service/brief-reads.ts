@@ -1,5 +1,5 @@
 /**
- * Runs the reads of a batch (docs/internals/design/transactions.md#batches-of-reads). They share one ReadIndex for the catalog and
+ * Runs the reads of a batch (docs/internals/design/collections/transactions.md#batches-of-reads). They share one ReadIndex for the catalog and
  * one for each shard.
  *
  * Failure model: a batch waits for no load, peer, memory or long scan. A read that would need one rejects, as does one that fails

@@ -22,8 +22,8 @@ import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
 import type { CollectionWriter } from '../collection-writer.ts'
+import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { OutboxRelay } from '../outbox/outbox-relay.ts'
-import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { SnapshotApi } from '../snapshots/snapshot-api.ts'
@@ -116,7 +116,7 @@ export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: Of
 
 /**
  * Resolves the name by a linearizable read. Another node may just have reassigned the name, and rows written
- * to its previous collection would be lost (docs/internals/design/collection-names.md).
+ * to its previous collection would be lost (docs/internals/design/collections/collection-names.md).
  */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
   return findCollection(await call.catalog.read(), call, request)

@@ -1,5 +1,5 @@
 /**
- * Adds unique constraints: declare, fence, validate, publish (docs/internals/design/transactions.md).
+ * Adds unique constraints: declare, fence, validate, publish (docs/internals/design/collections/transactions.md).
  *
  * Failure model: an interrupted call leaves a constraint that new writes obey. Calling again validates it or removes it.
  */

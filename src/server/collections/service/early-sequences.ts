@@ -1,6 +1,6 @@
 /**
  * The shard sequence numbers that a strong read requests while its catalog read is still running, so that the two ReadIndex
- * rounds overlap. docs/internals/design/collection-names.md shows why the read stays linearizable.
+ * rounds overlap. docs/internals/design/collections/collection-names.md shows why the read stays linearizable.
  *
  * Failure model: a failed request fails the read that uses its result. A discarded request has no effect.
  */

@@ -1,6 +1,6 @@
 /**
  * Reads hide an expired row only while its expiry rule is in the catalog. A change that ends a rule therefore deletes those rows
- * (docs/internals/design/schema-changes.md).
+ * (docs/internals/design/collections/schema-changes.md).
  *
  * Failure model: a call that fails before the change has deleted only expired rows. One that fails after it keeps the rows that
  * expired while the change was committed.

@@ -3,7 +3,7 @@
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Rows } from '../../../collections/column.ts'
-import { SEED_TEMPLATE } from '../../../collections/filter/parse-syntax.ts'
+import { SEED_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'
 import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import type { Random } from '../../../env/random.ts'

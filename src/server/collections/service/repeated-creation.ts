@@ -1,6 +1,6 @@
 /** As in Milvus, creating a collection again with the same definition succeeds and changes nothing. */
 import { isDeepStrictEqual } from 'node:util'
-import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
+import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import type { CollectionsChange } from '../../../collections/catalog/change.ts'
 import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'

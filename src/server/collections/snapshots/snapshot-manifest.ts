@@ -17,8 +17,8 @@ import {
   matching,
   nullable,
   objectWith,
-} from '../../../base/json-shape.ts'
-import { fromWideJson, toWideJson } from '../../../base/wide-json.ts'
+} from '../../../base/json/json-shape.ts'
+import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import { collectionVersion } from '../../../collections/catalog/required-version.ts'
 import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
 import { hasAnalyzerRevision } from '../../../collections/schema.ts'

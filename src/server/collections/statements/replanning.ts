@@ -1,4 +1,4 @@
-/** Plans a statement so that it survives a schema change between its attempts (docs/internals/design/schema-changes.md). */
+/** Plans a statement so that it survives a schema change between its attempts (docs/internals/design/collections/schema-changes.md). */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'

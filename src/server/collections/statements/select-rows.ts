@@ -1,6 +1,6 @@
 /** Resolves and routes the rows that a statement selects. */
 
-import { toWideJson } from '../../../base/wide-json.ts'
+import { toWideJson } from '../../../base/json/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { RowFilter, RowSelection } from '../../../collections/executor/program.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'

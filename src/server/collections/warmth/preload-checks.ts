@@ -2,7 +2,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Write } from '../../../base/machine.ts'
 import { sequenceOfBatch } from '../../../collections/shard/shard-records.ts'
-import type { Sequenced } from '../shard-pages.ts'
+import type { Sequenced } from '../feeds/shard-pages.ts'
 
 type Buffered = ReadonlyMap<number, ByteString>
 

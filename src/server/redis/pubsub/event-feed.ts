@@ -13,7 +13,7 @@ import type { Reply } from '../../../kv/reply.ts'
 import { messagesOfEvent } from '../../../redis/keyspace-notifications.ts'
 import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
 import type { Message, Subscriptions } from '../../../redis/subscriptions.ts'
-import type { AppliedEvents } from '../../../replica/applier.ts'
+import type { AppliedEvents } from '../../../replica/apply/applier.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 import { decodeMessage, encodeMessage } from './message-bus.ts'
 

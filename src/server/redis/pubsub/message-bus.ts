@@ -7,7 +7,7 @@
 import { MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Clock } from '../../../env/clock.ts'
-import { matchesGlob } from '../../../kv/glob.ts'
+import { matchesGlob } from '../../../kv/keyspace/glob.ts'
 import type { ErrorReply, Reply } from '../../../kv/reply.ts'
 import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
 import {

@@ -9,7 +9,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
 import type { Clock } from '../../../env/clock.ts'
-import { matchesGlob } from '../../../kv/glob.ts'
+import { matchesGlob } from '../../../kv/keyspace/glob.ts'
 import type { ErrorReply, Reply } from '../../../kv/reply.ts'
 import {
   type Message,

@@ -1,0 +1,99 @@
+/** Function call counts and CPU profiles of all threads of the processes that were started with `probeEnvironment()`. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import type { Profiler } from 'node:inspector'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
+import type { ThreadResult } from './thread-probe.ts'
+
+/** Calls or samples, by thread and function. */
+export type Tally = Map<string, number>
+
+const BENCH_URL = new URL('..', import.meta.url).href
+const sockets = mkdtempSync(join(tmpdir(), 'holdfast-probes-'))
+process.once('exit', () => rmSync(sockets, { recursive: true, force: true }))
+
+export function probeEnvironment(): Record<string, string> {
+  return { BENCH_PROBES: sockets, NODE_OPTIONS: `--import=${BENCH_URL}probes/thread-probe.ts` }
+}
+
+/** A thread's name starts with the position of its process in `pids`. */
+async function ask<Result>(
+  pids: readonly number[],
+  method: string,
+  params = {},
+): Promise<ThreadResult<Result>[]> {
+  const replies = pids.map(async (pid, at) => {
+    const socket = connect(join(sockets, String(pid)))
+    socket.write(JSON.stringify({ method: `Profiler.${method}`, params }))
+    return ((await json(socket)) as ThreadResult<Result>[]).map((one) => ({
+      ...one,
+      thread: `${at}-${one.thread}`,
+    }))
+  })
+  return (await Promise.all(replies)).flat()
+}
+
+function add(tally: Tally, thread: string, functionName: string, url: string, count: number): void {
+  const name = `${thread} ${functionName || '(anonymous)'} ${url.replace(/^.*\/(src|node_modules)\//, '')}`
+  if (count > 0) tally.set(name, (tally.get(name) ?? 0) + count)
+}
+
+/**
+ * Counts the JavaScript calls during `work`, except the benchmark's own. V8 counts only functions that are already warm, and
+ * discards optimised code for it, so call this after the timed rounds.
+ */
+export async function countCalls(pids: readonly number[], work: () => Promise<unknown>): Promise<Tally> {
+  await ask(pids, 'enable')
+  await ask(pids, 'startPreciseCoverage', { callCount: true })
+  await work()
+  const tally: Tally = new Map()
+  for (const { thread, result } of await ask<Profiler.TakePreciseCoverageReturnType>(
+    pids,
+    'takePreciseCoverage',
+  ))
+    for (const { url, functions } of result?.result.filter((script) => !script.url.startsWith(BENCH_URL)) ??
+      [])
+      for (const { functionName, ranges } of functions)
+        add(tally, thread, functionName, url, ranges[0]?.count ?? 0)
+  await ask(pids, 'stopPreciseCoverage')
+  return tally
+}
+
+/** Counts the samples during `work` by the function on top of the stack, and saves each thread's profile in `directory`. */
+export async function sampleThreads(
+  pids: readonly number[],
+  work: () => Promise<unknown>,
+  directory?: string,
+): Promise<Tally> {
+  await ask(pids, 'enable')
+  await ask(pids, 'start')
+  await work()
+  const tally: Tally = new Map()
+  if (directory !== undefined) mkdirSync(directory, { recursive: true })
+  for (const { thread, result } of await ask<Profiler.StopReturnType>(pids, 'stop')) {
+    if (result === undefined) continue
+    if (directory !== undefined)
+      writeFileSync(join(directory, `${thread}.cpuprofile`), JSON.stringify(result.profile))
+    // These threads block in Atomics.wait and in syncs, which the sampler cannot tell from work.
+    if (/log-lane|scan-worker/.test(thread)) continue
+    for (const { callFrame, hitCount = 0 } of result.profile.nodes)
+      if (callFrame.functionName !== '(idle)')
+        add(tally, thread, callFrame.functionName, callFrame.url, hitCount)
+  }
+  return tally
+}
+
+export function totalOf(tally: Tally): number {
+  return [...tally.values()].reduce((sum, count) => sum + count, 0)
+}
+
+/** The `top` largest counts, each divided by `divisor`. */
+export function renderTally(tally: Tally, divisor: number, top: number): string {
+  return [...tally]
+    .toSorted(([, left], [, right]) => right - left)
+    .slice(0, top)
+    .map(([name, count]) => `${(count / divisor).toFixed(1).padStart(7)}  ${name}`)
+    .join('\n')
+}

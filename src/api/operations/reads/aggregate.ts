@@ -1,0 +1,196 @@
+/** `aggregate()`: validates its options, and merges and orders the groups of a collection's shards. */
+
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { checkTimeZone, timeZoneOf } from '../../../collections/request/property-values.ts'
+import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
+import {
+  DataType,
+  FIELDS_MAX,
+  isComparable,
+  type ScalarValue,
+  type Schema,
+} from '../../../collections/schema.ts'
+import { DATE_UNITS, periodStart } from '../../../collections/values/date-periods.ts'
+import { narrow } from '../../../collections/values/exact-json.ts'
+import { formatTimestamp } from '../../../collections/values/timestamps.ts'
+import {
+  type AggregateGroup,
+  type Aggregation,
+  compareValues,
+  type GroupKey,
+  GroupTable,
+  type Measure,
+  type Subtotal,
+} from '../../../collections/view/group-table.ts'
+import { type Call, requireVersion } from '../../../server/collections/service/call.ts'
+import { askAll, choiceOf, requireLoaded } from '../../../server/collections/service/read-rows.ts'
+import type { Aggregate, AggregateOptions, DatePeriod } from '../../aggregate-types.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
+import type { Row } from '../../value-types.ts'
+import type { Matching } from '../../where-types.ts'
+import { resolveName } from '../lower-where.ts'
+import { FILTER_OPTIONS, filterOf } from './read-options.ts'
+
+export type AggregateQuery = AggregateOptions &
+  Matching & { readonly groupBy?: string | DatePeriod | readonly (string | DatePeriod)[] }
+export type AggregateResult = Aggregate | (Aggregate & { group: Row })[]
+
+type Option = keyof AggregateOptions | 'groupBy'
+type Output = {
+  readonly option: Option
+  readonly name: string
+  readonly type: DataType
+  readonly operand: GroupKey
+}
+
+const AGGREGATE_FUNCTIONS = ['sum', 'avg', 'min', 'max'] as const
+const SUMMED_TYPES: readonly DataType[] = [
+  DataType.int8,
+  DataType.int16,
+  DataType.int32,
+  DataType.int64,
+  DataType.float,
+  DataType.double,
+  DataType.json,
+]
+
+type Prepared = {
+  readonly filter: Filter
+  readonly aggregation: Aggregation
+  /** Merges the groups of all shards. */
+  readonly resultOf: (groups: readonly AggregateGroup[]) => AggregateResult
+}
+
+export function checkAggregateOptions(options: AggregateQuery): void {
+  checkOptions('aggregate()', options, [...FILTER_OPTIONS, ...AGGREGATE_FUNCTIONS, 'groupBy'])
+}
+
+export async function aggregate(
+  call: Call,
+  collection: Collection,
+  options: AggregateQuery,
+): Promise<AggregateResult> {
+  const { filter, aggregation, resultOf } = prepareAggregate(call, collection, options)
+  const choice = choiceOf(call, collection, filter, [])
+  const replies = await askAll(call, collection, { kind: 'aggregate', choice, ...aggregation }, true)
+  return resultOf(
+    replies.flatMap((reply) => (reply.kind === 'aggregates' ? reply.groups : assert.fail(reply.kind))),
+  )
+}
+
+export function prepareAggregate(call: Call, collection: Collection, options: AggregateQuery): Prepared {
+  const { schema, properties } = collection
+  const zone = timeZoneOf(properties)
+  const keys = keysOf(schema, options, zone)
+  const outputs = AGGREGATE_FUNCTIONS.flatMap((option) =>
+    listOf(options, option).map((name) => outputOf(schema, option, name)),
+  )
+  requireVersion(call, FEATURE_VERSIONS.rowAggregates, 'aggregate()')
+  if (keys.some(({ operand }) => operand.period))
+    requireVersion(call, FEATURE_VERSIONS.datePeriods, 'grouping by a date period')
+  requireLoaded(collection)
+  const by = keys.map(({ operand }) => operand)
+  const measures = outputs.map(
+    ({ option, operand }): Measure => ({
+      kind: option === 'min' || option === 'max' ? option : 'sum',
+      ...operand,
+    }),
+  )
+  const aggregation = { by, measures }
+  const entry = (
+    { name, type, operand: { period } }: Output,
+    value: ScalarValue | null,
+  ): [string, unknown] => [
+    name,
+    type === DataType.timestamptz && value !== null
+      ? formatTimestamp(period ? periodStart(period, Number(value)) : BigInt(value), zone)
+      : value,
+  ]
+  const resultOf: Prepared['resultOf'] = (groups) => {
+    const results = mergeGroups(aggregation, groups).map(([values, count, subtotals]) => {
+      const of = (option: Option): Row =>
+        Object.fromEntries(
+          outputs.flatMap((one, at) =>
+            one.option === option ? [entry(one, finalValue(option, subtotals[at] as Subtotal))] : [],
+          ),
+        )
+      const group = Object.fromEntries(keys.map((key, at) => entry(key, values[at] ?? null)))
+      return {
+        ...(options.groupBy !== undefined && { group }),
+        count,
+        sum: of('sum'),
+        avg: of('avg'),
+        min: of('min'),
+        max: of('max'),
+      }
+    })
+    return (options.groupBy === undefined ? results[0] : results) as AggregateResult
+  }
+  return { filter: withTimeZone(filterOf(schema, options), zone), aggregation, resultOf }
+}
+
+function mergeGroups(aggregation: Aggregation, groups: readonly AggregateGroup[]): AggregateGroup[] {
+  const table = new GroupTable(aggregation)
+  if (aggregation.by.length === 0) table.groupOf([])
+  for (const [values, count, subtotals] of groups) {
+    const group = table.groupOf(values)
+    group.count += count
+    for (const [at, subtotal] of subtotals.entries()) group.totals[at]?.merge(subtotal)
+  }
+  return table.list().sort(compareGroups)
+}
+
+function listOf(options: AggregateQuery, option: Option): (string | DatePeriod)[] {
+  const items = options[option] === undefined ? [] : [options[option]].flat()
+  if (items.length > FIELDS_MAX) throw invalidArgument(`${option} takes up to ${FIELDS_MAX} fields`)
+  return items
+}
+
+function outputOf(schema: Schema, option: Option, name: unknown): Output {
+  if (typeof name !== 'string') throw invalidArgument(`${option} takes a field, or a list of fields`)
+  const isSummed = option === 'sum' || option === 'avg'
+  const { field, path } = resolveName(schema, name, option)
+  const { id, type } = field
+  const fits = isSummed ? SUMMED_TYPES.includes(type) : isComparable(type) && type !== DataType.array
+  if (!fits || (path.length > 0 && type !== DataType.json))
+    throw invalidArgument(
+      `${option} cannot use '${name}'; name a ${isSummed ? 'numeric' : 'scalar'} field or a JSON path`,
+    )
+  return { option, name, type, operand: { field: id, path } }
+}
+
+function keysOf(schema: Schema, options: AggregateQuery, zone: string): Output[] {
+  const keys = listOf(options, 'groupBy').map((key) =>
+    isPlainObject(key) ? periodOf(schema, key, zone) : outputOf(schema, 'groupBy', key),
+  )
+  for (const key of keys)
+    if (key.operand.period && keys.some((other) => other !== key && other.name === key.name))
+      throw invalidArgument(`groupBy names '${key.name}' twice; keep its shortest period`)
+  return keys
+}
+
+function periodOf(schema: Schema, period: DatePeriod, defaultZone: string): Output {
+  checkOptions('a period in groupBy', period, ['field', 'unit', 'timeZone'])
+  const { field, unit, timeZone = defaultZone } = period
+  const output = outputOf(schema, 'groupBy', field)
+  if (!DATE_UNITS.includes(unit))
+    throw invalidArgument(`the unit in groupBy must be one of ${DATE_UNITS.join(', ')}`)
+  if (output.type !== DataType.timestamptz)
+    throw invalidArgument(`groupBy cannot group '${field}' by ${unit}; name a field of type 'date'`)
+  return {
+    ...output,
+    operand: { ...output.operand, period: { unit, zone: checkTimeZone(String(timeZone)) } },
+  }
+}
+
+function finalValue(option: Option, [count, integer, float, extreme]: Subtotal): ScalarValue | null {
+  const sum = Number(float) === 0 ? narrow(integer) : Number(integer) + Number(float)
+  if (option === 'avg') return count === 0 ? null : Number(sum) / count
+  return option === 'sum' ? sum : extreme
+}
+
+function compareGroups([left]: AggregateGroup, [right]: AggregateGroup): number {
+  return left.reduce<number>((order, value, at) => order || compareValues(value, right[at] ?? null), 0)
+}

@@ -1,0 +1,66 @@
+/**
+ * The cursors of `page()`: base64url of a JSON list, with a hash of the order and then the position of the last row. The node
+ * keeps no state, so any node can serve the next page at any time.
+ *
+ * Failure model: applications pass cursors through their own clients, so a cursor is validated like any other input.
+ */
+import { Buffer } from 'node:buffer'
+import { createHash } from 'node:crypto'
+import { isString, listOf } from '../../../base/json/json-shape.ts'
+import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import type { Rows } from '../../../collections/column.ts'
+import { type Field, namesOf, primaryKeyOf } from '../../../collections/schema.ts'
+import { encodePosition, isOrderValueOf } from '../../../collections/view/order-position.ts'
+import { type OrderKey, withKeyOrder } from '../../../collections/view/row-order.ts'
+import { invalidArgument } from '../../arguments.ts'
+
+const HASH_CHARS = 6
+const isStringList = listOf(isString)
+
+export function cursorAt(
+  collection: Collection,
+  orderBy: readonly OrderKey[],
+  rows: Rows,
+  row: number,
+): string {
+  const order = withKeyOrder(orderBy, primaryKeyOf(collection.schema).id)
+  return Buffer.from(
+    JSON.stringify([hashOf(collection, order), ...encodePosition(rows, row, order)]),
+    'latin1',
+  ).toString('base64url')
+}
+
+/** The encoded position in a cursor. */
+export function parseCursor(collection: Collection, orderBy: readonly OrderKey[], cursor: unknown): string[] {
+  const order = withKeyOrder(orderBy, primaryKeyOf(collection.schema).id)
+  const [orderHash, ...position] = typeof cursor === 'string' ? decode(cursor) : []
+  const isValid =
+    orderHash === hashOf(collection, order) &&
+    position.length === order.length &&
+    order.every(({ field }, at) =>
+      isOrderValueOf(fieldWithId(collection, field) as Field, position[at] as string),
+    )
+  if (isValid) return position
+  throw invalidArgument('after must be the `next` cursor of a page with the same orderBy')
+}
+
+/** Empty if the cursor is malformed. */
+function decode(cursor: string): string[] {
+  try {
+    const list: unknown = JSON.parse(Buffer.from(cursor, 'base64url').toString('latin1'))
+    return isStringList(list) ? (list as string[]) : []
+  } catch (error) {
+    if (error instanceof SyntaxError) return []
+    throw error
+  }
+}
+
+/** Uses the first name of each field instead of its ID, so that a cursor survives a rename and fits a copy of the collection. */
+function hashOf(collection: Collection, order: readonly OrderKey[]): string {
+  const keys = order.map(({ field, path, isDescending }) => [
+    namesOf(fieldWithId(collection, field) as Field).at(-1),
+    path,
+    isDescending,
+  ])
+  return createHash('sha256').update(JSON.stringify(keys)).digest('base64url').slice(0, HASH_CHARS)
+}

@@ -1,0 +1,199 @@
+/** The gateway's side of a read-only transaction. One replica holds its snapshot (read-snapshots.ts), and any node serves its calls. */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import { primaryKeyOf, type ScalarValue } from '../../../collections/schema.ts'
+import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
+import { crossShardError } from '../../../collections/shard-rule.ts'
+import { bucketOf, type ShardValues } from '../../../collections/sharding.ts'
+import { cellsIn } from '../../../collections/values/cells.ts'
+import { randomHex } from '../../../env/random.ts'
+import { fingerprintOf } from '../../../server/collections/read-snapshots.ts'
+import {
+  type Call,
+  databaseOf,
+  describedCollection,
+  readSignal,
+  requireVersion,
+} from '../../../server/collections/service/call.ts'
+import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
+import {
+  SNAPSHOT_LOST,
+  type SnapshotUse,
+  type ViewReply,
+  type ViewRequest,
+} from '../../../server/collections/view-messages.ts'
+import { invalidArgument } from '../../arguments.ts'
+import type { OperationContext } from '../context.ts'
+import { type RowOperations, rowOperations } from '../row-operations.ts'
+import type { ServiceClient } from '../service-client.ts'
+import { valuesOfRead } from './read-options.ts'
+
+const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
+
+/** `name`, `collection` and `shardValue` are those of the first read, which chose the group. */
+export type ReadToken = {
+  readonly id: string
+  readonly name: string
+  readonly collection: number
+  /** Set by a caller that recovers from `crossGroup`, so that its reads do not pin the key slots. */
+  readonly expectsGroups?: true
+  readonly shardValue?: string
+}
+
+export type ReadOnlyOperations = {
+  /** Takes a snapshot of all collections in the group of the first read. Null if that read of a sharded table can match no row. */
+  openRead(
+    name: string,
+    operation?: keyof RowOperations,
+    args?: readonly unknown[],
+  ): Promise<ReadToken | null>
+  /** `args` are those of `operation` after the name. */
+  readAt(
+    token: ReadToken,
+    operation: keyof RowOperations,
+    name: string,
+    args: readonly unknown[],
+  ): Promise<unknown>
+  closeRead(token: ReadToken): Promise<void>
+}
+
+export function readOnlyOperations({ collections: caller }: OperationContext): ReadOnlyOperations {
+  return {
+    openRead: (name, operation = 'count', args = [{}]) =>
+      caller.run('Query', name, async (call, target) => {
+        const collection = await describedCollection(call, target)
+        requireLoaded(collection)
+        if (!Array.isArray(args)) throw invalidArgument('the arguments of a read must be an array')
+        const shardValues = valuesOfRead(collection.schema, operation, args)
+        const error = crossShardError([{ collection, shardValues }])
+        if (error !== null) throw error
+        if (shardValues?.length === 0) return null
+        const token = {
+          id: randomHex(call.random, 16),
+          name,
+          collection: collection.id,
+          ...(shardValues && { shardValue: shardValues[0] as string }),
+        }
+        await control(call, token, 'open')
+        return token
+      }),
+    async readAt(token, operation, name, args) {
+      const read: ServiceClient['read'] = (method, _name, action, input) =>
+        caller.run(
+          method,
+          name,
+          async (call, target) => {
+            const collection = await describedCollection(call, target)
+            const shardValues = valuesOfRead(collection.schema, operation, args)
+            requireCovered(call, token, collection, shardValues)
+            if (shardValues?.length === 0) return action(call, collection)
+            const [database, fingerprint] = [databaseOf(call, target), fingerprintOf(collection)]
+            const use = { step: 'read', id: token?.id, database, name, fingerprint } as const
+            return action({ ...call, reader: snapshotReader(call, token, collection, use) }, collection)
+          },
+          input,
+        )
+      const operations = rowOperations({ read })
+      if (typeof operation !== 'string' || !Object.hasOwn(operations, operation) || !Array.isArray(args))
+        throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
+      return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
+    },
+    closeRead: (token) => caller.run('Query', token?.name, (call) => control(call, token, 'close')),
+  }
+}
+
+function firstShard(call: Call, token: ReadToken): string {
+  // An earlier release would ignore the snapshot, and answer with the current rows.
+  requireVersion(call, FEATURE_VERSIONS.readSnapshots, 'a read-only transaction')
+  if (
+    typeof token?.id !== 'string' ||
+    typeof token.name !== 'string' ||
+    !Number.isSafeInteger(token.collection) ||
+    token.collection < 0
+  )
+    throw invalidArgument('the token of a read-only transaction is not valid')
+  return shardId({
+    collection: token.collection,
+    number: typeof token.shardValue === 'string' ? bucketOf(token.shardValue) : 0,
+  })
+}
+
+function requireCovered(
+  call: Call,
+  token: ReadToken,
+  collection: Collection,
+  shardValues: ShardValues,
+): void {
+  const first =
+    collectionWithId(call.catalog.known, parseShardId(firstShard(call, token)).collection) ?? collection
+  const opened = {
+    collection: first,
+    shardValues: typeof token.shardValue === 'string' ? [token.shardValue] : null,
+  }
+  const error = crossShardError([opened, { collection, shardValues }])
+  if (error === null) return
+  if (first.temporary === undefined) throw error
+  throw storageError('transactionExpired', {
+    message: `collection '${token.name}' was rebuilt during the read-only transaction`,
+  })
+}
+
+async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {
+  const shard = firstShard(call, token)
+  await call.reader.ask(
+    shard,
+    { kind: 'count', choice: ALL_ROWS, snapshot: { id: token.id, step } },
+    false,
+    call.signal,
+  )
+}
+
+function snapshotReader(
+  call: Call,
+  token: ReadToken,
+  collection: Collection,
+  snapshot: SnapshotUse,
+): Call['reader'] {
+  const { reader, router } = call
+  const first = firstShard(call, token)
+  const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
+    if (token.expectsGroups !== true)
+      call.crossSlotCalls.observe([
+        { collection: token.name, shard: first },
+        { collection: collection.name, shard },
+      ])
+    if (router.groupOf(shard) !== router.groupOf(first))
+      throw storageError('crossGroup', {
+        message: `a read-only transaction reads one group, but ${token.name} and ${collection.name} span several`,
+      })
+    const reply = await reader.ask(
+      shard,
+      { ...withoutKeyLookup(collection, request), snapshot },
+      false,
+      readSignal(call),
+    )
+    if (reply.kind === 'refused' && reply.message.startsWith(SNAPSHOT_LOST))
+      throw storageError('transactionExpired', { message: reply.message })
+    return reply
+  }
+  // The snapshot fixes the sequence, and only its holder can read it.
+  return {
+    ask,
+    askAt: ask,
+    nextSequence: async () => 1,
+    run: async () => null,
+    countDeleted: async () => null,
+  }
+}
+
+/** A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index. */
+function withoutKeyLookup({ schema }: Collection, request: ViewRequest): ViewRequest {
+  if (request.kind !== 'keys') return request
+  const { keys, ...rest } = request
+  const values = new Map([['ids', cellsIn(primaryKeyOf(schema), keys) as ScalarValue[]]])
+  const choice = { expression: `${primaryKeyOf(schema).name} in {ids}`, values, partitions: null }
+  return { ...rest, kind: 'query', choice, limit: Math.max(1, keys.length) }
+}

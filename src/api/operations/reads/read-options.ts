@@ -1,0 +1,169 @@
+/** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
+
+import { isDate } from 'node:util/types'
+import {
+  type Filter as BoundFilter,
+  checkValueName,
+  type FilterValue,
+  RESULTS_MAX,
+} from '../../../collections/request/read-plans.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
+import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../../collections/sharding.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
+import type { Key } from '../../../collections/values/cells.ts'
+import { narrow } from '../../../collections/values/exact-json.ts'
+import type { RowsNamed } from '../../../server/collections/statements/select-rows.ts'
+import { valuesOfFilter } from '../../../server/collections/statements/shard-routing.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
+import { HoldfastError } from '../../holdfast-error.ts'
+import { toJsonText } from '../../json-text.ts'
+import type { Filter, Id, QueryOptions, RowKey } from '../../value-types.ts'
+import type { Matching } from '../../where-types.ts'
+import { needsCodec } from '../../wire/clone-limits.ts'
+import { refuseMistakes } from '../filter-mistakes.ts'
+import { lowerWhere } from '../lower-where.ts'
+import { isEncodable, isInt64, refuseIllFormedIds, withoutDate } from '../row-encoding.ts'
+import { storedIds } from '../row-keys.ts'
+
+export const FILTER_OPTIONS = ['where', 'filter', 'values'] as const
+export const QUERY_OPTIONS = ['where', 'filter', 'values', 'limit', 'offset', 'fields'] as const
+
+/** The conjunction of `where` and `filter`. Every library call that selects rows gets its filter here. */
+export function filterOf(schema: Schema, options: Matching): BoundFilter {
+  const written = bindValues(options)
+  const hasWhere = Object.hasOwn(options, 'where')
+  if (written.expression !== '') refuseMistakes(schema, written, hasWhere)
+  if (!hasWhere) return written
+  const lowered = lowerWhere(schema, options.where)
+  if (lowered.expression === '') return written
+  if (written.expression === '') return lowered
+  return {
+    expression: `(${written.expression}) and ${lowered.expression}`,
+    values: new Map([...written.values, ...lowered.values]),
+  }
+}
+
+function bindValues({ filter = '', values = {} }: Filter): BoundFilter {
+  if (typeof filter !== 'string')
+    throw invalidArgument('filter must be a string, for example "year >= {since}"')
+  if (!isPlainObject(values)) throw invalidArgument('values must be an object')
+  const bound = new Map<string, FilterValue>()
+  for (const name of Object.keys(values)) {
+    checkValueName(name)
+    bound.set(name, filterValue(values[name], `filter value '${name}'`))
+  }
+  return { expression: filter.trim(), values: bound }
+}
+
+/** A Date becomes its ISO 8601 string, which filters compare with a Timestamptz and with a Date stored in JSON. */
+function filterValue(given: unknown, what: string): FilterValue {
+  const value = withoutDate(given, what)
+  if (typeof value === 'bigint') return narrow(value)
+  // Adding 0 normalises -0.
+  if (typeof value === 'number') return value + 0
+  if (typeof value === 'string') return value.toWellFormed()
+  if (typeof value === 'boolean') return value
+  if (!Array.isArray(value)) throw invalidArgument(`${what} must be a string, number, boolean, Date or array`)
+  return Array.from(value, (item: unknown, at) => {
+    if (typeof item === 'string') return item
+    // Filters are serialized and compiled recursively.
+    if (needsCodec(item)) throw invalidArgument(`item ${at} of ${what} is nested too deeply`)
+    return typeof item === 'bigint' || isInt64(item)
+      ? narrow(BigInt(item))
+      : (JSON.parse(toJsonText(item, `item ${at} of ${what}`)) as FilterValue)
+  })
+}
+
+export function byIds(schema: Schema, ids: readonly Id[]): Filter {
+  checkIds(schema, ids)
+  return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids: ids.filter(isEncodable) } }
+}
+
+/** Selects rows by their stored primary keys. `keys` omits those that no row can have. */
+export function namedRows(schema: Schema, ids: readonly Id[]): Required<RowsNamed> {
+  checkIds(schema, ids)
+  const keys: Key[] = []
+  for (const given of ids) {
+    const id = withoutDate(given, 'an ID') as Id
+    // Adding 0 normalises -0.
+    if (Number.isSafeInteger(id)) keys.push((id as number) + 0)
+    else if (typeof id === 'string') {
+      if (id.isWellFormed()) keys.push(id)
+    } else if ((typeof id === 'bigint' || Number.isInteger(id)) && isInt64(BigInt(id)))
+      keys.push(narrow(BigInt(id)))
+  }
+  return { expression: `${primaryKeyOf(schema).name} in {ids}`, values: new Map().set('ids', keys), keys }
+}
+
+function checkIds(schema: Schema, ids: readonly Id[]): void {
+  if (!Array.isArray(ids)) throw invalidArgument('ids must be an array')
+  const { name, type } = primaryKeyOf(schema)
+  const isText = type !== DataType.int64
+  const wrong = ids.findIndex((id: unknown) =>
+    isText ? typeof id !== 'string' && !isDate(id) : typeof id !== 'bigint' && !Number.isFinite(id),
+  )
+  if (wrong >= 0)
+    throw invalidArgument(
+      `ids[${wrong}] must be ${isText ? 'a string' : 'an integer'}, like the primary key '${name}', not ${showValue(ids[wrong])}`,
+    )
+}
+
+/** The rows that a write selects, by key or by filter. `what` names the method in errors. */
+export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[] | Matching): RowsNamed {
+  if (Array.isArray(rows)) {
+    const ids = storedIds(schema, rows)
+    refuseIllFormedIds(ids)
+    // The request tag covers any other ID as it was given.
+    return ids.every((id) => typeof id === 'string' || isInt64(id))
+      ? namedRows(schema, ids)
+      : bindValues(byIds(schema, ids))
+  }
+  checkOptions(what, rows, FILTER_OPTIONS)
+  const filter = filterOf(schema, rows as Matching)
+  if (filter.expression === '' && Object.hasOwn(rows, 'where'))
+    throw invalidArgument(
+      `${what} needs a condition in where; to select every row, pass { id: { notIn: [] } }`,
+    )
+  return filter
+}
+
+/** The values of the shard key that a row operation can reach. `args` follow the name of the collection. */
+export function valuesOfRead(schema: Schema, operation: string, args: readonly unknown[]): ShardValues {
+  if (shardKeyOf(schema) === null) return null
+  const selection = args[operation === 'countBy' ? 1 : 0]
+  // The operation itself refuses options that are not an object.
+  if (operation !== 'get')
+    return isPlainObject(selection) ? valuesOfFilter(schema, filterOf(schema, selection)) : []
+  const ids = storedIds(schema, selection as RowKey[])
+  return [...new Set(valuesOfKeys(schema, namedRows(schema, ids).keys))]
+}
+
+/** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */
+export function numberOption(name: string, value: unknown): number | null {
+  if (value === undefined || value === '') return null
+  const number = typeof value === 'object' || typeof value === 'boolean' ? Number.NaN : Number(value)
+  if (Number.isFinite(number)) return number
+  throw invalidArgument(`${name} must be a number, not ${showValue(value)}`)
+}
+
+/** A number of rows. Null if the option is absent. */
+export function countOption(name: string, value: unknown, min: number): number | null {
+  const count = numberOption(name, value)
+  if (count === null || (Number.isInteger(count) && count >= min && count <= RESULTS_MAX)) return count
+  throw invalidArgument(`${name} must be an integer from ${min} to ${RESULTS_MAX}, not ${count}`)
+}
+
+export function offsetOf(options: QueryOptions, limit: number | null): number {
+  const offset = countOption('offset', options.offset, 0) ?? 0
+  if (limit === null || limit + offset <= RESULTS_MAX) return offset
+  throw new HoldfastError({
+    code: 'parameterTooLarge',
+    message: `offset plus limit must not exceed ${RESULTS_MAX}; scan() reads any number of rows`,
+  })
+}
+
+export function outputOf({ fields = ['*'] }: QueryOptions): readonly string[] {
+  if (!Array.isArray(fields) || fields.some((name) => typeof name === 'object'))
+    throw invalidArgument('fields must be an array of names')
+  return fields.map(String)
+}

@@ -1,0 +1,252 @@
+/**
+ * Changes the fields of a collection for the library. Calls may be repeated, so a change of a field that a later call has
+ * renamed or dropped succeeds too.
+ */
+
+import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
+import { nearNames } from '../../../collections/filter/filter-error.ts'
+import { checkFieldName } from '../../../collections/request/schema-rules.ts'
+import {
+  DataType,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  isDropped,
+  MICROSECONDS_HINT,
+  namesOf,
+} from '../../../collections/schema.ts'
+import { declaredSchema, shardKeyOf } from '../../../collections/sharding.ts'
+import { isOptional } from '../../../collections/values/spread-column.ts'
+import {
+  alterSchema,
+  requestErasure,
+  requireField,
+  requireSchemaChanges,
+} from '../../../server/collections/service/alter-fields.ts'
+import { authorized } from '../../../server/collections/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  describedCollection,
+  newestVersion,
+  type OfCollection,
+} from '../../../server/collections/service/call.ts'
+import { addField, checkSchemaProperties } from '../../../server/collections/service/define-collections.ts'
+import { changeExpiry } from '../../../server/collections/service/end-expiry.ts'
+import type { SchemaChanges } from '../../alter-types.ts'
+import { checkOptions, invalidArgument } from '../../arguments.ts'
+import { declaredType, parseSchema, type SchemaField } from '../../field-types.ts'
+import { encodeDefault } from '../row-encoding.ts'
+import type { ServiceClient } from '../service-client.ts'
+import { columnField, withStringLimit } from './collection-schema.ts'
+
+/** What a handle with an earlier schema needs to read rows: all names of each renamed field, and those of the fields made optional. */
+export type FieldHistory = {
+  readonly renamed: readonly (readonly string[])[]
+  readonly relaxed: readonly string[]
+  /** This and the next members serve migrations. A rebuild keeps the collection's creation time. */
+  readonly createdMs: number
+  readonly hasNamedPartitions: boolean
+  readonly shardBy?: string | undefined
+  /** The current names. A node before release 0.8 omits them. */
+  readonly fields?: readonly string[]
+}
+
+export type AlterOperations = Omit<SchemaChanges, 'describe' | 'addField' | 'dropField'> & {
+  /** Resolves with a warning if the field exists and differs. */
+  addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
+  /** Resolves with false if the collection never had the field. */
+  dropField(name: string, field: string): Promise<boolean>
+  fieldHistory(name: string): Promise<FieldHistory>
+}
+
+export function alterOperations(caller: ServiceClient): AlterOperations {
+  return {
+    addField(name, field, type, options = {}) {
+      checkOptions('addField()', options, ['default'])
+      const [column] = parseSchema({ [checked(field)]: type })
+      return addColumn(caller, name, columnField(column as SchemaField, { [field]: options.default }))
+    },
+    dropField: (name, field) =>
+      caller.run(
+        'AlterCollectionField',
+        name,
+        altering('Delete', (call, found) => dropField(call, found, checked(field))),
+      ),
+    renameField: (name, from, to) =>
+      caller.run(
+        'AlterCollectionField',
+        name,
+        altering('ChangeField', (call, found) => renameField(call, found, checked(from), checked(to))),
+      ),
+    alterField(name, field, changes) {
+      checkOptions('alterField()', changes, ['optional', 'default', 'keepNulls', 'microseconds'])
+      for (const flag of ['optional', 'keepNulls', 'microseconds'] as const)
+        if (changes[flag] !== undefined && typeof changes[flag] !== 'boolean')
+          throw invalidArgument(`${flag} must be a boolean`)
+      if (changes.keepNulls === true && changes.default === undefined)
+        throw invalidArgument('keepNulls requires a default')
+      return caller.run(
+        'AlterCollectionField',
+        name,
+        altering('ChangeField', (call, found) => alterField(call, found, checked(field), changes)),
+      )
+    },
+    setExpiry: (name, field) =>
+      caller.run(
+        'AlterCollection',
+        name,
+        authorized('Delete', async (call, target) =>
+          setExpiry(call, await describedCollection(call, target), field === null ? null : checked(field)),
+        ),
+      ),
+    async fieldHistory(name) {
+      const { schema, createdMs, partitions, hasPartitionKey } = await caller.describe(name)
+      // The caller may have read its rows just before a field was dropped.
+      const dropped = (schema.dropped ?? []).filter((field) =>
+        namesOf(field).every((one) => isDropped(schema, one)),
+      )
+      const fields = [...schema.fields, ...dropped]
+      return {
+        createdMs,
+        fields: schema.fields.map((field) => field.name),
+        shardBy: shardKeyOf(schema)?.name,
+        hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
+        renamed: fields.map(namesOf).filter(({ length }) => length > 1),
+        relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
+      }
+    },
+  }
+}
+
+function checked(field: unknown): string {
+  if (typeof field !== 'string') throw invalidArgument('a field name must be a string')
+  return field
+}
+
+/** `AlterCollectionField` checks only a privilege on the database. A change of a field reaches the rows, so it needs that of `method` too. */
+function altering<Result>(method: string, action: Action<Collection, Result>): Action<OfCollection, Result> {
+  return authorized(method, async (call, target) => {
+    requireSchemaChanges(call, 'a schema change')
+    return action(call, await describedCollection(call, target))
+  })
+}
+
+/** Null if the field was dropped. */
+function resolve({ name: collection, schema }: Collection, name: string): Field | null {
+  const field = fieldNamed(schema, name)
+  if (field !== null || isDropped(schema, name)) return field
+  const near = nearNames(
+    name,
+    declaredSchema(schema).fields.map((one) => one.name),
+  )
+  throw invalidArgument(`collection '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
+}
+
+/** Has no effect if the collection has the field with the same type. */
+export function addColumn(caller: ServiceClient, name: string, field: Field): Promise<string | undefined> {
+  return caller.run('AddCollectionField', name, async (call, target) => {
+    const refusal = (reason: string): Error =>
+      invalidArgument(`cannot add field '${field.name}' to '${name}': ${reason}`)
+    const { schema } = await describedCollection(call, target)
+    const found = fieldNamed(schema, field.name)
+    if (found !== null && found.name !== field.name)
+      throw refusal(
+        `it is a former name of field '${found.name}'; choose another, or declare both in collections.rebuild()`,
+      )
+    if (found !== null && hasSameType(found, field)) return ignoredChanges(name, found, field)
+    if (found !== null)
+      throw refusal(`it exists as '${declaredType(found)}'; collections.rebuild() changes a type`)
+    if (dynamicFieldOf(schema) !== null)
+      throw refusal('the collection has no schema; collections.rebuild() gives it one')
+    if (!isOptional(field))
+      throw refusal('existing rows have no value, so it must be optional or have a default')
+    await addField(call, target, withStringLimit(field, call.clusterVersion()))
+    return undefined
+  })
+}
+
+function ignoredChanges(name: string, found: Field, { defaultValue, isNullable }: Field): string | undefined {
+  const changes = [
+    ...(defaultValue === null || defaultValue === found.defaultValue ? [] : ['default: value']),
+    ...(isNullable === found.isNullable ? [] : [`optional: ${isNullable}`]),
+  ].join(', ')
+  if (changes === '') return undefined
+  return `addField() did not change the existing field '${found.name}'; call collections.alterField('${name}', '${found.name}', { ${changes} })`
+}
+
+export function hasSameType(left: Field, right: Field): boolean {
+  return left.type === right.type && left.elementType === right.elementType
+}
+
+async function dropField(call: Call, collection: Collection, name: string): Promise<boolean> {
+  const { schema } = collection
+  const field = fieldNamed(schema, name)
+  if (field === null && !isDropped(schema, name)) {
+    if (dynamicFieldOf(schema) === null) return false
+    throw invalidArgument(
+      `collection '${collection.name}' has no schema; remove '${name}' with collections.rebuild()`,
+    )
+  }
+  if (field !== null && field.name !== name)
+    throw invalidArgument(
+      `'${name}' is a former name of field '${field.name}', whose values dropField() would erase`,
+    )
+  if (field !== null && field === expiryFieldOf(collection)) await setExpiry(call, collection, null)
+  if (field !== null) await alterSchema(call, collection, { kind: 'drop', field: field.id })
+  await requestErasure(call, collection)
+  return true
+}
+
+async function renameField(call: Call, collection: Collection, from: string, to: string): Promise<void> {
+  checkFieldName(to)
+  const [source, target] = [fieldNamed(collection.schema, from), fieldNamed(collection.schema, to)]
+  if (target !== null && (source === null || (source === target && source.name !== from))) return
+  const field = resolve(collection, from)
+  if (field !== null) await alterSchema(call, collection, { kind: 'rename', field: field.id, to })
+}
+
+async function alterField(
+  call: Call,
+  found: Collection,
+  name: string,
+  changes: Parameters<SchemaChanges['alterField']>[2],
+): Promise<void> {
+  const field = resolve(found, name)
+  if (field === null) return
+  if (changes.microseconds !== undefined && field.type !== DataType.timestamptz)
+    throw invalidArgument(`microseconds applies to a date field, but '${name}' is '${declaredType(field)}'`)
+  const collection =
+    changes.default === undefined
+      ? found
+      : await alterSchema(call, found, {
+          kind: 'default',
+          field: field.id,
+          value: encodeDefault(field, changes.default),
+          ...(changes.keepNulls === true && { keepsNulls: true }),
+        })
+  if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
+  if (changes.optional === false)
+    await requireField(call, collection, fieldWithId(collection, field.id) ?? field)
+  if (changes.microseconds === undefined) return
+  const { database, name: current } = newestVersion(call, collection)
+  const hints = { set: { [MICROSECONDS_HINT]: String(changes.microseconds) }, remove: [] }
+  const change = { field: field.name, maxLength: null, maxCapacity: null, hints }
+  await call.catalog.change({ kind: 'alterField', database, collection: current, ...change })
+}
+
+/** An empty property records that expiry was turned off, so that `create()` does not restore it. */
+async function setExpiry(call: Call, collection: Collection, name: string | null): Promise<void> {
+  const field = name === null ? null : resolve(collection, name)
+  if (name !== null && field === null) return
+  if (field !== null && field.type !== DataType.timestamptz)
+    throw invalidArgument(`rows expire by a date field, but '${name}' is '${declaredType(field)}'`)
+  const set = { [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
+  checkSchemaProperties(call, collection.schema, set)
+  await changeExpiry(call, collection, { ...collection.properties, ...set }, () => {
+    const { database, name: current } = newestVersion(call, collection)
+    const target = { database, collection: current }
+    return call.catalog.change({ kind: 'alterCollection', ...target, set, remove: [], description: null })
+  })
+}

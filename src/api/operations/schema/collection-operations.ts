@@ -1,0 +1,258 @@
+/**
+ * Creates, lists, loads and drops collections and their indexes for the library.
+ *
+ * Failure model: creation is a series of idempotent steps, so calling it again completes one that a crash interrupted.
+ */
+
+import { isRemoved } from '../../../collections/catalog/change-fields.ts'
+import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
+import { GRAPH_PARAMETERS, graphParameter } from '../../../collections/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
+import { metricOf } from '../../../collections/catalog/index-types.ts'
+import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../../collections/schema.ts'
+import { idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
+import { ChangeRefused } from '../../../server/collections/collection-catalog.ts'
+import { authorized } from '../../../server/collections/service/authorize.ts'
+import { databaseOf, describedCollection, nameOf } from '../../../server/collections/service/call.ts'
+import {
+  defineCollection,
+  visibleCollections,
+} from '../../../server/collections/service/define-collections.ts'
+import {
+  requireShardKeyIn,
+  requireTransactions,
+} from '../../../server/collections/service/define-constraints.ts'
+import { defineIndex } from '../../../server/collections/service/define-indexes.ts'
+import { fieldsOf } from '../error-fields.ts'
+import type { ServiceClient } from '../service-client.ts'
+import {
+  type CreateOptions,
+  type Definition,
+  parseDefinition,
+  propertiesOf,
+  schemaOf,
+} from './collection-schema.ts'
+import { addOptionalVector, applySettings } from './collection-settings.ts'
+import { mismatchError, reconcileFields } from './reconcile-fields.ts'
+import {
+  createScalarIndex,
+  dropScalarIndex,
+  findIndex,
+  hasIndex,
+  indexedPaths,
+  namesDroppedField,
+  parseIndex,
+  retireIndex,
+  tombstoneOf,
+} from './scalar-indexes.ts'
+import { createUnique, hasUnique, parseUnique } from './unique-constraints.ts'
+
+export type CollectionOperations = {
+  /** Resolves with warnings. A node before release 0.7 returns none. `restores`: it also creates the indexes that were dropped. */
+  create(name: string, options: CreateOptions, restores?: boolean): Promise<string[] | undefined>
+  list(): Promise<string[]>
+  load(name: string): Promise<void>
+  release(name: string): Promise<void>
+  drop(name: string): Promise<void>
+  createIndex(name: string, field: string | readonly string[]): Promise<void>
+  createUnique(name: string, field: string | readonly string[]): Promise<void>
+  /** Keeps `create` from restoring the index once it is dropped. */
+  retireIndex(name: string, field: string | readonly string[]): Promise<void>
+  listIndexes(name: string): Promise<string[]>
+  dropIndex(name: string, field: string | readonly string[]): Promise<string | undefined>
+}
+
+export function collectionOperations(caller: ServiceClient): CollectionOperations {
+  const load = (name: string): Promise<void> =>
+    caller.run('LoadCollection', name, async (call, target) => {
+      await call.catalog.change({ kind: 'load', ...nameOf(call, target), partitions: null })
+    })
+  return {
+    load,
+    release: (name) =>
+      caller.run('ReleaseCollection', name, async (call, target) => {
+        await call.catalog.change({ kind: 'release', ...nameOf(call, target), partitions: null })
+      }),
+    async create(name, options, restores) {
+      const definition = parseDefinition(options)
+      const existing = await ensureCollection(caller, name, definition)
+      requireDefinition(name, existing, definition)
+      const found = await addOptionalVector(caller, name, existing, definition)
+      requireVector(name, found, definition)
+      if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
+      const warnings = await reconcileFields(caller, name, found, definition)
+      warnings.push(...(await ensureIndexes(caller, name, definition.indexes, false, restores === true)))
+      await applySettings(caller, name, found, definition)
+      // An unchanged, loaded collection needs no privilege beyond a reader's.
+      if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
+      return [...warnings, ...(await ensureIndexes(caller, name, definition.unique, true, restores === true))]
+    },
+    list: () =>
+      caller.run('ShowCollections', '', async (call, target) =>
+        visibleCollections(call, await call.catalog.read(), databaseOf(call, target)).map(({ name }) => name),
+      ),
+    drop: (name) =>
+      caller.run('DropCollection', name, async (call, target) => {
+        await call.catalog.change({ kind: 'dropCollection', ...nameOf(call, target) })
+      }),
+    createIndex: (name, field) => createIndex(caller, name, field),
+    createUnique: (name, field) => addConstraint(caller, name, field),
+    retireIndex: (name, field) =>
+      caller.run('DropIndex', name, (call, target) => retireIndex(call, target, field)),
+    listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
+    dropIndex: (name, field) =>
+      caller.run('DropIndex', name, (call, target) => dropScalarIndex(call, target, field)),
+  }
+}
+
+async function ensureCollection(
+  caller: ServiceClient,
+  name: string,
+  definition: Definition,
+): Promise<Collection> {
+  const exists = await caller.run(
+    'HasCollection',
+    name,
+    async (call, target) =>
+      collectionNamed(await call.catalog.read(), databaseOf(call, target), name) !== null,
+  )
+  const properties = propertiesOf(definition)
+  const schema = (clusterVersion: number): Schema => {
+    const wanted = schemaOf(name, definition, clusterVersion)
+    // Validate the indexes now, so that a misspelt one leaves no collection behind.
+    for (const index of definition.indexes) parseIndex(wanted, index)
+    for (const fields of definition.unique) requireShardKeyIn(wanted, parseUnique(wanted, fields))
+    return wanted
+  }
+  try {
+    if (!exists)
+      await caller.run('CreateCollection', name, (call, target) => {
+        if (definition.unique.length > 0) requireTransactions(call, 'a unique constraint')
+        return defineCollection(call, target, { properties, schema: () => schema(call.clusterVersion()) })
+      })
+  } catch (error) {
+    // A concurrent call created it first.
+    if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
+  }
+  return caller.describe(name)
+}
+
+function requireDefinition(
+  name: string,
+  { schema, properties }: Collection,
+  { hashTag, analyzerParams, id, shardBy }: Definition,
+): void {
+  // The previous release of an application still starts after a later one has sharded the table.
+  if (hashTag !== undefined && shardKeyOf(schema) === null)
+    requireSame(name, 'hashTag', properties[HASH_TAG_PROPERTY], hashTag)
+  if (shardBy !== undefined) requireSame(name, 'shardBy', shardKeyOf(schema)?.name, shardBy)
+  const key = idFieldOf(schema)
+  if (analyzerParams !== undefined)
+    requireSame(name, 'analyzer', fieldNamed(schema, 'text')?.analyzerParams, analyzerParams)
+  requireSame(name, 'id', key.isAutoId ? 'auto' : key.type === DataType.int64 ? 'integer' : 'string', id)
+}
+
+function requireVector(
+  name: string,
+  { schema }: Collection,
+  { dimension, optionalVector }: Definition,
+): void {
+  const found = fieldNamed(schema, 'vector')
+  // A table can have a scalar field of this name.
+  const vector = found !== null && isVector(found.type) ? found : null
+  // The previous release of an application still starts after a later one has added the vector.
+  if (dimension === undefined && vector?.isNullable === true) return
+  requireSame(name, 'dimension', vector?.dimension, dimension)
+  if (optionalVector !== undefined)
+    requireSame(name, 'optionalVector', String(vector?.isNullable ?? false), String(optionalVector))
+}
+
+async function ensureVectorIndex(
+  caller: ServiceClient,
+  name: string,
+  collection: Collection,
+  { metric, vectorIndex = {} }: Definition,
+): Promise<void> {
+  const field = fieldNamed(collection.schema, 'vector') as Field
+  const chosen = GRAPH_PARAMETERS.filter((key) => vectorIndex[key] !== undefined)
+  const parameters = {
+    index_type: chosen.length === 0 ? 'AUTOINDEX' : 'HNSW',
+    metric_type: metric,
+    ...Object.fromEntries(chosen.map((key) => [key, String(vectorIndex[key])])),
+  }
+  const wanted = { field, name: '', parameters }
+  const found = findIndex(collection, wanted)
+  if (found === undefined)
+    return caller.run('CreateIndex', name, (call, target) => defineIndex(call, target, collection, wanted))
+  requireSame(name, 'metric', metricOf(field, found.parameters), metric)
+  for (const key of chosen)
+    requireSame(
+      name,
+      `vectorIndex.${key}`,
+      graphParameter(found.parameters, key) ?? undefined,
+      vectorIndex[key],
+    )
+}
+
+/** Resolves with a warning for each index that a migration has removed. Only a missing index requires the privilege to create one. */
+async function ensureIndexes(
+  caller: ServiceClient,
+  name: string,
+  wanted: Definition['indexes'],
+  isUnique: boolean,
+  restores: boolean,
+): Promise<string[]> {
+  if (wanted.length === 0) return []
+  const collection = await caller.describe(name)
+  const missing = wanted.filter(
+    (fields) =>
+      !namesDroppedField(collection, fields) && !(isUnique ? hasUnique : hasIndex)(collection, fields),
+  )
+  const removed: unknown[] = []
+  for (const fields of missing) {
+    const wasRemoved = isRemoved(collection, tombstoneOf(collection, fields, isUnique))
+    if (wasRemoved && !restores) removed.push(fields)
+    else
+      await (isUnique ? addConstraint : createIndex)(caller, name, fields).catch((error: unknown) => {
+        // A step whose options merely predate the drop must still succeed.
+        if (!wasRemoved || !['uniqueViolation', 'permissionDenied'].includes(fieldsOf(error).code))
+          throw error
+        removed.push(fields)
+      })
+  }
+  const [kind, option, flag] = isUnique
+    ? ['unique constraint', 'unique', ', { unique: true }']
+    : ['index', 'indexes', '']
+  return removed
+    .map((fields) => JSON.stringify(fields))
+    .map(
+      (text) =>
+        `the ${kind} ${text} of collection '${name}' was dropped; remove it from ${option}, or call createIndex(${text}${flag})`,
+    )
+}
+
+function createIndex(caller: ServiceClient, name: string, field: unknown): Promise<void> {
+  return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
+}
+
+/** It also needs `Query`, because its error names a duplicate value. */
+function addConstraint(caller: ServiceClient, name: string, fields: unknown): Promise<void> {
+  return caller.run(
+    'CreateIndex',
+    name,
+    authorized('Query', (call, target) => createUnique(call, target, fields)),
+  )
+}
+
+function requireSame(
+  name: string,
+  option: string,
+  found: string | number | undefined,
+  wanted: string | number | undefined,
+): void {
+  if (found === wanted) return
+  throw mismatchError(
+    `collection '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted ?? 'unset'}`,
+    `Change it with collections.rebuild('${name}', options), or open it as it is with collections.get().`,
+  )
+}

@@ -1,0 +1,47 @@
+/** The options of `create()` that change an existing collection. Each needs its privilege only if it changes something. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { MMAP_PROPERTY } from '../../../collections/catalog/index-types.ts'
+import { isEnabled } from '../../../collections/request/property-values.ts'
+import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
+import { nameOf, requireVersion } from '../../../server/collections/service/call.ts'
+import { addField } from '../../../server/collections/service/define-collections.ts'
+import { hasShortStrings } from '../row-encoding.ts'
+import type { ServiceClient } from '../service-client.ts'
+import { type Definition, schemaOf } from './collection-schema.ts'
+
+/** Resolves with the collection as it is afterwards. A new field would hide a dynamic value of the same name. */
+export async function addOptionalVector(
+  caller: ServiceClient,
+  name: string,
+  collection: Collection,
+  definition: Definition,
+): Promise<Collection> {
+  const { schema } = collection
+  const canAdd = fieldNamed(schema, 'vector') === null && dynamicFieldOf(schema) === null
+  if (definition.optionalVector !== true || !canAdd) return collection
+  await caller.run('AddCollectionField', name, (call, target) =>
+    addField(call, target, fieldNamed(schemaOf(name, definition, call.clusterVersion()), 'vector') as Field),
+  )
+  return caller.describe(name)
+}
+
+export async function applySettings(
+  caller: ServiceClient,
+  name: string,
+  { schema, properties }: Collection,
+  { onDisk, longStrings }: Definition,
+): Promise<void> {
+  if (onDisk !== undefined && onDisk !== isEnabled(properties, MMAP_PROPERTY))
+    await caller.run('AlterCollection', name, async (call, target) => {
+      const change = { set: { [MMAP_PROPERTY]: String(onDisk) }, remove: [], description: null }
+      await call.catalog.change({ kind: 'alterCollection', ...nameOf(call, target), ...change })
+    })
+  for (const field of longStrings === true ? schema.fields.filter(hasShortStrings) : [])
+    await caller.run('AlterCollectionField', name, async (call, target) => {
+      requireVersion(call, FEATURE_VERSIONS.largeValues, 'longStrings')
+      const change = { field: field.name, maxLength: VALUE_BYTES_MAX, maxCapacity: null }
+      await call.catalog.change({ kind: 'alterField', ...nameOf(call, target), ...change })
+    })
+}

@@ -1,0 +1,85 @@
+/** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { checkName } from '../../../collections/request/schema-rules.ts'
+import { changeReceipt } from '../../../server/collections/commits/request-tags.ts'
+import {
+  type Call,
+  callerRights,
+  databaseOf,
+  nameOf,
+  requireVersion,
+} from '../../../server/collections/service/call.ts'
+import type { Collections } from '../../api.ts'
+import { checkOptions, invalidArgument } from '../../arguments.ts'
+import type { ServiceClient } from '../service-client.ts'
+
+export type NameOperations = Pick<Collections, 'rename' | 'setAlias' | 'dropAlias'> & {
+  aliases(): Promise<Record<string, string>>
+}
+
+export function nameOperations(caller: ServiceClient): NameOperations {
+  return {
+    rename(from, to, options = {}) {
+      checkOptions('rename()', options, ['keepAlias'])
+      const { keepAlias: keepsAlias = false } = options
+      if (typeof keepsAlias !== 'boolean') throw invalidArgument('keepAlias must be a boolean')
+      const names = { oldName: from, newName: validName('collection', to), newDBName: '', keepsAlias }
+      return caller.runNamed('RenameCollection', from, names, async (call, target) => {
+        const name = nameOf(call, target)
+        const receipt = receiptFor(call, 'rename()')
+        await call.catalog.change({
+          kind: 'renameCollection',
+          ...name,
+          toDatabase: name.database,
+          to,
+          keepsAlias,
+          receipt,
+        })
+      })
+    },
+    setAlias: (alias, collection) =>
+      caller.runNamed(
+        'AlterAlias',
+        collection,
+        { alias: validName('collection alias', alias) },
+        async (call, target) => {
+          const receipt = receiptFor(call, 'setAlias()')
+          await call.catalog.change({ kind: 'setAlias', ...nameOf(call, target), alias, receipt })
+        },
+      ),
+    dropAlias: (alias) =>
+      caller.runNamed(
+        'DropAlias',
+        '',
+        { alias: validName('collection alias', alias) },
+        async (call, target) => {
+          const receipt = receiptFor(call, 'dropAlias()')
+          // Reading the catalog checks the privilege on the collection that the alias currently points to.
+          await call.catalog.read()
+          await call.catalog.change({ kind: 'dropAlias', database: databaseOf(call, target), alias, receipt })
+        },
+      ),
+    aliases: () =>
+      caller.run('ListAliases', '', async (call, target) => {
+        const [catalog, database] = [await call.catalog.read(), databaseOf(call, target)]
+        const pairs = catalog.aliases
+          .filter((alias) => alias.database === database)
+          .map(({ name, collection }) => [name, collectionWithId(catalog, collection)?.name ?? ''] as const)
+        return Object.fromEntries(
+          pairs.filter(([, name]) => callerRights(call).allows('ListAliases', database, name)),
+        )
+      }),
+  }
+}
+
+function validName(what: string, name: unknown): string {
+  if (typeof name !== 'string') throw invalidArgument(`a ${what} name must be a string`)
+  checkName(what, name, 'parameterInvalid')
+  return name
+}
+
+function receiptFor(call: Call, method: string): string {
+  requireVersion(call, FEATURE_VERSIONS.nameChanges, method)
+  return changeReceipt(call)
+}

@@ -1,0 +1,356 @@
+/**
+ * The node's steps of `collections.rebuild()` (docs/internals/design/collections/rebuilds.md). The caller names its rebuild by a random token,
+ * and copies the rows with the ordinary operations.
+ *
+ * Failure model: every step can be repeated. Until `rebuild.switch`, the source keeps all its rows.
+ */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { slotOf } from '../../../base/key-slot.ts'
+import type { CollectionsChange } from '../../../collections/catalog/change.ts'
+import { fenceRevision, REBUILD_ENDED } from '../../../collections/catalog/change-rebuilds.ts'
+import { type Collection, collectionWithId, fieldWithId } from '../../../collections/catalog/collections.ts'
+import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { GRAPH_PARAMETERS } from '../../../collections/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
+import { metricOf } from '../../../collections/catalog/index-types.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
+import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../../collections/schema.ts'
+import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { parseRanges } from '../../../collections/shard/given-keys.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { FenceLevel } from '../../../collections/shard/write-fence.ts'
+import { declaredSchema, idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
+import { authorized } from '../../../server/collections/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  findCollection,
+  type OfCollection,
+  requireVersion,
+} from '../../../server/collections/service/call.ts'
+import { creationOf } from '../../../server/collections/service/define-collections.ts'
+import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
+import { AUTO_ID_MIN_LIMIT, floorOf } from '../../../server/collections/statements/auto-ids.ts'
+import { shardNumbers } from '../../../server/collections/statements/shard-routing.ts'
+import { invalidArgument } from '../../arguments.ts'
+import { HoldfastError } from '../../holdfast-error.ts'
+import type { ServiceClient } from '../service-client.ts'
+import {
+  type CreateOptions,
+  type Definition,
+  parseDefinition,
+  propertiesOf,
+  schemaOf,
+} from './collection-schema.ts'
+import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
+import { hasUnique, parseUnique } from './unique-constraints.ts'
+
+export type RebuildPlan = {
+  readonly source: string
+  readonly staging: string
+  /** The indexes and constraints of the source that fit the new fields. */
+  readonly indexes: readonly string[]
+  readonly unique: readonly (readonly string[])[]
+  readonly dateFields: readonly string[]
+  readonly hasExpiry: boolean
+  readonly shardBy: string | undefined
+  /** What the source has and the new definition lacks. A node before release 0.8 omits it. */
+  readonly losses?: readonly string[]
+}
+
+export type RebuildOperations = {
+  /** Digits that hash to the slot of the collection's first shard. */
+  hashTagOf(name: string): Promise<string>
+  /** Null if the rebuild `key` has been applied: as the latest one, or with `isNamed` at any time. */
+  'rebuild.begin'(
+    name: string,
+    token: string,
+    options: CreateOptions,
+    key: string,
+    isNamed: boolean,
+  ): Promise<RebuildPlan | null>
+  /** Stops the writes to the source. Returns the sum of its shards' sequence numbers. */
+  'rebuild.freeze'(name: string, token: string): Promise<number>
+  'rebuild.renew'(name: string, token: string): Promise<void>
+  'rebuild.switch'(name: string, token: string, key: string, sequence: number): Promise<void>
+  /** False if the switch has been applied instead. */
+  'rebuild.abort'(name: string, token: string): Promise<boolean>
+}
+
+/** `source` is the collection that has the name. `staging` is null unless the caller's rebuild of it is in progress. */
+type Found = { readonly call: Call; readonly source: Collection; readonly staging: Collection | null }
+type Step = Extract<CollectionsChange, { readonly kind: 'rebuild' }>['step']
+
+/** Covers deleted keys that were not consecutive. */
+const SPARSE_KEYS_GAP = 1_000_000
+
+export function rebuildOperations(caller: ServiceClient): RebuildOperations {
+  const run = <Result>(
+    name: string,
+    token: string,
+    step: (found: Found) => Promise<Result>,
+    isAudited = false,
+  ): Promise<Result> => {
+    checkDigits(token)
+    const action: Action<OfCollection, Result> = async (call, target) => {
+      requireVersion(call, FEATURE_VERSIONS.rebuilds, 'rebuild()')
+      const catalog = await call.catalog.read()
+      const source = findCollection(catalog, call, target)
+      const staging = collectionWithId(catalog, source.stagingId ?? 0)
+      return step({ call, source, staging: staging?.request === token ? staging : null })
+    }
+    const method = isAudited ? 'AlterCollectionField' : 'DescribeCollection'
+    return caller.run(method, name, authorized('DropCollection', authorized('Query', action)))
+  }
+  return {
+    async hashTagOf(name) {
+      const slot = slotOf(shardId({ collection: (await caller.describe(name)).id, number: 0 }))
+      // Every slot has a tag below 110,000.
+      for (let tag = 0; ; tag++) if (slotOf(String(tag)) === slot) return String(tag)
+    },
+    'rebuild.begin'(name, token, options, key, isNamed) {
+      const step = async (found: Found): Promise<RebuildPlan | null> => {
+        const { rebuildKeys = [] } = found.source
+        return rebuildKeys.slice(isNamed ? 0 : -1).includes(key) ? null : begin(found, token, options)
+      }
+      return run(name, token, step, true)
+    },
+    'rebuild.freeze': (name, token) => run(name, token, (found) => raiseFence(found, FenceLevel.frozen)),
+    'rebuild.renew': (name, token) => run(name, token, (found) => propose(found, { kind: 'renew' })),
+    'rebuild.switch'(name, token, key, sequence) {
+      checkDigits(key)
+      const step = async (found: Found): Promise<void> => {
+        if (found.source.request === token) return
+        const floor = await keyFloorOf(found)
+        // A truncation has no guards, so the fence does not stop it.
+        if ((await raiseFence(found, FenceLevel.sealed)) !== sequence)
+          throw storageError('rebuildAborted', {
+            message: `collection '${name}' was truncated during its rebuild`,
+          })
+        await propose(found, { kind: 'switch', key, ...floor })
+      }
+      return run(name, token, step, true)
+    },
+    'rebuild.abort': (name, token) =>
+      run(name, token, async (found) => {
+        if (found.staging === null) return found.source.request !== token
+        await propose(found, { kind: 'abort' })
+        return collectionWithId(await found.call.catalog.read(), found.staging.id) === null
+      }),
+  }
+}
+
+async function begin({ call, source }: Found, token: string, options: CreateOptions): Promise<RebuildPlan> {
+  const { id, database, name, description, consistencyLevel, updatedMs } = source
+  requireLoaded(source)
+  if (
+    source.partitions.length > 1 ||
+    lifeSecondsOf(source.properties) !== null ||
+    idFieldOf(source.schema).name !== 'id'
+  )
+    throw invalidArgument(
+      `rebuild() cannot keep Milvus partitions, collection.ttl.seconds or a primary key other than 'id'; copy '${name}' and switch an alias instead`,
+    )
+  const definition = parseDefinition(options)
+  const wanted = schemaOf(name, definition, call.clusterVersion())
+  refuseFormerNames(source, wanted)
+  const schema = {
+    ...wanted,
+    fields: wanted.fields.map((field) => withHints(field, fieldNamed(source.schema, field.name))),
+  }
+  const { [EXPIRY_FIELD_PROPERTY]: _expiryField, ...inherited } = withoutCompoundIndexes(source.properties)
+  if (definition.shardBy !== undefined) Reflect.deleteProperty(inherited, HASH_TAG_PROPERTY)
+  // Check before the staging collection exists, so that a refusal leaves none behind.
+  inheritedUnique(source, schema, definition)
+  const expiry = fieldNamed(schema, expiryFieldOf(source)?.name ?? '')
+  const properties = {
+    ...inherited,
+    ...(expiry?.type === DataType.timestamptz && { [EXPIRY_FIELD_PROPERTY]: expiry.name }),
+    ...propertiesOf(definition),
+  }
+  // No client can create a collection with this name, so a write to an abandoned rebuild fails.
+  const staging = `${name}#rebuild-${token}`
+  const created = await creationOf(
+    call,
+    { db_name: database, collection_name: name },
+    { properties, schema: () => schema, description, consistencyLevel, requestId: token },
+  )
+  // The same slot keeps the collection in the group of the keys and collections that its transactions use.
+  const creation = { slot: slotOf(shardId({ collection: id, number: 0 })), ...created, collection: staging }
+  const current =
+    collectionWithId(
+      await call.catalog.change({ kind: 'beginRebuild', source: id, updatedMs, creation }),
+      id,
+    ) ?? source
+  return {
+    source: current.name,
+    staging,
+    indexes: indexedPaths(current).filter(
+      (path) => fits(() => parseIndex(schema, path)) && hasIndex(current, path),
+    ),
+    unique: inheritedUnique(current, schema, definition),
+    shardBy: shardKeyOf(current.schema)?.name,
+    dateFields: current.schema.fields.flatMap((field) =>
+      field.type === DataType.timestamptz ? field.name : [],
+    ),
+    losses: lossesOf(current, { schema, properties }, definition),
+    hasExpiry: expiryFieldOf({ schema, properties }) !== null,
+  }
+}
+
+function lossesOf(
+  source: Collection,
+  target: Pick<Collection, 'schema' | 'properties'>,
+  definition: Definition,
+): string[] {
+  const { schema, properties } = target
+  const fields = declaredSchema(source.schema).fields.filter(
+    ({ isDynamic, bm25 }) => !isDynamic && bm25 === undefined,
+  )
+  const vector = fields.find(({ name, type }) => name === 'vector' && isVector(type))
+  const { parameters } = source.indexes.find(({ field }) => field === vector?.id) ?? {}
+  const keepsVector = vector !== undefined && parameters !== undefined && definition.dimension !== undefined
+  const settings = {
+    id: idFieldOf(source.schema).isAutoId && definition.id !== 'auto',
+    shardBy: shardKeyOf(source.schema) !== null && definition.shardBy === undefined,
+    hashTag: HASH_TAG_PROPERTY in source.properties && !(HASH_TAG_PROPERTY in properties),
+    expiryField: expiryFieldOf(source) !== null && expiryFieldOf(target) === null,
+    analyzer:
+      fields.some(({ analyzerParams }) => analyzerParams !== undefined) && definition.analyzer === undefined,
+    dimension: vector !== undefined && definition.dimension === undefined,
+    metric: keepsVector && metricOf(vector, parameters) !== definition.metric,
+    vectorIndex:
+      keepsVector &&
+      GRAPH_PARAMETERS.some((key) => key in parameters && definition.vectorIndex?.[key] === undefined),
+  }
+  return [
+    ...fields.flatMap(({ name, defaultValue }) => {
+      const kept = fieldNamed(schema, name)
+      if (kept === null && definition.columns !== null) return `field ${name}`
+      return defaultValue !== null && (kept?.defaultValue ?? null) === null ? `default ${name}` : []
+    }),
+    ...indexedPaths(source).flatMap((path) => {
+      const isUnique = fits(() => parseUnique(source.schema, path)) && hasUnique(source, path)
+      return fits(() => (isUnique ? parseUnique : parseIndex)(schema, path))
+        ? []
+        : `${isUnique ? 'unique' : 'index'} ${path}`
+    }),
+    ...Object.entries(settings).flatMap(([option, isLost]) => (isLost ? option : [])),
+  ]
+}
+
+/** A constraint without the new shard key is never weakened silently: the options must declare its replacement. */
+function inheritedUnique(source: Collection, schema: Schema, { shardBy, unique }: Definition): string[][] {
+  const declared = unique.map((fields) => parseUnique(schema, fields))
+  return constraintsOf(source)
+    .unique.map(({ fields }) => fields.map((field) => (fieldWithId(source, field) as Field).name))
+    .filter((names) => {
+      if (!fits(() => parseUnique(schema, names))) return false
+      if (shardBy === undefined || names.includes(shardBy)) return true
+      // A replacement that includes the ID would constrain nothing.
+      if (shardBy === 'id')
+        throw invalidArgument(
+          `shardBy: 'id' cannot enforce the unique constraint (${names.join(', ')}) of '${source.name}'; shard by one of its fields, or drop it first`,
+        )
+      const ids = parseUnique(schema, names)
+      if (declared.some((one) => one.length === ids.length + 1 && ids.every((id) => one.includes(id))))
+        return false
+      throw invalidArgument(
+        `the unique constraint (${names.join(', ')}) of '${source.name}' lacks the shard key; declare ${JSON.stringify([shardBy, ...names])} in unique to replace it, or drop it first`,
+      )
+    })
+}
+
+/** Values, constraints and expiry are copied by current name, so a field that is declared by a former one would lose them. */
+function refuseFormerNames(source: Collection, wanted: Schema): void {
+  for (const { name } of wanted.fields) {
+    const current = fieldNamed(source.schema, name)?.name ?? name
+    if (fieldNamed(wanted, current) === null)
+      throw invalidArgument(
+        `field '${name}' of collection '${source.name}' was renamed; declare it as '${current}', or rename it back before the rebuild`,
+      )
+  }
+}
+
+function withHints(field: Field, before: Field | null): Field {
+  return before?.hints !== undefined && before.type === field.type ? { ...field, hints: before.hints } : field
+}
+
+function fits(parse: () => unknown): boolean {
+  try {
+    parse()
+    return true
+  } catch (error) {
+    if (error instanceof HoldfastError) return false
+    throw error
+  }
+}
+
+async function raiseFence(found: Found, level: number): Promise<number> {
+  requireStaging(found)
+  const step = [ShardStep.freeze, String(fenceRevision(found.source)), String(level)]
+  const heads = await askShards(found.call, found.source, step, true)
+  return heads.reduce((sum, head) => sum + (parseHeadReply(head)?.next ?? 0), 0)
+}
+
+/** The floor is above the copied keys, and above the chosen keys of rows that the source has deleted. */
+async function keyFloorOf(found: Found): Promise<{ keyFloor: number; coversKeys: boolean }> {
+  const { call, source } = found
+  const records = await Promise.all(
+    [source, requireStaging(found)].map((one) => askShards(call, one, [ShardStep.givenKeys], false)),
+  )
+  const ends = records.flat().flatMap((record) => parseRanges(record).map(([, last]) => last + 1))
+  const generable = ends.filter((end) => end <= AUTO_ID_MIN_LIMIT)
+  const keyFloor = Math.max(floorOf(source), ...generable) + (await deletedKeysGap(found))
+  return { keyFloor: Math.min(keyFloor, AUTO_ID_MIN_LIMIT), coversKeys: generable.length === ends.length }
+}
+
+/** A collection without generated keys does not record its deleted keys, but its shards count the rows ever written. */
+async function deletedKeysGap(found: Found): Promise<number> {
+  const [{ call, source }, staging] = [found, requireStaging(found)]
+  if (idFieldOf(source.schema).isAutoId || !idFieldOf(staging.schema).isAutoId) return 0
+  const written = async (collection: Collection): Promise<number> =>
+    (await askShards(call, collection, [ShardStep.head], false)).reduce(
+      (sum, head) => sum + (parseHeadReply(head)?.rows ?? 0),
+      0,
+    )
+  const [before, copied] = await Promise.all([written(source), written(staging)])
+  // An earlier rebuild has reset the count.
+  const mayHaveDeleted = before > copied || (before > 0 && source.rebuildKeys !== undefined)
+  return mayHaveDeleted ? before + SPARSE_KEYS_GAP : 0
+}
+
+function askShards(
+  { router }: Call,
+  collection: Collection,
+  step: readonly string[],
+  isWrite: boolean,
+): Promise<string[]> {
+  return Promise.all(
+    shardNumbers(collection).map((number) =>
+      router.ask(shardId({ collection: collection.id, number }), step, isWrite),
+    ),
+  )
+}
+
+async function propose(found: Found, step: Step): Promise<void> {
+  await found.call.catalog.change({
+    kind: 'rebuild',
+    source: found.source.id,
+    target: requireStaging(found).id,
+    step,
+  })
+}
+
+function requireStaging({ staging }: Found): Collection {
+  if (staging === null) throw storageError('rebuildAborted', { message: REBUILD_ENDED })
+  return staging
+}
+
+function checkDigits(text: unknown): void {
+  if (typeof text !== 'string' || !/^[0-9a-f]{16}$/.test(text))
+    throw invalidArgument('the token and key of a rebuild have 16 hexadecimal digits')
+}

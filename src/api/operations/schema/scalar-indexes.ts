@@ -1,0 +1,221 @@
+/**
+ * The library's scalar indexes. An application names an index by its field or JSON path, as in a filter, so it also finds the
+ * indexes that Milvus clients created under other names. A compound index is a list of those, or its name: `(tenant, created)`.
+ */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  type Collection,
+  fieldWithId,
+  type Index,
+  type RemovedIndex,
+} from '../../../collections/catalog/collections.ts'
+import {
+  type CompoundIndex,
+  checkColumns,
+  compoundIndexesOf,
+  propertyOfIndex,
+} from '../../../collections/catalog/compound-indexes.ts'
+import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
+import { isSamePath, pathWithin } from '../../../collections/catalog/json-index-path.ts'
+import { resolveFieldPath } from '../../../collections/request/order-by.ts'
+import {
+  DataType,
+  dynamicFieldOf,
+  type Field,
+  fieldNamed,
+  isComparable,
+  type Schema,
+} from '../../../collections/schema.ts'
+import { typeName } from '../../../collections/type-names.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
+import { alterSchema } from '../../../server/collections/service/alter-fields.ts'
+import {
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+  requireVersion,
+} from '../../../server/collections/service/call.ts'
+import { constrain } from '../../../server/collections/service/define-constraints.ts'
+import { defineIndex, type NewIndex } from '../../../server/collections/service/define-indexes.ts'
+import { invalidArgument } from '../../arguments.ts'
+
+/** Commas inside quotes belong to a JSON key. */
+const LISTED_FIELD = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|[^,"'])+/g
+
+export async function createScalarIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+  const collection = await describedCollection(call, target)
+  if (hasIndex(collection, fields)) return
+  const wanted = parseIndex(collection.schema, fields)
+  if ('field' in wanted) return defineIndex(call, target, collection, wanted)
+  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'a compound index')
+  const set = { [wanted.property]: 'true' }
+  await call.catalog.change({
+    kind: 'alterCollection',
+    ...nameOf(call, target),
+    set,
+    remove: [],
+    description: null,
+  })
+}
+
+/** If the index does not exist, resolves with the name of one that has its fields in another order. */
+export async function dropScalarIndex(
+  call: Call,
+  target: OfCollection,
+  fields: unknown,
+): Promise<string | undefined> {
+  const collection = await describedCollection(call, target)
+  if (namesDroppedField(collection, fields)) return undefined
+  const [wanted, name] = [parseIndex(collection.schema, fields), nameOf(call, target)]
+  const unique = uniqueOn(
+    collection,
+    fieldsOfIndex(wanted).map(({ id }) => id),
+  )
+  if (unique !== undefined) await constrain(call, collection, { kind: 'drop', id: unique.id })
+  if ('field' in wanted) {
+    const index = findIndex(collection, wanted)?.name
+    if (index !== undefined) await call.catalog.change({ kind: 'dropIndex', ...name, index })
+  } else if (wanted.property in collection.properties)
+    await call.catalog.change({
+      kind: 'alterCollection',
+      ...name,
+      set: {},
+      remove: [wanted.property],
+      description: null,
+    })
+  return 'field' in wanted ? undefined : reorderedIndex(collection, wanted)
+}
+
+function reorderedIndex(collection: Collection, { columns }: CompoundIndex): string | undefined {
+  const wanted = `(${columns.map(({ field, path }) => formatPath(collection.schema, field, path)).join(', ')})`
+  const sorted = (name: string): string =>
+    (name.slice(1, -1).match(LISTED_FIELD) ?? [])
+      .map((part) => part.trim())
+      .sort()
+      .join()
+  const names = indexedPaths(collection)
+  return names.includes(wanted)
+    ? undefined
+    : names.find((name) => name.startsWith('(') && sorted(name) === sorted(wanted))
+}
+
+/** Writes a tombstone for the index and for the unique constraint on these fields, if they exist. */
+export async function retireIndex(call: Call, target: OfCollection, fields: unknown): Promise<void> {
+  const collection = await describedCollection(call, target)
+  if (namesDroppedField(collection, fields)) return
+  const ids = fieldsOfIndex(parseIndex(collection.schema, fields)).map(({ id }) => id)
+  for (const isUnique of [true, false])
+    if (isUnique ? uniqueOn(collection, ids) !== undefined : hasIndex(collection, fields))
+      await alterSchema(call, collection, {
+        kind: 'removeIndex',
+        index: tombstoneOf(collection, fields, isUnique),
+      })
+}
+
+export function tombstoneOf({ schema }: Collection, fields: unknown, isUnique: boolean): RemovedIndex {
+  const index = parseIndex(schema, fields)
+  const columns =
+    'field' in index ? [{ ...index, path: pathWithin(index.field.name, index.parameters) }] : index.columns
+  return { isUnique, columns: columns.map(({ field, path }) => [field.name, ...path]) }
+}
+
+export function namesDroppedField({ schema }: Collection, fields: unknown): boolean {
+  const { dropped } = schema
+  if (dropped === undefined || dynamicFieldOf(schema) !== null) return false
+  return fieldsOfIndex(parseIndex({ fields: [...schema.fields, ...dropped] }, fields)).some((field) =>
+    dropped.includes(field),
+  )
+}
+
+export function fieldsOfIndex(index: NewIndex | CompoundIndex): readonly Field[] {
+  return 'field' in index ? [index.field] : index.columns.map(({ field }) => field)
+}
+
+export function hasIndex(collection: Collection, fields: unknown): boolean {
+  const wanted = parseIndex(collection.schema, fields)
+  return 'field' in wanted
+    ? findIndex(collection, wanted) !== undefined
+    : wanted.property in collection.properties
+}
+
+export function parseIndex(schema: Schema, fields: unknown): NewIndex | CompoundIndex {
+  const isName = typeof fields === 'string' && fields.startsWith('(') && fields.endsWith(')')
+  const list = isName ? (fields.slice(1, -1).match(LISTED_FIELD) ?? []) : fields
+  if (!Array.isArray(list)) return parseSingleIndex(schema, list)
+  if (list.length === 1) return parseSingleIndex(schema, list[0])
+  const singles = Array.from(list, (text) => parseSingleIndex(schema, text))
+  const columns = singles.map(({ field, parameters }) => ({
+    field,
+    path: pathWithin(field.name, parameters),
+  }))
+  const problem = checkColumns(columns)
+  if (problem === null) return { property: propertyOfIndex(columns), columns }
+  throw invalidArgument(`cannot index (${singles.map(({ name }) => name).join(', ')}): ${problem}`)
+}
+
+/** The definition of an index on the field or path `text`. */
+function parseSingleIndex(schema: Schema, text: unknown): NewIndex {
+  if (typeof text !== 'string')
+    throw invalidArgument(
+      `an index is a field or a JSON path, such as 'meta["source"]', or a list of them, not ${showValue(text)}`,
+    )
+  const { field, path } = resolveFieldPath(schema, text, (what) => invalidArgument(`the index ${what}`))
+  const refuse = (reason: string): never => {
+    throw invalidArgument(`cannot index '${text}': ${reason}`)
+  }
+  const keys = path.map(String)
+  const isJson = field.type === DataType.json
+  if (!isComparable(field.type)) refuse(`its type is ${typeName(field.type)}`)
+  if (isJson && keys.length === 0) refuse(`name a key of this JSON field, such as ${field.name}["key"]`)
+  if (!isJson && keys.length > 0) refuse(`'${field.name}' is not a JSON field`)
+  // The catalog's paths have no escapes.
+  if (keys.some((key) => key.includes('"') && key.includes("'")))
+    refuse('a key contains both kinds of quotes')
+  const json_path = formatPath(schema, field, keys, (key) => (key.includes('"') ? `'${key}'` : `"${key}"`))
+  const parameters = { index_type: 'AUTOINDEX', ...(isJson && { json_path }) }
+  return { field, name: formatPath(schema, field, keys), parameters }
+}
+
+export function findIndex({ indexes }: Collection, { field, parameters }: NewIndex): Index | undefined {
+  return indexes.find(
+    (index) =>
+      index.field === field.id &&
+      (field.type !== DataType.json || isSamePath(field.name, index.parameters, parameters)),
+  )
+}
+
+/** The indexed fields and paths, the compound indexes and the unique ones, each in the order of their creation. */
+export function indexedPaths(collection: Collection): string[] {
+  const single = collection.indexes.flatMap(({ field: id, parameters }) => {
+    const field = fieldWithId(collection, id)
+    if (field === null || !isComparable(field.type)) return []
+    if (field.type !== DataType.json) return field.name
+    const keys = pathWithin(field.name, parameters)
+    return keys.length === 0 ? [] : formatPath(collection.schema, field, keys)
+  })
+  const compound = compoundIndexesOf(collection).map(({ columns }) =>
+    columns.map(({ field, path }) => formatPath(collection.schema, field, path)),
+  )
+  const unique = constraintsOf(collection).unique.map(({ fields }) =>
+    fields.map((id) => fieldWithId(collection, id)?.name),
+  )
+  const listed = [...compound, ...unique].map((names) =>
+    names.length === 1 ? names.join() : `(${names.join(', ')})`,
+  )
+  return [...new Set([...single, ...listed])]
+}
+
+/** A key of the dynamic field is written without `$meta` if a filter can name it that way. */
+function formatPath(
+  schema: Schema,
+  field: Field,
+  keys: readonly string[],
+  quote = (key: string): string => JSON.stringify(key),
+): string {
+  const [first = ''] = keys
+  const isBare = field.isDynamic && /^[A-Za-z_]\w*$/.test(first) && fieldNamed(schema, first) === null
+  const [head, ...rest] = isBare ? keys : [field.name, ...keys]
+  return `${head}${rest.map((key) => `[${quote(key)}]`).join('')}`
+}

@@ -1,0 +1,133 @@
+/**
+ * Estimates the cost of a scan, with and without the one-bit first pass. The unit is that of `Proposer.costOf`: the time in which
+ * an exact scan compares one vector component. docs/internals/design/collections/one-bit-scans.md explains the model.
+ */
+
+import type { Metric } from '../../distance/metric.ts'
+import { CODE_DIMENSION_MAX, GROUP_ROWS } from '../../distance/sign-quantizer.ts'
+import { type Field, vectorBytes } from '../../schema.ts'
+import type { Segment } from '../segment.ts'
+import { type CodeBuilder, PROBE_HITS, reusableCodes } from './code-builder.ts'
+
+/** The per-row overhead of a scan, excluding the comparison, in vector components. */
+export const ROW_COST = 20
+/** The costs of reading a spill file from the page cache: per read, per checksum call, and per byte copied or verified. */
+const READ_COST = 10_000
+const CHECKSUM_COST = 500
+const BYTE_COST = 0.5
+/** Smaller selections are scanned exactly. */
+const CODED_ROWS_MIN = 2_048
+const CODED_COMPONENTS_MIN = 1_000_000
+/** Shorter codes exclude too few rows. */
+const CODE_DIMENSION_MIN = 64
+/** No default `ef` exceeds this plus the limit. A search that does asks for more recall than the first pass gives. */
+const EXPANSION_MAX = 448
+/** The fixed cost of a first pass, and its cost per group of rows: a constant and a part per dimension. */
+const PASS_COST = 150_000
+const GROUP_COST = 100
+const GROUP_DIMENSION_COST = 0.6
+/** The cost of selecting a candidate and fetching its vector from a random address, beyond that of scanning it. */
+const CANDIDATE_COST = 600
+/** The cost of the cache misses when an exact scan skips rows. */
+const GAP_COST = 300
+/** The rescored rows that are assumed until the codes exist. */
+const ASSUMED_RESCORED = 100
+/** Real queries lie further from their neighbours than stored vectors do, and so rescore more rows. */
+const PROBE_FACTOR = 1.5
+/** The weight of a dense graph is the square of its calibrated candidates in this unit, within the bounds below. */
+const NEUTRAL_CANDIDATES = 80
+const GRAPH_WEIGHT_MIN = 1.5
+const GRAPH_WEIGHT_MAX = 4
+/** AUTOINDEX gives shorter vectors half as many links. */
+const DENSE_GRAPH_DIMENSION_MIN = 256
+
+export type ScanRequest = {
+  readonly field: Field
+  readonly metric: Metric
+  /** Hits per query. */
+  readonly limit: number
+  /** The number of candidates that an index examines. More candidates improve recall. */
+  readonly expansion: number
+  /** The candidates that the field's graphs need for ten hits. Absent or 0 without a graph. */
+  readonly calibratedCandidates?: number
+  /** Present if scans may use one-bit codes. */
+  readonly codeBuilder?: CodeBuilder | undefined
+}
+
+type CodePlan = {
+  /** The codes cover the rows before this one. */
+  readonly covered: number
+  /** Includes the exact scan of the later rows. */
+  readonly cost: number
+  /** The cost that a bitmap of the allowed rows saves, because the kernel skips the groups that have none. */
+  readonly skippedCost: number
+  readonly rescored: number
+}
+
+/** The cost of an exact scan of `rows` evenly spread rows of the segment. */
+export function scanCost(segment: Segment, rows: number, field: Field): number {
+  const scoring = rows * (field.dimension + ROW_COST)
+  const diskShare = segment.vectorsOf(field.id)?.table.diskShare ?? 0
+  if (diskShare === 0) return scoring
+  const bytes = vectorBytes(field)
+  // Rows that lie close together share a read, which then includes the bytes between them.
+  const reading = Math.min(rows * (READ_COST + bytes * BYTE_COST), segment.count * bytes * BYTE_COST)
+  return scoring + diskShare * (reading + rows * (CHECKSUM_COST + bytes * BYTE_COST))
+}
+
+/**
+ * Plans a one-bit scan for `rows` evenly spread rows. Returns null unless it costs less than both an exact scan and `otherCost`.
+ * If complete codes would, it requests them for later searches.
+ */
+export function planCodeScan(
+  segment: Segment,
+  rows: number,
+  { field, metric, limit, expansion, codeBuilder }: ScanRequest,
+  otherCost: number = Number.POSITIVE_INFINITY,
+): CodePlan | null {
+  const { dimension } = field
+  if (codeBuilder === undefined || rows < CODED_ROWS_MIN || rows * dimension < CODED_COMPONENTS_MIN)
+    return null
+  if (dimension < CODE_DIMENSION_MIN || dimension > CODE_DIMENSION_MAX || expansion > EXPANSION_MAX + limit)
+    return null
+  const table = segment.vectorsOf(field.id)?.table
+  if (table === undefined) return null
+  const coded = { segment, table, field, metric }
+  const { calibration = null, count: covered = 0 } = reusableCodes(coded) ?? {}
+  const probed = calibration ?? { rows, rescored: ASSUMED_RESCORED }
+  const growth = Math.sqrt(rows / probed.rows) * Math.max(1, limit / PROBE_HITS) ** 0.75
+  const rescored = Math.min(rows, PROBE_FACTOR * probed.rescored * growth)
+  const groupsCost = (table.count / GROUP_ROWS) * (GROUP_COST + GROUP_DIMENSION_COST * dimension)
+  const skippedCost = groupsCost * (1 - rows / table.count) ** GROUP_ROWS
+  const passCost = PASS_COST + table.count + groupsCost - skippedCost
+  const completeCost = passCost + scanCost(segment, rescored, field) + CANDIDATE_COST * rescored
+  const costMax = Math.min(
+    otherCost,
+    scanCost(segment, rows, field) + GAP_COST * rows * (1 - rows / table.count),
+  )
+  if (completeCost >= costMax) return null
+  codeBuilder.update(coded)
+  const cost = completeCost + scanCost(segment, rows * (1 - covered / table.count), field)
+  return calibration !== null && cost < costMax ? { covered, cost, skippedCost, rescored } : null
+}
+
+/**
+ * Corrects `Proposer.costOf` for a comparison with a one-bit scan. In data that needs many candidates, neighbours share few links, so
+ * each candidate also costs more comparisons. The weight errs in favour of the scan, whose recall does not depend on the data.
+ */
+export function graphWeight({ field, calibratedCandidates = 0 }: ScanRequest): number {
+  if (field.dimension < DENSE_GRAPH_DIMENSION_MIN) return GRAPH_WEIGHT_MIN
+  const weight = (calibratedCandidates / NEUTRAL_CANDIDATES) ** 2
+  return Math.max(GRAPH_WEIGHT_MIN, Math.min(GRAPH_WEIGHT_MAX, weight))
+}
+
+/** Whether either kind of scan costs less than index lookups of `indexCost`. */
+export function isScanCheaper(
+  segment: Segment,
+  rows: number,
+  request: ScanRequest,
+  indexCost: number,
+): boolean {
+  if (scanCost(segment, rows, request.field) < indexCost) return true
+  return planCodeScan(segment, rows, request, indexCost * graphWeight(request)) !== null
+}

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createMachineHost } from '../../../test/support/machine-host.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { createKvMachine } from '../machine.ts'
+import type { Reply } from '../reply.ts'
+import { RecordReplay } from './replay-records.ts'
+
+const NOW_MS = 1_000_000
+
+type Host = {
+  call(...args: readonly ByteString[]): Reply
+  records: ReturnType<typeof createMachineHost>['records']
+}
+
+function makeHost(): Host {
+  const machine = createKvMachine({ maxValueBytes: 1_000_000 })
+  const host = createMachineHost(machine)
+  return {
+    records: () => host.records(),
+    call: (...args) => {
+      const command = { kind: 'client', args, session: null } as const
+      return host.execute(command, { timeMs: NOW_MS, seed: 1, machineVersion: machine.version, scope: '' })
+        .reply
+    },
+  }
+}
+
+test('replaying the records recreates the same keys under new names', () => {
+  for (let seed = 0; seed < 30; seed++) {
+    const random = createSimRandom(`replay ${seed}`)
+    const from = makeHost()
+    const names = Array.from({ length: 20 }, (_, at) => `k${at}\xff`)
+    for (let step = 0; step < 200; step++) {
+      const key = random.pick(names)
+      const value = String.fromCharCode(random.below(256)).repeat(random.below(40))
+      const make = random.below(5)
+      if (make === 0) from.call('del', key)
+      else if (make === 1) from.call('set', key, value)
+      else if (make === 2) from.call('pexpireat', key, String(NOW_MS + 1 + random.below(1_000)))
+      else from.call('hset', key, String(random.below(10)), value)
+    }
+    const to = makeHost()
+    to.call('hset', 'old:k1\xff', 'was', 'there')
+    const replay = new RecordReplay('old:', null)
+    for (const record of from.records()) {
+      for (const command of replay.commandsFor(record))
+        to.call((command[0] as string).toLowerCase(), ...command.slice(1))
+    }
+    for (const key of names) {
+      if (from.call('exists', key) === 0) continue
+      for (const ask of ['dump', 'pexpiretime']) {
+        assert.deepEqual(to.call(ask, `old:${key}`), from.call(ask, key), `seed ${seed}: ${ask} ${key}`)
+      }
+    }
+    assert.equal(replay.keys, from.call('dbsize'))
+  }
+})

@@ -1,0 +1,250 @@
+/** The application's handles on collections. The node's thread validates and executes the calls. */
+
+import type { Collection, CollectionOptions, Collections, Hit, QueryOptions, Row } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { type FlatHits, toHits } from '../../api/flat-hits.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { Page } from '../../api/operations/reads/row-pages.ts'
+import type { ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
+import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
+import { partsOf } from '../../api/write-arguments.ts'
+import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { createRebuild } from '../migrations/rebuild.ts'
+import { trace, traced } from '../tracing.ts'
+import { guardOptions } from '../unknown-options.ts'
+import { type Declaration, declarationOf, splitOptions, UNTYPED } from './declaration.ts'
+import { type RowChanges, rowChanges, sendChange } from './row-changes.ts'
+import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder } from './row-decoder.ts'
+import { toPlainData, trim } from './row-inputs.ts'
+import { createSchemaChanges, isPermanent } from './schema-changes.ts'
+import { SchemaFollower } from './schema-follower.ts'
+import { checkingReads, equalTo } from './strict-conditions.ts'
+
+/** The last argument of a read, which lets the node answer with packed rows. */
+const MAY_PACK = true
+
+const schemas = new WeakMap<object, Declaration>()
+
+/** The fields that a handle's schema declares. A collection's name declares none. */
+export function declaredFields(collection: string | object): Declaration {
+  return schemas.get(collection as object) ?? UNTYPED
+}
+
+export function createCollections(thread: HandleTransport): Collections {
+  const get = (name: string, options?: { readonly schema?: unknown }): Collection => {
+    const declared = declarationOf(options, thread.policy)
+    const fields =
+      declared === UNTYPED
+        ? declared
+        : { follower: new SchemaFollower(thread, name, declared.fields), ...declared }
+    const handle = traced('collection', createCollection(thread, name, fields), name)
+    schemas.set(handle, fields)
+    return handle
+  }
+  const create = async (
+    name: string,
+    options: CollectionOptions & { readonly schema?: unknown },
+  ): Promise<Collection> => {
+    const { stored } = splitOptions(options, thread.policy)
+    const given =
+      stored?.defaults === undefined
+        ? stored
+        : { ...stored, defaults: toPlainData(stored.defaults, 'defaults') }
+    for (const warning of (await thread.call('create', name, given)) ?? []) thread.policy.warnOnce(warning)
+    return get(name, options)
+  }
+  // One handle serves every overload: the row types exist only for the compiler.
+  return guardOptions<Collections>(thread.policy, 'collections', {
+    get: get as Collections['get'],
+    ...traced<Omit<Collections, 'get'>>('collections', {
+      create: create as Collections['create'],
+      ...createSchemaChanges(thread),
+      rebuild: createRebuild(thread, get),
+      list: async (options) => abortable(thread, options).call('list'),
+      drop: (name) => thread.call('drop', name),
+      rename: (from, to, options) => thread.call('rename', from, to, options),
+      setAlias: (alias, collection) => thread.call('setAlias', alias, collection),
+      dropAlias: (alias) => thread.call('dropAlias', alias),
+      aliases: async (options) => abortable(thread, options).call('aliases'),
+    }),
+  })
+}
+
+/** A transaction sends the changes itself, and keeps a copy of their values. */
+type Writer = {
+  readonly send: (change: RowChange, options: unknown) => Promise<ChangeResult>
+  readonly copy?: (value: unknown) => unknown
+}
+
+export function createCollection(
+  transport: Pick<HandleTransport, 'call' | 'policy'>,
+  name: string,
+  declaration: Declaration,
+  { send, copy }: Writer = { send: (change, options) => sendChange(droppable(transport, options), change) },
+): Collection {
+  const { policy } = transport
+  const thread = checkingReads(transport)
+  const decode = createRowDecoder(name, declaration)
+  const { rows, hits } = resultReaders(decode, declaration)
+  const query: Collection['query'] = async (options) =>
+    rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options)
+  return guardOptions<Collection>(policy, 'collection', {
+    name,
+    ...createWrites(rowChanges(name, declaration, policy, copy), send, rows),
+    get: async (ids, options = {}) =>
+      rows(
+        abortable(thread, options).call('get', name, plain(ids), withoutSignal(options), MAY_PACK),
+        options,
+      ),
+    async getBy(values, options = {}) {
+      checkOptions('getBy()', options, ['fields', 'signal'])
+      return (await query({ where: equalTo(values), limit: 1, ...options }))[0] ?? null
+    },
+    query,
+    async page(options = {}) {
+      const page = await abortable(thread, options).call('page', name, sent(options))
+      return { rows: await rows(Promise.resolve(page.rows), options), next: page.next }
+    },
+    async *scan(options = {}) {
+      let cursor: Page['next'] = null
+      const signal = signalOf(options)
+      const readPage = (): Promise<Page<ResultRows>> =>
+        abortable(thread, options).call('scan', name, sent(options), cursor, MAY_PACK)
+      do {
+        const page = await trace('collection.scan', name, readPage)
+        const found = unpackRows(page.rows)
+        await declaration.follower?.follow(found, options.fields)
+        for (const row of found) {
+          signal?.throwIfAborted()
+          yield decode?.(row, options.fields) ?? row
+        }
+        cursor = page.next
+      } while (cursor !== null)
+    },
+    ...createCounts(thread, name, declaration),
+    search: async (vector, options = {}) =>
+      hits(abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK), options),
+    async hybridSearch(queries, options = {}) {
+      if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
+      return hits(
+        abortable(thread, options).call('hybridSearch', name, queries.map(trim), sent(options)),
+        options,
+      )
+    },
+    ...createIndexes(transport, name),
+    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
+    load: () => thread.call('load', name),
+    release: () => thread.call('release', name),
+  })
+}
+
+function createCounts(
+  thread: Pick<HandleTransport, 'call'>,
+  name: string,
+  { fields }: Declaration,
+): Pick<Collection, 'count' | 'aggregate' | 'countBy'> {
+  return {
+    count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
+    aggregate: async (options?: object) =>
+      decodeAggregates(
+        name,
+        fields,
+        await abortable(thread, options).call('aggregate', name, sent(options ?? {})),
+      ) as never,
+    countBy: async (field, options = {}) =>
+      decodeGroups(
+        name,
+        fields.find((each) => each.name === field),
+        await abortable(thread, options).call('countBy', name, field, sent(options)),
+      ),
+  }
+}
+
+function createIndexes(
+  thread: Pick<HandleTransport, 'call' | 'policy'>,
+  name: string,
+): Pick<Collection, 'createIndex' | 'dropIndex' | 'listIndexes'> {
+  return {
+    async createIndex(field: string | readonly string[], options?: unknown) {
+      const unique = (isPlainObject(options) ? options['unique'] : null) ?? false
+      if (typeof unique !== 'boolean') throw invalidArgument('unique must be a boolean')
+      return thread.call(unique ? 'createUnique' : 'createIndex', name, field)
+    },
+    async dropIndex(field: string | readonly string[], options?: unknown) {
+      if (isPermanent(options)) await thread.call('retireIndex', name, field)
+      const reordered = await thread.call('dropIndex', name, field)
+      if (reordered !== undefined)
+        thread.policy.warnOnce(
+          `dropIndex() dropped nothing: '${name}' indexes these fields in another order, as ${reordered}`,
+        )
+    },
+    listIndexes: async (options) => abortable(thread, options).call('listIndexes', name),
+  }
+}
+
+function resultReaders(
+  decode: RowDecoder | null,
+  { follower }: Declaration,
+): {
+  readonly rows: (read: Promise<ResultRows>, options: QueryOptions) => Promise<Row[]>
+  readonly hits: (read: Promise<FlatHits>, options: QueryOptions) => Promise<Hit[]>
+} {
+  return {
+    async rows(read, options) {
+      const found = unpackRows(await read)
+      const following = follower?.follow(found, options.fields)
+      if (following) await following
+      if (decode !== null) for (const row of found) decode(row, options.fields)
+      return found
+    },
+    async hits(read, options) {
+      const found = toHits(await read)
+      const following = follower?.follow(
+        found.map(({ row }) => row),
+        options.fields,
+      )
+      if (following) await following
+      if (decode !== null) for (const { row } of found) decode(row, options.fields)
+      return found
+    },
+  }
+}
+
+/** The options select the type of the result. */
+function createWrites(
+  changes: RowChanges,
+  send: Writer['send'],
+  decodeRows: ReturnType<typeof resultReaders>['rows'],
+): Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'> {
+  const write = async (change: RowChange, options: unknown): Promise<never> => {
+    const result = await send(change, options)
+    const returning = partsOf(change).options.returning
+    try {
+      if (returning !== undefined)
+        await decodeRows(Promise.resolve(result as Row[]), returning === true ? {} : { fields: returning })
+    } catch (error) {
+      if (!(error instanceof HoldfastError)) throw error
+      const { code, message, hint } = error
+      throw new HoldfastError({ code, message: `the write was executed, but ${message}`, hint })
+    }
+    return result as never
+  }
+  return {
+    insert: async (rows: readonly Row[], options?: unknown) =>
+      write(changes.put('Insert', rows, options), options),
+    upsert: async (rows: readonly Row[], options?: unknown) =>
+      write(changes.put('Upsert', rows, options), options),
+    update: async (...args: Parameters<RowChanges['update']>) => write(changes.update(...args), args[2]),
+    delete: async (...args: Parameters<RowChanges['delete']>) => write(changes.delete(...args), args[1]),
+  }
+}
+
+/** IDs and filter values are converted as the values of rows are, so that they match. */
+function plain<Value>(argument: Value): Value {
+  return toPlainData(argument, 'IDs and filter values')
+}
+
+function sent<Options>(options: Options): Options {
+  return plain(withoutSignal(options))
+}

@@ -1,0 +1,155 @@
+/** Builds the `RowChange` of each kind of write, for collection handles, commits and transactions. */
+
+import type { Filter, Row, RowKey } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { isIncrement } from '../../api/increment.ts'
+import type { ChangeOptions, ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
+import type { Amount } from '../../collections/executor/increments.ts'
+import { setMember } from '../../collections/values/stored-values.ts'
+import { withoutSignal } from '../abortable.ts'
+import type { HandlePolicy } from '../handle-policy.ts'
+import type { Transport } from '../transport.ts'
+import type { Declaration } from './declaration.ts'
+import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
+import { refuseNullOperands } from './strict-conditions.ts'
+
+export type Selection = readonly RowKey[] | Filter
+
+export type RowChanges = {
+  put(method: 'Insert' | 'Upsert', rows: readonly object[], options?: unknown): RowChange
+  update(rows: Selection, changes: object, options?: unknown): RowChange
+  delete(rows: Selection, options?: unknown): RowChange
+}
+
+const withGeneratedIds = new WeakSet<object>()
+
+/** Whether a handle has generated an ID in the rows of this change. A repetition of the call would have other IDs. */
+export function hasGeneratedIds(rows: object): boolean {
+  return withGeneratedIds.has(rows)
+}
+
+/** `copy` is applied to each value, if the change is kept after the call has returned. */
+export function rowChanges(
+  name: string,
+  { fields, strictFields, rules }: Declaration,
+  { isStrict }: HandlePolicy,
+  copy?: (value: unknown) => unknown,
+): RowChanges {
+  const required = requiredNames(fields)
+  const selected = (rows: Selection): Selection => {
+    const plain = toPlainData(rows, 'IDs and filter values')
+    if (isStrict) refuseNullOperands(plain)
+    return (copy?.(plain) ?? plain) as Selection
+  }
+  const converted = (rows: readonly object[]): Row[] => {
+    const plain = plainRows(rows, fields, copy)
+    if (strictFields !== null) for (const row of plain) refuseUndeclared(row, strictFields)
+    return plain
+  }
+  return {
+    put(method, given, options) {
+      if (method === 'Upsert' && isPlainObject(options) && options['by'] !== undefined) {
+        const { rows, generated } = withInsertDefaults(given, rules)
+        const by = [options['by']].flat() as string[]
+        return [method, name, converted(rows), required, { ...optionsOf(options), by, generated }]
+      }
+      const rows = converted(
+        rules === null || !Array.isArray(given)
+          ? given
+          : given.map((row, at) => rules.apply(method, row, `row ${at}`)),
+      )
+      if (rules !== null && (given as readonly Row[]).some(({ id }) => (id ?? null) === null))
+        withGeneratedIds.add(rows)
+      const own =
+        method === 'Upsert' && strictFields !== null
+          ? { strictFields, ...optionsOf(options) }
+          : optionsOf(options)
+      // The node needs the required names only to judge a missing value.
+      return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
+    },
+    update(rows, input, options) {
+      if (!isPlainObject(input)) throw invalidArgument('update() takes an object with the new values')
+      const given = rules?.apply('Update', input, 'the update') ?? input
+      const increments: [string, Amount][] = []
+      const values: Row = {}
+      for (const field of Object.keys(given)) {
+        const value = given[field]
+        if (isIncrement(value)) increments.push([field, value.by])
+        else setMember(values, field, value)
+      }
+      if (strictFields !== null && increments.length > 0)
+        refuseUndeclared(Object.fromEntries(increments), strictFields)
+      const changes = converted([increments.length === 0 ? given : values])[0] as Row
+      return [
+        'Update',
+        name,
+        selected(rows),
+        Object.values(changes).includes(null) ? required : [],
+        { changes, increments, ...withLimit(options) },
+      ]
+    },
+    delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
+  }
+}
+
+/** Applies the rules to the rows of an upsert with `by`, and lists the fields of each that only an insert may set. */
+function withInsertDefaults(
+  given: readonly object[],
+  rules: Declaration['rules'],
+): { readonly rows: readonly object[]; readonly generated: readonly string[][] } {
+  const generated: string[][] = []
+  if (rules === null || !Array.isArray(given)) return { rows: given, generated }
+  const rows = given.map((row, at) => {
+    const changes = rules.apply('Update', row, `row ${at}`)
+    const defaults = rules.apply('Insert', {}, `row ${at}`, changes)
+    generated.push(Object.keys(defaults))
+    return { ...changes, ...defaults }
+  })
+  return { rows, generated }
+}
+
+function hasValues(row: Row, names: readonly string[]): boolean {
+  for (const name of names) if ((row[name] ?? null) === null || !Object.hasOwn(row, name)) return false
+  return true
+}
+
+function refuseUndeclared(row: Row, declared: readonly string[]): void {
+  const name = Object.keys(row).find((each) => !declared.includes(each) && row[each] !== undefined)
+  if (name !== undefined) throw invalidArgument(`the schema of this strict handle has no field '${name}'`)
+}
+
+function withLimit(options: unknown): ChangeOptions {
+  if (!isPlainObject(options)) return {}
+  const { limit, ...others } = options
+  return { ...optionsOf(others), ...(limit !== undefined && { limit: limit as number }) }
+}
+
+/** Ignores any other argument. unknown-options.ts has reported it. */
+function optionsOf(options: unknown): ChangeOptions {
+  if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
+  checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by'])
+  return { ...withoutSignal(options) }
+}
+
+/** Uses the operations that every release has, unless the change needs more. */
+export async function sendChange(
+  transport: Pick<Transport, 'call'>,
+  change: RowChange,
+): Promise<ChangeResult> {
+  const [
+    method,
+    name,
+    rows,
+    required,
+    { changes = {}, increments = [], returning, onConflict, limit, strictFields, by } = {},
+  ] = change
+  if (
+    increments.length > 0 ||
+    [returning, onConflict, limit, strictFields, by].some((option) => option !== undefined)
+  )
+    return transport.call('change', change)
+  if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)
+  if (method === 'Update') return transport.call('update', name, rows, changes, required)
+  // A node of release 0.4 returns no count.
+  return (await transport.call('delete', name, rows as Selection)) ?? null
+}

@@ -1,0 +1,87 @@
+/** Converts the rows of a typed collection to the types that its schema declares. */
+
+import type { Row } from '../../api/api.ts'
+import type { SchemaField } from '../../api/field-types.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { AggregateResult } from '../../api/operations/reads/aggregate.ts'
+import type { GroupCount } from '../../api/where-types.ts'
+import type { Declaration } from './declaration.ts'
+
+/** Converts a row in place. `selected` is the `fields` option of the read. */
+export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => Row
+
+/**
+ * The decoder checks every row against the declared TypeScript types, because other clients can write any value that the
+ * column accepts. Null if the handle returns rows as they are.
+ */
+export function createRowDecoder(
+  collection: string,
+  { fields, strictFields, follower }: Declaration,
+): RowDecoder | null {
+  if (fields.length === 0 && strictFields === null) return null
+  return (row, selected) => {
+    if (strictFields !== null)
+      for (const name of Object.keys(row)) if (!strictFields.includes(name)) Reflect.deleteProperty(row, name)
+    for (const field of fields) {
+      const { name } = field
+      if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
+      const stored = Object.hasOwn(row, name) ? row[name] : null
+      const value =
+        stored === null
+          ? field.isOptional || (row[name] === null && follower?.acceptsNull(name))
+            ? null
+            : undefined
+          : field.decode(stored)
+      if (value === undefined) throw mismatch(collection, field, `row ${String(row['id'])}`, stored)
+      row[name] = value
+    }
+    return row
+  }
+}
+
+/** `field` is undefined if the handle's schema does not declare it. */
+export function decodeGroups(
+  collection: string,
+  field: SchemaField | undefined,
+  groups: GroupCount[],
+): GroupCount[] {
+  if (field === undefined || field.elementType !== null) return groups
+  return groups.map(({ value: stored, count }) => {
+    const value = stored === null ? null : field.decode(stored)
+    if (value === undefined) throw mismatch(collection, field, 'a row', stored)
+    return { value, count }
+  })
+}
+
+/** Converts the result in place. */
+export function decodeAggregates(
+  collection: string,
+  fields: readonly SchemaField[],
+  result: AggregateResult,
+): AggregateResult {
+  for (const one of [result].flat())
+    for (const part of [one.min, one.max, 'group' in one ? one.group : {}, one.sum] as Row[])
+      for (const field of fields) {
+        const stored = Object.hasOwn(part, field.name) ? part[field.name] : null
+        if (stored === null) continue
+        part[field.name] = field.decode(stored)
+        if (part[field.name] !== undefined) continue
+        if (part !== one.sum || typeof stored !== 'bigint') throw mismatch(collection, field, 'a row', stored)
+        throw new HoldfastError({
+          code: 'schemaMismatch',
+          message: `the sum of '${field.name}' in '${collection}' is ${stored}, which a number cannot hold exactly`,
+          hint: "Declare the field as 'bigint', which needs no migration, or use a handle without a schema.",
+        })
+      }
+  return result
+}
+
+function mismatch(collection: string, field: SchemaField, row: string, stored: unknown): HoldfastError {
+  const found =
+    stored === null ? 'no value' : `a value of type ${Array.isArray(stored) ? 'array' : typeof stored}`
+  return new HoldfastError({
+    code: 'schemaMismatch',
+    message: `${row} of '${collection}' has ${found} in field '${field.name}', which is declared as '${field.declared}'`,
+    hint: 'Correct the schema, or correct the row through a handle without a schema.',
+  })
+}

@@ -1,0 +1,101 @@
+/**
+ * Prepares an application's rows and filters for the node. Only plain data reaches the node, and it does not know the types that
+ * a handle declares, so `toJSON()` and those types are applied here.
+ */
+
+import { isDate, isTypedArray } from 'node:util/types'
+import type { Row } from '../../api/api.ts'
+import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { SchemaField } from '../../api/field-types.ts'
+import { sizeOf } from '../../api/operations/value-size.ts'
+import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
+import { DataType } from '../../collections/schema.ts'
+import { narrow } from '../../collections/values/exact-json.ts'
+import { parseTimestamp } from '../../collections/values/timestamps.ts'
+import { admitCopy } from '../copy-admission.ts'
+
+/** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field, and may copy it. */
+export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {
+  if (!Array.isArray(rows)) throw invalidArgument('rows must be an array of objects')
+  let bytes = 0
+  let admittedBytes = 0
+  return Array.from(rows, (given: unknown, at) => {
+    const row = toPlainData(given, `row ${at}`)
+    if (!isPlainObject(row)) throw invalidArgument(`row ${at} is not an object`)
+    for (const field of fields)
+      if (Object.hasOwn(row, field.name) && !readsBack(field, row[field.name]))
+        throw invalidArgument(`field '${field.name}' of row ${at} must be ${field.expected}`)
+    if (convert !== trim) bytes += sizeOf(row)
+    if (bytes - admittedBytes >= CHECKED_BYTES_MIN) {
+      admitCopy(bytes)
+      admittedBytes = bytes
+    }
+    for (const name of Object.keys(row)) if (typeof row[name] === 'object') row[name] = convert(row[name])
+    return row
+  })
+}
+
+/** The node checks these fields, because only it knows which columns have defaults. */
+export function requiredNames(fields: readonly SchemaField[]): string[] {
+  return fields.filter(({ isOptional }) => !isOptional).map(({ name }) => name)
+}
+
+/** Whether a read would accept the value. The node checks nulls and the limits of the column. */
+function readsBack({ type, decode }: SchemaField, value: unknown): boolean {
+  if (value === undefined || value === null || type === DataType.json) return true
+  if (
+    type === DataType.timestamptz &&
+    (isDate(value) || (typeof value === 'string' && parseTimestamp(value) !== null))
+  )
+    return true
+  return decode(type === DataType.bytes ? value : asStored(value)) !== undefined
+}
+
+function asStored(value: unknown): unknown {
+  if (typeof value === 'bigint') return narrow(value)
+  if (typeof value !== 'object') return value
+  if (Array.isArray(value) || isTypedArray(value)) return Array.from(value as ArrayLike<unknown>, asStored)
+  return isDate(value) ? value.toJSON() : value
+}
+
+/**
+ * Replaces each object that has `toJSON()` with its result, as `JSON.stringify` does. Dates and typed arrays are kept, because
+ * their form depends on the column. Plain objects are copied. `what` names the value in the error.
+ */
+export function toPlainData<Value>(value: Value, what: string): Value {
+  try {
+    return plainValue(value, '', []) as Value
+  } catch (error) {
+    throw invalidArgument(
+      `${what} must be representable as JSON: ${error instanceof Error ? error.message : String(error)}`,
+    )
+  }
+}
+
+function plainValue(given: unknown, key: string, ancestors: unknown[]): unknown {
+  if (typeof given !== 'object' || given === null || isTypedArray(given)) return given
+  const { toJSON } = given as { readonly toJSON?: unknown }
+  if (toJSON === Date.prototype.toJSON && isDate(given)) return given
+  const value: unknown = typeof toJSON === 'function' ? toJSON.call(given, key) : given
+  if (value !== given && isDate(given) && value === Date.prototype.toJSON.call(given)) return given
+  const isList = Array.isArray(value)
+  if (isList ? value === given && value.every((item) => typeof item !== 'object') : !isPlainObject(value))
+    return value
+  if (ancestors.includes(value)) throw new TypeError('it is circular')
+  ancestors.push(value)
+  const copy = (isList ? Array.from(value) : { ...(value as Row) }) as Row
+  for (const name of Object.keys(copy))
+    if (typeof copy[name] === 'object') copy[name] = plainValue(copy[name], name, ancestors)
+  ancestors.pop()
+  return copy
+}
+
+/**
+ * Copies a typed array that is a view of a larger buffer. Sending the view to a thread would copy the whole buffer, which
+ * may be a matrix of all the caller's vectors.
+ */
+export function trim(value: unknown): unknown {
+  const isPart = isTypedArray(value) && value.byteLength < value.buffer.byteLength
+  // Buffer overrides slice() with a version that does not copy.
+  return isPart ? Uint8Array.prototype.slice.call(value) : value
+}

@@ -1,0 +1,55 @@
+/** The application's calls that describe a collection's fields, or change them in place. */
+
+import type { SchemaChanges } from '../../api/alter-types.ts'
+import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
+import { abortable } from '../abortable.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { currentStep } from '../migrations/running-step.ts'
+import { toPlainData } from './row-inputs.ts'
+
+/** `options` are those of `dropIndex`, which is permanent by default in a migration. */
+export function isPermanent(options: unknown): boolean {
+  const permanent = (isPlainObject(options) ? options['permanent'] : null) ?? currentStep() !== undefined
+  if (typeof permanent !== 'boolean') throw invalidArgument('permanent must be a boolean')
+  return permanent
+}
+
+export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
+  return {
+    async describe(name, options) {
+      const { fields, properties } = await abortable(transport, options).call('browse.describe', name)
+      const types = fields.map(
+        (one) => [one.name, (one.declaredType ?? one.type).replace(/\(\d+\)/, '')] as const,
+      )
+      return { fields: Object.fromEntries(types), hashTag: properties[HASH_TAG_PROPERTY] ?? null }
+    },
+    async addField(name, field, type, options = {}) {
+      const warning = await transport.call('addField', name, field, type, toPlainData(options, 'a default'))
+      if (typeof warning === 'string') transport.policy.warnOnce(warning)
+    },
+    async dropField(name, field) {
+      const existed = (await transport.call('dropField', name, field)) as boolean | undefined
+      if (existed === false)
+        transport.policy.warnOnce(
+          `dropField() dropped nothing: collection '${name}' never had a field '${field}'`,
+        )
+    },
+    renameField: (name, from, to) => transport.call('renameField', name, from, to),
+    alterField: async (name, field, changes) =>
+      transport.call('alterField', name, field, toPlainData(changes, 'a default')),
+    async setExpiry(name, field, extra?: unknown) {
+      if (field !== null) refuseLifetime(field, extra)
+      await transport.call('setExpiry', name, field)
+    },
+  }
+}
+
+/** Every handle refuses what may be a lifetime, such as `{ expireAfterSeconds: 3600 }`: ignoring it would delete live rows. */
+function refuseLifetime(field: string, extra: unknown): void {
+  const { signal: _signal, ...options } = isPlainObject(extra) ? extra : { signal: null, extra }
+  if (Object.values(options).some(Boolean))
+    throw invalidArgument(
+      `setExpiry() takes no lifetime or options: each row would expire at the time in '${field}'. Store the expiry time in a date field, and name that field`,
+    )
+}

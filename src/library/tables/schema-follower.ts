@@ -1,0 +1,91 @@
+/**
+ * Lets a typed handle read rows after a migration has renamed or relaxed its fields. It asks the node for the fields' history only
+ * when a result does not fit the handle's schema.
+ */
+
+import type { SchemaField } from '../../api/field-types.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { FieldHistory } from '../../api/operations/schema/alter-operations.ts'
+import type { Row } from '../../api/value-types.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { requiredNames } from './row-inputs.ts'
+
+/** Rows without a schema can have any number of different keys. */
+const CHECKED_NAMES_MAX = 256
+const NO_HISTORY: Pick<FieldHistory, 'renamed' | 'relaxed'> = { renamed: [], relaxed: [] }
+/** The node predates schema changes, or the user cannot describe the collection. The decoder then judges the rows as they are. */
+const UNAVAILABLE: readonly string[] = ['unimplemented', 'permissionDenied']
+
+export class SchemaFollower {
+  readonly #transport: HandleTransport
+  readonly #collection: string
+  readonly #names: readonly string[]
+  readonly #required: readonly string[]
+  /** The keys of rows that `#history` is known to cover. A field never takes the name of another, so a rename shows as a new key. */
+  readonly #checked = new Set(['id'])
+  #history = NO_HISTORY
+  #requestCount = 0
+  #latestAnswer = 0
+
+  constructor(transport: HandleTransport, collection: string, fields: readonly SchemaField[]) {
+    this.#transport = transport
+    this.#collection = collection
+    this.#names = fields.map(({ name }) => name)
+    this.#required = requiredNames(fields)
+  }
+
+  /** Whether the handle returns a null in a field that it declares as required. */
+  acceptsNull(name: string): boolean {
+    if (!this.#history.relaxed.includes(name)) return false
+    this.#transport.policy.warnOnce(
+      `a row of '${this.#collection}' has a null in field '${name}', which a migration made optional; update schema`,
+    )
+    return true
+  }
+
+  /** Gives the values of `rows` their declared names. Returns null if that is already done. `selected` is the read's `fields`. */
+  follow(rows: readonly Row[], selected: readonly string[] | undefined): Promise<void> | null {
+    const [first] = rows
+    if (first === undefined) return null
+    // The node returns a listed field under the name that the list uses.
+    const missing =
+      selected?.includes('*') === false ? [] : this.#names.filter((name) => !Object.hasOwn(first, name))
+    const mayCheck = missing.length > 0 && this.#checked.size < CHECKED_NAMES_MAX
+    const unchecked = mayCheck ? Object.keys(first).filter((name) => !this.#checked.has(name)) : []
+    this.#rename(rows, missing)
+    if (unchecked.length === 0 && !this.#hasUnexplainedNull(rows)) return null
+    return this.#refresh(unchecked).then(() => this.#rename(rows, missing))
+  }
+
+  #hasUnexplainedNull(rows: readonly Row[]): boolean {
+    for (const row of rows)
+      for (const name in row)
+        if (row[name] === null && this.#required.includes(name) && !this.#history.relaxed.includes(name))
+          return true
+    return false
+  }
+
+  async #refresh(keys: readonly string[]): Promise<void> {
+    const request = ++this.#requestCount
+    const history = await this.#transport.call('fieldHistory', this.#collection).catch((error: unknown) => {
+      if (error instanceof HoldfastError && UNAVAILABLE.includes(error.code)) return NO_HISTORY
+      throw error
+    })
+    if (request > this.#latestAnswer) [this.#history, this.#latestAnswer] = [history, request]
+    for (const key of keys) this.#checked.add(key)
+  }
+
+  #rename(rows: readonly Row[], missing: readonly string[]): void {
+    for (const name of missing) {
+      const stored = this.#history.renamed
+        .find((names) => names.includes(name))
+        ?.find((one) => Object.hasOwn(rows[0] as Row, one))
+      if (stored === undefined) continue
+      const isDeclared = this.#names.includes(stored)
+      for (const row of rows) {
+        row[name] = row[stored]
+        if (!isDeclared) Reflect.deleteProperty(row, stored)
+      }
+    }
+  }
+}

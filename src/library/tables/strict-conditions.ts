@@ -1,0 +1,59 @@
+/** Refuses the conditions through which a missing or crafted request value would select other rows (docs/guide/user-input.md). */
+import { isDate } from 'node:util/types'
+import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { Where } from '../../api/where-types.ts'
+import { showValue } from '../../collections/values/bad-value.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+
+const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']
+
+/** The condition of `getBy()`. */
+export function equalTo(values: unknown): Where {
+  const entries = isPlainObject(values) ? Object.entries(values) : []
+  if (entries.length === 0)
+    throw invalidArgument('getBy() takes an object with at least one field, for example { email }')
+  for (const [name, value] of entries)
+    if (!PLAIN_TYPES.includes(typeof value) && !isDate(value))
+      throw invalidArgument(
+        `getBy() needs a string, number, boolean or Date for '${name}', not ${showValue(value)}`,
+      )
+  return Object.fromEntries(entries) as Where
+}
+
+/** The transport for the reads of a collection. For a strict handle, it checks the `where` of every argument. */
+export function checkingReads(
+  transport: Pick<HandleTransport, 'call' | 'policy'>,
+): Pick<HandleTransport, 'call'> {
+  if (!transport.policy.isStrict) return transport
+  return {
+    call(operation, ...args) {
+      for (const argument of args) refuseNullOperands(argument)
+      return transport.call(operation, ...args)
+    },
+  }
+}
+
+/** `options` is plain data. The node refuses malformed conditions, and null in the operators that cannot match it. */
+export function refuseNullOperands(options: unknown): void {
+  if (isPlainObject(options)) checkConditions(options['where'], 'where')
+}
+
+function checkConditions(where: unknown, parent: string): void {
+  if (!isPlainObject(where)) return
+  for (const [name, value] of Object.entries(where)) {
+    if (typeof value !== 'object') continue
+    const what = `${parent}.${name}`
+    if (name === 'not') checkConditions(value, what)
+    else if (isPlainObject(value)) checkOperators(value, what)
+    else if ((name === 'and' || name === 'or') && Array.isArray(value))
+      for (const [at, part] of value.entries()) checkConditions(part, `${what}[${at}]`)
+  }
+}
+
+function checkOperators({ eq, in: list }: Record<string, unknown>, what: string): void {
+  const at = Array.isArray(list) ? list.indexOf(null) : -1
+  if (eq === null || at >= 0)
+    throw invalidArgument(
+      `${what}.${eq === null ? 'eq' : `in[${at}]`} is null, which a strict handle refuses; to select the rows without a value, set ${what} to null`,
+    )
+}

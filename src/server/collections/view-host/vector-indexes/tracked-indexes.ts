@@ -1,0 +1,60 @@
+/** The state of the vector indexes of one loaded shard, which segment-indexes.ts manages. */
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { Metric } from '../../../../collections/distance/metric.ts'
+import type { Field } from '../../../../collections/schema.ts'
+import type { ShardView } from '../../../../collections/view/shard-view.ts'
+import type { Graph } from '../../view-messages.ts'
+import type { IndexFile } from './index-file-name.ts'
+import type { OpenIndex } from './open-index.ts'
+import type { RowPace } from './row-pace.ts'
+import type { SourceIndexes } from './source-indexes.ts'
+
+/** An open index, and the number of its segment. */
+type Ready = { readonly number: number; readonly index: OpenIndex }
+export type Tracked = {
+  readonly shard: ByteString
+  readonly view: ShardView
+  graphs: readonly Graph[]
+  /** The open indexes, keyed by segment and field. */
+  readonly ready: Map<string, Ready>
+  /** Index files from before the restart whose rows are not all loaded yet. */
+  waiting: readonly IndexFile[]
+  /** Null unless this node has index files of the collection that the rows came from. */
+  readonly source: SourceIndexes | null
+  readonly pace: RowPace
+  /** The background tasks that open or relabel indexes. `poll` starts nothing until they have ended. */
+  taskCount: number
+  /** The number of the last poll that visited the shard. */
+  lastPoll: number
+  /**
+   * The strategy for the next build after 8-bit quantisation distorted the vectors: retrain the quantiser, or do not
+   * quantise. Keyed by segment and field.
+   */
+  readonly fallbacks: Map<string, 'retrain' | 'unquantized'>
+}
+
+export function indexOf(
+  { ready }: Tracked,
+  segment: number,
+  { field, metric }: { readonly field: Field; readonly metric: Metric },
+): OpenIndex | null {
+  const index = ready.get(placeOf(segment, field.id))?.index
+  return index?.file.metric === metric ? index : null
+}
+
+/** The index that the segment's next build extends. */
+export function baseOf(tracked: Tracked, segment: number, graph: Graph): OpenIndex | null {
+  const index = indexOf(tracked, segment, graph)
+  return index?.isStale(graph) === false && !tracked.fallbacks.has(placeOf(segment, graph.field.id))
+    ? index
+    : null
+}
+
+/** Null if the collection no longer defines this index. */
+export function graphOf({ graphs }: Tracked, file: IndexFile): Graph | null {
+  return graphs.find(({ field, metric }) => field.id === file.field && metric === file.metric) ?? null
+}
+
+export function placeOf(segment: number, field: number): string {
+  return `${segment}/${field}`
+}

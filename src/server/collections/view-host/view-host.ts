@@ -1,0 +1,426 @@
+/**
+ * Holds the in-memory views of loaded shards and serves requests on them. Runs in a worker thread
+ * (runtime/collections-worker.ts), or inline in the simulator.
+ *
+ * Failure model: an invalid request gets an error reply, and so does one that reads a corrupt spill file. Any other
+ * exception is a bug or undetected corruption; if it occurs while rows are being applied, the view is no longer valid.
+ */
+
+import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
+import type { ByteString } from '../../../base/bytes.ts'
+import { isCorruption } from '../../../base/errors/errors.ts'
+import type { ScanPool } from '../../../collections/distance/parallel-scan.ts'
+import { VectorArena } from '../../../collections/distance/vector-arena.ts'
+import { FilterError } from '../../../collections/filter/filter-error.ts'
+import { decodeStoredBatch } from '../../../collections/record-batch.ts'
+import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
+import {
+  cancellable,
+  finish,
+  finishWithin,
+  runWhile,
+  type Task,
+  withinSteps,
+} from '../../../collections/task.ts'
+import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
+import { LiveRows } from '../../../collections/view/live-rows.ts'
+import { ReadTrace } from '../../../collections/view/read-plan.ts'
+import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
+import { isSampled } from '../../../collections/view/search/search-sampled.ts'
+import { firstLookups, type Proposer } from '../../../collections/view/search/search-segment.ts'
+import type { PinnedChoice } from '../../../collections/view/shard-read.ts'
+import { ShardView } from '../../../collections/view/shard-view.ts'
+import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
+import {
+  DECLINED,
+  SCHEMA_CHANGED,
+  type ShardDefinition,
+  type ViewReply,
+  type ViewRequest,
+} from '../view-messages.ts'
+import {
+  type Asked,
+  answer,
+  type Hosted,
+  type Prepared,
+  searchedSegments,
+  searchRequestOf,
+} from './answer-request.ts'
+import { DeletionCounts } from './deletion-counts.ts'
+import { KnownFilters } from './known-filters.ts'
+import type { PostingsFiles } from './postings-files.ts'
+import { runProgram } from './run-program.ts'
+import { ScalarIndexBuilds } from './scalar-index-builds.ts'
+import { type ShardSelection, type ShardStatus, statusOf } from './shard-status.ts'
+import type { SpillFiles } from './spill-files.ts'
+import { lookUpTogether, type PlannedSearch } from './vector-indexes/parallel-lookups.ts'
+import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
+import { ViewMaintenance } from './view-maintenance.ts'
+import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
+import { RELOADED, ViewPins } from './view-pins.ts'
+
+/** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */
+const PREPARE_STEPS_MAX = 16
+/** A read in a batch delays the replies to the others, so a longer one is sent again on its own. */
+const BRIEF_STEPS_MAX = 8
+/** The share of the memory limit that read-only transactions may pin. */
+const PINNED_SHARE = 1 / 4
+
+type Loaded = Hosted & {
+  /** Null unless the load omits dead rows. */
+  liveRows: LiveRows | null
+  /** Cached until the view changes. */
+  footprint: Footprint | null
+}
+
+export type Read = {
+  readonly shard: ByteString
+  readonly request: ViewRequest
+  readonly sinceSeconds: number
+  readonly checkCancelled: () => void
+}
+
+export class ViewHost {
+  readonly #arena: VectorArena
+  readonly #shards = new Map<ByteString, Loaded>()
+  readonly #deletions = new DeletionCounts()
+  readonly #indexes: SegmentIndexes | null
+  readonly #files: SpillFiles | null
+  readonly #postings: PostingsFiles | undefined
+  readonly #hasMemoryFor: MemoryCheck | undefined
+  readonly pins: ViewPins
+  readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
+  readonly maintenance: ViewMaintenance = new ViewMaintenance()
+
+  /** With null `indexes`, all searches are exact. With null `files`, all vectors stay in memory. */
+  constructor(
+    indexes: SegmentIndexes | null = null,
+    scanPool: ScanPool | null = null,
+    files: SpillFiles | null = null,
+    hasMemoryFor?: MemoryCheck,
+    memoryLimitBytes?: number,
+    postings?: PostingsFiles,
+  ) {
+    this.#postings = postings
+    this.#hasMemoryFor = hasMemoryFor
+    this.#files = files
+    this.#arena = new VectorArena(scanPool, memoryLimitBytes)
+    this.#indexes = indexes
+    this.pins = new ViewPins(PINNED_SHARE * (memoryLimitBytes ?? Number.POSITIVE_INFINITY))
+  }
+
+  /** Opens an empty view, replacing any existing view of the shard. */
+  open(shard: ByteString, definition: ShardDefinition): void {
+    const { schema, graphs, diskFields, scalarIndexes = [] } = definition
+    this.close(shard)
+    const storage = this.#files?.storageOf(shard, diskFields ?? [])
+    const view = new ShardView(schema, this.#arena, undefined, storage, this.#hasMemoryFor, (task) =>
+      this.maintenance.add(this.#maintain(shard, task)),
+    )
+    view.declareIndexes(scalarIndexes)
+    this.#shards.set(shard, {
+      shard,
+      view,
+      schema,
+      definition,
+      filters: new KnownFilters(),
+      liveRows: null,
+      footprint: null,
+    })
+    this.#indexes?.open(shard, view, graphs, definition.source)
+    this.#postings?.open(shard, view, definition.source)
+  }
+
+  change(shard: ByteString, definition: ShardDefinition): void {
+    const { schema, graphs, scalarIndexes = [] } = definition
+    const hosted = this.#hosted(shard)
+    if (!isDeepStrictEqual(schema, hosted.schema))
+      this.pins.invalidate(shard, 'the schema changed after it began')
+    this.#indexes?.change(shard, graphs, definition.source)
+    hosted.schema = schema
+    hosted.definition = definition
+    hosted.view.changeSchema(schema)
+    hosted.view.declareIndexes(scalarIndexes)
+    this.#changed(hosted)
+    hosted.filters.clear()
+  }
+
+  /** Applies record batches in order, in the form that `extractBatch` returns. */
+  apply(shard: ByteString, batches: readonly Uint8Array[]): void {
+    const hosted = this.#hosted(shard)
+    const { view, liveRows } = hosted
+    this.pins.capture(shard, view)
+    for (const batch of batches) {
+      const stored = decodeStoredBatch(batch)
+      this.#deletions.record(shard, view, hosted.definition, stored)
+      if (liveRows === null) view.apply(stored)
+      else liveRows.applyTo(view, stored)
+      this.#indexes?.applied(shard)
+    }
+    this.#changed(hosted)
+  }
+
+  /** See `CollectionViews.finishLoad`. */
+  finishLoad(shard: ByteString): Promise<void> {
+    this.#indexes?.finishLoad(shard)
+    this.#postings?.finishLoad(shard)
+    const { view } = this.#hosted(shard)
+    if (view.laggingIndexes.length > 0) view.runInBackground(this.scalarBuilds.build(shard))
+    return this.maintenance.finishLoad(view)
+  }
+
+  *#maintain(shard: ByteString, task: Task<void>): Task<void> {
+    yield* task
+    this.pins.evict(false)
+    const hosted = this.#shards.get(shard)
+    if (hosted !== undefined) this.#changed(hosted)
+  }
+
+  #changed(hosted: Loaded): void {
+    hosted.footprint = null
+    this.scalarBuilds.changed(hosted.shard, hosted.view)
+    hosted.view.texts.isCopying = hosted.definition.source?.isCopying === true
+    this.#postings?.changed(hosted.shard)
+    this.maintenance.changed(hosted.view)
+  }
+
+  /** See `CollectionViews.survey`. */
+  survey(shard: ByteString, batches: readonly Uint8Array[]): number {
+    const hosted = this.#hosted(shard)
+    hosted.liveRows ??= new LiveRows(hosted.view.keyField)
+    return hosted.liveRows.survey(batches.map(decodeStoredBatch))
+  }
+
+  get memory(): ViewMemory {
+    const footprints = [...this.#shards.values()].map((hosted) => {
+      const footprint =
+        hosted.footprint ??
+        footprintOf(
+          hosted.view,
+          hosted.definition.graphs,
+          (graph) => this.#indexes?.hasCodes(hosted.shard, graph) ?? true,
+          (segment, graph) => this.#indexes?.connectivityOf(hosted.shard, segment, graph),
+        )
+      hosted.footprint = hosted.view.texts.pendingRows > 0 ? null : footprint
+      return footprint
+    })
+    const isCompacting = [...this.#shards.values()].some(({ view }) => view.compactor.isActive)
+    const memory = sumFootprints(footprints, this.#indexes?.buildingBytes ?? null, isCompacting)
+    return { ...memory, heldBytes: memory.heldBytes + this.pins.heldBytes }
+  }
+
+  /** The memory allocated for vectors, including free blocks. */
+  get arenaBytes(): number {
+    return this.#arena.grownBytes
+  }
+
+  /** Frees one-bit codes, dead rows and one fragmented region of vectors. Moves at most `movedBytesMax` for the latter. */
+  reclaimMemory(movedBytesMax: number): void {
+    this.pins.evict(true)
+    for (const hosted of this.#shards.values()) {
+      for (const table of hosted.view.segments.flatMap(({ tables }) => tables)) table.freeCodes()
+      hosted.footprint = null
+      hosted.view.compactor.reclaimMemory()
+    }
+    this.#arena.evacuate(movedBytesMax, (region) => {
+      for (const { view } of this.#shards.values())
+        for (const table of view.segments.flatMap(({ tables }) => tables)) table.moveOutOf(region)
+    })
+  }
+
+  /** Frees the declared scalar indexes of each view in which one takes `bytesMin`. They are rebuilt when they fit again. */
+  evictScalarIndexes(bytesMin: number): void {
+    for (const { shard, view, definition } of this.#shards.values()) {
+      const [, ...declared] = view.scalarIndexes
+      if (!declared.some((index) => view.segments.some((one) => index.memoryBytesOf(one) >= bytesMin)))
+        continue
+      view.declareIndexes([])
+      this.change(shard, definition)
+    }
+  }
+
+  close(shard: ByteString): void {
+    this.pins.invalidate(shard, RELOADED)
+    this.#indexes?.close(shard)
+    this.#postings?.close(shard)
+    this.scalarBuilds.close(shard)
+    const view = this.#shards.get(shard)?.view
+    if (view === undefined) return
+    this.maintenance.close(view)
+    view.free()
+    this.#shards.delete(shard)
+  }
+
+  /**
+   * Evaluates the filters of several searches, and groups their first index lookups for up to `threads` threads. Pass each result
+   * to `read`, and start that before any view changes.
+   */
+  prepare(
+    reads: readonly Read[],
+    threads: number,
+    onError: (error: unknown) => void,
+  ): (Prepared | undefined)[] {
+    const plans = reads.map((read) => this.#plan(read))
+    const proposers = lookUpTogether(
+      plans.filter((plan) => plan !== null),
+      threads,
+      onError,
+    )
+    return plans.map((plan) =>
+      plan === null ? undefined : { allowed: plan.allowed, proposer: proposers.shift() as Proposer },
+    )
+  }
+
+  /** Returns null if the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
+  #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
+    if (request.kind !== 'search' || request.sparse !== undefined) return null
+    if (request.groupBy !== null || request.bounds !== null || request.explain) return null
+    // A filter with template values has no cached result, so it is usually sampled or served by a scalar index.
+    if (request.choice.values.size > 0) return null
+    const proposer = this.#indexes?.proposerOf(shard) ?? null
+    if (proposer === null) return null
+    try {
+      const asked = this.#asked(shard, request, sinceSeconds, checkCancelled)
+      const wanted = searchRequestOf(asked, request)
+      const { segments } = asked.view
+      if (segments.some((segment) => isSampled(segment, wanted))) return null
+      const searched = finishWithin(
+        asked.view.read(wanted, (read) => searchedSegments(read, wanted, proposer)),
+        PREPARE_STEPS_MAX,
+      )
+      if (searched === null || searched.some(({ listed }) => listed !== null)) return null
+      const allowed = searched.map((one) => one.allowed)
+      const lookups = searched.flatMap((one) => firstLookups(one, wanted, proposer))
+      return { proposerKey: shard, proposer, lookups, allowed }
+    } catch {
+      // Ignore the error here. `read` hits it again and fails only this read.
+      return null
+    }
+  }
+
+  #asked(
+    shard: ByteString,
+    { expiry, resultBytesMax }: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void,
+    pinned?: PinnedChoice['pinned'],
+  ): Asked {
+    checkCancelled()
+    const { view, schema, definition, filters } = this.#hosted(shard)
+    const indexes = this.#indexes
+    return {
+      shard,
+      view,
+      schema,
+      definition,
+      filters,
+      indexes,
+      sinceSeconds,
+      expiry,
+      resultBytesMax,
+      checkCancelled,
+      pinned,
+      trace: new ReadTrace(),
+    }
+  }
+
+  /** Runs `read` to its end. */
+  ask(
+    shard: ByteString,
+    request: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void = () => {},
+    prepared?: Prepared,
+  ): ViewReply {
+    return finish(this.read({ shard, request, sinceSeconds, checkCancelled }, prepared))
+  }
+
+  /**
+   * Reads the view as it is at the first step; any other call may come between the steps. Omits rows written before
+   * `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them.
+   */
+  read(read: Read, prepared?: Prepared): Task<ViewReply> {
+    const { shard, request } = read
+    if (request.snapshot === undefined) {
+      const task =
+        request.kind === 'program'
+          ? runProgram(request, this.#shards, read.checkCancelled)
+          : this.#read(read, prepared)
+      return request.isBrief ? withinSteps(task, BRIEF_STEPS_MAX, DECLINED) : task
+    }
+    return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
+      this.#read(read, undefined, pinned),
+    )
+  }
+
+  *#read(
+    { shard, request, sinceSeconds, checkCancelled }: Read,
+    prepared?: Prepared,
+    pinned?: PinnedChoice['pinned'],
+  ): Task<ViewReply> {
+    assert(request.kind !== 'program', 'a program reads no snapshot')
+    if (request.kind === 'deleted') return this.#deletions.sum(shard, request.first, request.next)
+    const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled, pinned)
+    const revision = request.schemaRevision ?? hosted.schema.revision ?? 0
+    const isCurrent = (): boolean => (hosted.view.schema.revision ?? 0) === revision
+    try {
+      const reply = yield* cancellable(runWhile(answer(hosted, request, prepared), isCurrent), checkCancelled)
+      if (reply === null) return { kind: 'refused', message: SCHEMA_CHANGED }
+      const { trace } = hosted
+      const metered: { rowsExamined?: number } = reply
+      if (request.isMetered) metered.rowsExamined = trace.rowsExamined
+      const plan = request.explain
+        ? trace.plan
+        : trace.slowPlan(reply.kind === 'rows' ? reply.rows.count : undefined)
+      return plan === null ? reply : { ...reply, plan }
+    } catch (error) {
+      if (hosted.view.isCorrupt && isCorruption(error))
+        return { kind: 'failed', message: 'a spill file is corrupt' }
+      if (error instanceof NeedsMemory) return { kind: 'needsMemory', bytes: Math.ceil(error.bytes) }
+      if (
+        error instanceof AnswerTooLarge ||
+        error instanceof LanguageLibraryError ||
+        error instanceof TextIndexTooLarge
+      )
+        return { kind: 'refused', message: error.message }
+      if (error instanceof FilterError)
+        return { kind: 'refused', message: `cannot parse expression: ${error.message}` }
+      throw error
+    }
+  }
+
+  /** Call periodically. Moves the vectors and long values that stayed in memory after a failed write to their files. */
+  retryWrites(): void {
+    if (this.#files?.resume() !== true) return
+    for (const hosted of this.#shards.values()) {
+      for (const segment of hosted.view.segments) segment.spill()
+      hosted.footprint = null
+    }
+  }
+
+  /** Run periodically. Moves long values from their files to memory while the disk needs the space. */
+  *shrinkFiles(): Task<void> {
+    for (const hosted of this.#shards.values()) {
+      const { view } = hosted
+      for (;;) {
+        if (this.#files?.placement !== 'readBack') return
+        if (view.unlessCorrupt(() => view.segments.some((segment) => segment.readBack())) !== true) break
+        hosted.footprint = null
+        yield
+      }
+    }
+  }
+
+  status(selection: ShardSelection = 'all'): readonly ShardStatus[] {
+    const selected =
+      typeof selection === 'string'
+        ? [...this.#shards.values()].filter(({ view }) => selection === 'all' || view.isCorrupt)
+        : selection.flatMap((shard) => this.#shards.get(shard) ?? [])
+    return selected.map(({ shard, view }) => statusOf(shard, view, this.#indexes))
+  }
+
+  #hosted(shard: ByteString): Loaded {
+    return this.#shards.get(shard) ?? assert.fail('the shard is not loaded on this node')
+  }
+}

@@ -1,0 +1,97 @@
+/** Snapshots, exports and cluster state of earlier releases remain usable (test/compatibility/fixtures). */
+
+import assert from 'node:assert/strict'
+import { globSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
+import { withClients, withDatabase, withRedis } from '../../compatibility/fixtures/clients.ts'
+import { environmentOf, FIXTURES } from '../../compatibility/fixtures/contents.ts'
+import {
+  ARTICLES_AT_END,
+  ARTICLES_AT_SNAPSHOT,
+  readArticles,
+} from '../../compatibility/fixtures/format-4-data.ts'
+import {
+  checkState,
+  NOTES_AT_END,
+  NOTES_AT_SNAPSHOT,
+  readNotes,
+  STATE_TAIL_MARKER,
+} from '../../compatibility/fixtures/state-3.ts'
+import { checkAltered } from '../../compatibility/fixtures/state-7.ts'
+import { checkPlans } from '../../compatibility/fixtures/state-8.ts'
+import { extract } from '../extract-fixture.ts'
+import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+import { succeeded } from '../milvus-client.ts'
+
+for (const fixture of ['format-4', 'format-5', 'format-6', 'format-7'])
+  test(`${fixture}: the snapshot is restored and the export is imported`, async (t) => {
+    const data = await extract(t, fixture, 'data')
+    await startNodeProcess(t, data)
+    for (const command of [
+      'snapshot restore articles base --to restored --to-database library',
+      `import ${await extract(t, fixture, 'export')} --collection imported`,
+    ]) {
+      const { code, err } = await runHoldfast(t, [
+        ...command.split(' '),
+        '--database=library',
+        '--data-dir',
+        data,
+      ])
+      assert.equal(code, 0, err)
+    }
+    await withRedis(data, {}, async (redis) => {
+      assert.deepEqual(await readArticles(redis, 'restored'), ARTICLES_AT_SNAPSHOT)
+      assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
+    })
+  })
+
+for (const [fixture, check] of [
+  ['state-7', checkAltered],
+  ['state-8', checkPlans],
+] as const)
+  test(`${fixture}: the export is imported with its defaults and nulls`, async (t) => {
+    const data = await temporaryDirectory(t)
+    await startNodeProcess(t, data)
+    const { code, err } = await runHoldfast(t, [
+      'import',
+      await extract(t, fixture, 'export'),
+      '--collection=altered',
+      '--data-dir',
+      data,
+    ])
+    assert.equal(code, 0, err)
+    await withRedis(data, {}, (redis) => withDatabase(redis, (db) => check(db, 'altered')))
+  })
+
+test('state-3: the version hold, placement, pins, snapshots and export remain usable', async (t) => {
+  const data = await extract(t, 'state-3', 'data')
+  await startNodeProcess(t, data, [], { environment: environmentOf(FIXTURES['state-3'] ?? assert.fail()) })
+  const cli = async (command: string, expectedCode = 0): Promise<string> => {
+    const { code, out, err } = await runHoldfast(t, [...command.split(' '), '--data-dir', data])
+    assert.equal(code, expectedCode, err)
+    return out + err
+  }
+  assert.match(await cli('upgrade status'), /^cluster version 3\b.*\n.*\nfixture +\S+ +3\n/)
+  assert.match(await cli('upgrade release'), new RegExp(`^cluster version ${CLUSTER_VERSION_MAX}$`, 'm'))
+  await checkState(data)
+  assert.match(await cli('cluster show'), /3 +fixture +3001 +0-3000\n/)
+  assert.equal(JSON.parse(await cli('cluster show --json')).isBalancingPaused, true)
+  assert.match(await cli('snapshot drop notes pinned --database tenant', 1), /pin/)
+
+  const [directory = ''] = globSync('snapshots/*/1', { cwd: data })
+  await cli(`snapshot restore --from ${join(data, directory)} --to by_url --to-database tenant`)
+  await cli(`snapshot restore notes ${STATE_TAIL_MARKER} --database tenant --to tail --to-database tenant`)
+  await cli('snapshot restore dropped kept')
+  await cli(`import ${await extract(t, 'state-3', 'export')} --collection imported --database tenant`)
+  await withClients(data, async (_redis, milvus) => {
+    assert.deepEqual(await readNotes(milvus, 'by_url'), NOTES_AT_SNAPSHOT)
+    for (const name of ['tail', 'imported']) assert.deepEqual(await readNotes(milvus, name), NOTES_AT_END)
+    await succeeded(milvus.loadCollection({ collection_name: 'dropped' }))
+    const found = await succeeded(
+      milvus.get({ collection_name: 'dropped', ids: [7], output_fields: ['vector'] }),
+    )
+    assert.deepEqual(found.data, [{ id: '7', vector: [7, 1] }])
+  })
+})

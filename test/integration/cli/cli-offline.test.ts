@@ -1,0 +1,123 @@
+/** `holdfast import` and `holdfast export` on a closed data directory, run in this process. */
+import assert from 'node:assert/strict'
+import type { Buffer } from 'node:buffer'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { runProgram } from '../../../src/cli/program.ts'
+import { temporaryDirectory } from '../holdfast-process.ts'
+
+type Run = (words: readonly string[], code?: number) => Promise<string>
+
+async function setUp(t: TestContext): Promise<{ run: Run; at: (name: string) => string }> {
+  const directory = await temporaryDirectory(t)
+  const at = (name: string): string => join(directory, name)
+  const run: Run = async (words, code = 0) => {
+    let output = ''
+    const write = (text: string): void => {
+      output += text
+    }
+    const context = {
+      environment: { XDG_STATE_HOME: directory },
+      processId: process.pid,
+      write,
+      writeError: write,
+      exit: () => assert.fail('exit'),
+    }
+    assert.equal(await runProgram([...words, '--data-dir', at('data')], context), code, output)
+    return output
+  }
+  return { run, at }
+}
+
+test('rows are imported into a closed data directory and exported with a filter', async (t) => {
+  const { run, at } = await setUp(t)
+  const rows = Array.from({ length: 400 }, (_, id) => `${id},word ${id}\n`).join('')
+  await writeFile(at('in.csv'), `id,text\n${rows}7,again\n`)
+  const words = ['import', at('in.csv'), '--collection', 'notes']
+  assert.match(await run([...words, '--dry-run']), /text_bm25: .*would write 401 rows to a new collection/s)
+  assert.match(await run(words, 1), /does not exist\n.*--offline/)
+  assert.equal(existsSync(at('data')), false)
+  assert.match(
+    await run([...words, '--offline', '--no-load']),
+    /id: Int64, primary key.*imported 400 rows; 1 replaced/s,
+  )
+
+  await writeFile(at('in.csv'), 'id,text\n400,new\n1,changed\n')
+  assert.match(await run([...words, '--dry-run']), /would write 2 rows to the existing collection/)
+  assert.match(await run(words), /imported 2 rows: 1 new, 1 replaced/)
+
+  const exporting = ['export', 'collection', 'notes', '--to', at('out.jsonl')]
+  await run([...exporting, '--filter', 'id <'], 1)
+  assert.equal(existsSync(at('out.jsonl')), false)
+  assert.match(await run([...exporting, '--filter', 'id == 1 or id >= 200']), /notes: 202 rows/)
+  assert.match(await readFile(at('out.jsonl'), 'utf8'), /^\{"id":1,"text":"changed"\}\n\{"id":200,/)
+  assert.match(await run(exporting, 1), /exists/)
+  assert.match(
+    await run(['import', at('out.jsonl'), '--collection', 'copy']),
+    /BM25 of text.*imported 202 rows/s,
+  )
+})
+
+test('an import warns that it is not archived; an export to an unknown extension creates a directory', async (t) => {
+  const { run, at } = await setUp(t)
+  await writeFile(at('node.yaml'), `backup-to: ${at('backups')}\narchive-interval: 5s\n`)
+  await writeFile(at('in.csv'), 'id,vector\n1,"[0.5,2]"\n')
+  const flags = ['--collection', 'notes', '--offline', '--config', at('node.yaml')]
+  assert.match(await run(['import', '-', ...flags], 1), /standard input.*save it to a file/s)
+  assert.match(await run(['import', at('in.csv'), ...flags]), /this import is not archived/)
+  const output = await run(['export', 'collection', 'notes', '--to', at('out.json')])
+  assert.match(output, /will be a directory.*notes: 1 rows/s)
+  assert.deepEqual((await readdir(at('out.json'))).sort(), ['manifest.json', 'part-00001.arrow'])
+})
+
+/** A cluster node with one large set, whose SSCAN repeats a member. Resolves with its URL. */
+async function serveSource(t: TestContext, slots: () => string): Promise<string> {
+  const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`
+  const page = (cursor: string, items: string[]): string =>
+    `*2\r\n${bulk(cursor)}*${items.length}\r\n${items.map(bulk).join('')}`
+  const members = Array.from({ length: 600 }, (_, at) => `m${at}`)
+  const replyTo = ([name = '', , cursor]: string[]): string => {
+    if (name === 'SSCAN')
+      return cursor === '0' ? page('1', members.slice(0, 301)) : page('0', members.slice(300))
+    if (name === 'CLUSTER') return bulk(`a 127.0.0.1:1@2 myself,master - 0 0 1 connected ${slots()}\n`)
+    const replies: Record<string, string> = {
+      INFO: bulk('redis_version:7.2.0\r\ncluster_enabled:1\r\n'),
+      SCAN: page('0', ['members']),
+      TYPE: '+set\r\n',
+      SCARD: ':600\r\n',
+      EXISTS: ':1\r\n',
+      PEXPIRETIME: ':-1\r\n',
+    }
+    return replies[name] ?? '-ERR unknown command\r\n'
+  }
+  const server = createServer((socket) => {
+    socket.on('data', (bytes: Buffer) => {
+      for (const command of bytes
+        .toString()
+        .split(/\*\d+\r\n/)
+        .slice(1))
+        socket.write(replyTo(command.split('\r\n').filter((_, at) => at % 2 === 1)))
+    })
+  }).listen(0, '127.0.0.1')
+  t.after(() => server.close())
+  await once(server, 'listening')
+  return `redis://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+test('a Redis import ignores a member that SSCAN repeats, and fails if slots migrate', async (t) => {
+  const { run } = await setUp(t)
+  const slots = ['0-99', '0-99', '0-99', '0-98']
+  const words = [
+    'import',
+    'redis',
+    '--from',
+    await serveSource(t, () => slots.shift() as string),
+    '--offline',
+  ]
+  assert.match(await run(words), /Copied and verified 1 key/)
+  assert.match(await run(words, 1), /the cluster migrated slots.*Already present and equal: 1 key/s)
+})

@@ -1,0 +1,54 @@
+/** `holdfast top` and the dashboard's activity on a real node, for users with different grants. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { ActivityView, DashboardState } from '../../../src/dashboard/state.ts'
+import { connect } from '../../../src/index.ts'
+import { readEndpointsJson, runHoldfast } from '../holdfast-process.ts'
+import { withRawCalls } from '../operation-samples.ts'
+import { addUser, ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
+
+test('top shows the queries of the tables that its user may query', async (t) => {
+  const node = await startRbacNode(t)
+  const { redis, http } = await readEndpointsJson(node.directory)
+  const urlOf = (token: string): string => `holdfast://${token}@127.0.0.1:${redis.port}`
+  await assert.rejects(connect(urlOf(':x'), { clientName: 'two words' }), /clientName must be/)
+  await using root = await connect(urlOf(`:${ROOT_PASSWORD}`), { clientName: 'web-1' })
+  for (const name of ['orders', 'salaries']) {
+    const table = await root.collections.create(name, { dimension: 2, schema: { status: 'string' } })
+    await table.insert(
+      Array.from({ length: 2_000 }, (_, id) => ({ id, vector: [id, 1], status: `secret${id}` })),
+    )
+    await table.query({ where: { status: 'secret1' } })
+  }
+  await node.root.query({ collection_name: 'orders', filter: 'status == "secret2"' })
+  await root.collections.get('orders').search([1, 1], { limit: 3 })
+  const top = (...words: string[]) =>
+    runHoldfast(t, ['top', '--data-dir', node.directory, ...words], {
+      environment: { HOLDFAST_PASSWORD: ROOT_PASSWORD },
+    })
+  const { out } = await top()
+  assert.match(out, / 2 +\d+ +4000 +2 +0 +0 +\S+ +query orders where status == \?\n/)
+  assert.match(out, / 2000 +3 +0 +0 +web-1@127\.0\.0\.1 +search orders\n/)
+  assert.match(out, /Missing indexes\n.* status +query salaries/s)
+  assert.doesNotMatch(out, /secret/)
+  const { code, err } = await top('--cancel', 'absent:1')
+  assert.deepEqual([code, err.includes('absent:1 is not a running read')], [1, true])
+
+  const token = await addUser(node, 'clerk', [
+    ['Query', 'default', 'orders'],
+    ['ListDatabases', '*', '*'],
+    ['ShowCollections', '*', '*'],
+  ])
+  await using clerk = await connect(urlOf(token), { clientName: 'till' })
+  await clerk.collections.get('orders').count()
+  const check = ({ queries }: ActivityView): void =>
+    assert.deepEqual(
+      new Set(queries.map(({ table, user, client }) => [table, user, client].join())),
+      new Set(['orders,,', 'orders,clerk,till@127.0.0.1']),
+    )
+  await withRawCalls(urlOf(token), async (call) => check((await call('activity', [])) as ActivityView))
+  const page = await fetch(`http://127.0.0.1:${http.port}/dashboard/state`, {
+    headers: { authorization: `Basic ${btoa(token)}` },
+  })
+  check(((await page.json()) as DashboardState).activity)
+})

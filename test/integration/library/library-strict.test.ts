@@ -1,0 +1,219 @@
+/** Strict handles, beside a default handle on the same database. */
+
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { after, describe, it } from 'node:test'
+import { checkOptions } from '../../../src/api/arguments.ts'
+import { connect, type Database, increment, type LogEntry, open } from '../../../src/index.ts'
+
+const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-strict-'))
+const warnings: string[] = []
+const onLog = ({ message }: LogEntry): void => void warnings.push(message)
+const embedded = (strict: boolean): Promise<Database> =>
+  open({ dataDir, listen: { redis: 0 }, strict, onLog })
+const local = [await embedded(true), await embedded(false)] as const
+const url = `holdfast://127.0.0.1:${local[0].endpoints.redis?.port}`
+const remote = [await connect(url, { strict: true }), await connect(url, { onLog })] as const
+after(async () => {
+  for (const db of [...remote, ...local]) await db.close()
+  rmSync(dataDir, { recursive: true })
+})
+
+const invalid = (message: RegExp): object => ({ code: 'parameterInvalid', message })
+const logged = (pattern: RegExp): string[] => warnings.splice(0).filter((message) => pattern.test(message))
+const OLDER = { schema: { email: 'string', token: 'string?' } } as const
+const NEWER = { schema: { ...OLDER.schema, secret: 'integer?' } } as const
+
+const CASES: Record<string, (strict: Database, lax: Database, name: string) => Promise<void>> = {
+  async 'eq, in and contains refuse null in every call that takes a condition'(strict, lax, name) {
+    const users = await strict.collections.create(name, { ...OLDER, dimension: 2 })
+    await users.insert([{ id: 1, email: 'a', vector: [1, 0] }])
+    const missing = { token: { eq: null } }
+    const others = [{ in: ['x', null] }, { contains: null }, { eq: { toJSON: () => null } }].map((token) => ({
+      token,
+    }))
+    for (const where of [missing, { and: [{ or: [{ not: missing }] }] }, ...others] as never[])
+      for (const call of [
+        () => users.query({ where }),
+        () => users.page({ where }),
+        () => Readable.from(users.scan({ where })).toArray(),
+        () => users.count({ where }),
+        () => users.aggregate({ where }),
+        () => users.countBy('email', { where }),
+        () => users.search([1, 0], { where }),
+        () => users.hybridSearch([[1, 0]], { where }),
+        () => users.update({ where }, { email: 'b' }),
+        () => users.delete({ where }),
+        async () => strict.atomic().deleteRows(name, { where }).commit(),
+        () => strict.transaction((tx) => tx.collection(name).query({ where })),
+        () => strict.transaction((tx) => tx.collection(users).update({ where }, { email: 'b' })),
+      ])
+        await assert.rejects(call(), invalid(/token\.(eq|in\[1\]|contains) .*null/))
+    assert.equal(await users.count({ where: { token: null, email: 'a', not: { token: { ne: null } } } }), 1)
+    assert.equal(await lax.collections.get(name).count({ where: missing }), 1)
+  },
+
+  async 'an unknown option is refused, or else logged once'(strict, lax, name) {
+    const rows = await lax.collections.create(name, {})
+    const callsOf = (db: Database): (readonly [object, string, ...unknown[]])[] => [
+      [db.collections.get(name), 'insert', [{ id: 1 }]],
+      [db.collections.get(name), 'upsert', [{ id: 2 }]],
+      [db.collections.get(name), 'update', [1], { n: 1 }],
+      [db.collections.get(name), 'delete', [2]],
+      [db.collections.get(name), 'createIndex', 'n'],
+      [db.collections, 'get', name],
+      [db.keys, 'increment', name, 1],
+      [db.keys.bytes, 'get', name],
+      [db.queues.get(`${name}_jobs`), 'clear', 'failed'],
+      [db.snapshots, 'jobs'],
+      [db.atomic(), 'upsertRows', name, []],
+      [db.atomic(), 'deleteRows', name, [1]],
+      [db, 'publish', name, ''],
+    ]
+    const options = { typo: true } as never
+    const run = async ([handle, method, ...args]: ReturnType<typeof callsOf>[number]): Promise<unknown> =>
+      Reflect.apply(Reflect.get(handle, method) as () => unknown, handle, [...args, options])
+    const refusal = invalid(/has no option 'typo'/)
+    for (const call of callsOf(strict)) await assert.rejects(run(call), refusal)
+    await assert.rejects(
+      strict.transaction((tx) => tx.collection(name).insert([{ id: 1 }], options)),
+      refusal,
+    )
+    await assert.rejects(
+      strict.transaction((tx) => run([tx.keys, 'increment', name, 1])),
+      refusal,
+    )
+    assert.equal(await rows.count(), 0)
+    for (const call of [...callsOf(lax), ...callsOf(lax)]) await run(call)
+    assert.equal(logged(/'typo'/).length, callsOf(lax).length)
+    assert.deepEqual(await rows.get([1, 2]), [{ id: 1, n: 1 }])
+  },
+
+  async 'a typed handle neither returns nor writes the fields that a newer one has added'(strict, lax, name) {
+    const search = { dimension: 2, analyzer: 'standard' } as const
+    const older = await strict.collections.create(name, { ...OLDER, ...search })
+    const newer = await lax.collections.create(name, { ...NEWER, ...search })
+    const row = { id: 1, email: 'a', token: null, vector: [1, 0], text: 'word' }
+    await newer.insert([{ ...row, secret: 7 }])
+    for (const secret of [1, increment(1)])
+      await assert.rejects(older.update([1], { secret } as never), invalid(/no field 'secret'/))
+    await assert.rejects(older.insert([{ ...row, secret: 1 } as never]), invalid(/no field 'secret'/))
+    for (const found of [
+      await older.upsert([row], { returning: true }),
+      await older.get([1]),
+      [await older.getBy({ email: 'a' })],
+      (await older.page()).rows,
+      await Readable.from(older.scan()).toArray(),
+      (await older.search('word')).map((hit) => hit.row),
+      await older.update([1], { email: 'a' }, { returning: true }),
+      await strict.transaction((tx) => tx.collection(older).get([1])),
+    ])
+      assert.deepEqual(found, [row])
+    for (const other of [lax.collections.get(name, OLDER), strict.collections.get(name)])
+      assert.deepEqual(await other.get([1]), [{ ...row, secret: 7 }])
+  },
+
+  async 'an upsert replaces the declared fields and keeps the others'(strict, lax, name) {
+    await lax.collections.create(name, NEWER)
+    await lax.collections.create(`${name}_dynamic`, {})
+    for (const table of [name, `${name}_dynamic`]) {
+      const [older, newer] = [strict.collections.get(table, OLDER), lax.collections.get(table, NEWER)]
+      const rows = [
+        { id: 2, email: 'new' },
+        { id: 1, email: 'b' },
+      ]
+      const expected = [
+        { id: 1, email: 'b', token: null, secret: 7 },
+        { id: 2, email: 'new', token: null, secret: null },
+      ]
+      for (const upsert of [
+        async () => assert.deepEqual(await older.upsert(rows), [2, 1]),
+        () => Promise.all([...rows, ...rows].map((row) => strict.atomic().upsertRows(older, [row]).commit())),
+        () => strict.transaction((tx) => tx.collection(older).upsert(rows)),
+        () =>
+          strict.transaction(async (tx) => {
+            await tx.collection(newer).update([1], { secret: 6 })
+            assert.deepEqual(await tx.collection(older).upsert(rows), [2, 1])
+            assert.equal(await tx.collection(newer).update({ where: { secret: 6 } }, { secret: 7 }), 1)
+            assert.deepEqual(await tx.collection(newer).get([1, 2]), expected)
+          }),
+      ]) {
+        await newer.upsert([{ id: 1, email: 'a', token: 't', secret: 7 }])
+        await newer.delete([2])
+        await upsert()
+        assert.deepEqual(await newer.get([1, 2]), expected)
+      }
+    }
+  },
+
+  async 'a handle keeps working after fields are renamed, or added with a default'(strict, lax, name) {
+    const older = await strict.collections.create(name, OLDER)
+    await older.insert([{ id: 1, email: 'a' }])
+    await lax.collections.renameField(name, 'email', 'address')
+    await lax.collections.addField(name, 'level', 'integer', { default: 5 })
+    await lax.collections.get(name).update([1], { level: 6 })
+    const rows = [
+      { id: 1, email: 'b', token: null },
+      { id: 2, email: 'c', token: null },
+    ]
+    assert.deepEqual(await older.upsert(rows, { returning: true }), rows)
+    assert.deepEqual(await older.getBy({ email: 'b' }), rows[0])
+    assert.deepEqual(await lax.collections.get(name).get([1, 2], { fields: ['level'] }), [
+      { id: 1, level: 6 },
+      { id: 2, level: 5 },
+    ])
+  },
+
+  async 'upserts lose no concurrent update of another field'(strict, lax, name) {
+    const newer = await lax.collections.create(name, NEWER)
+    await newer.insert([{ id: 1, email: 'a', secret: 0 }])
+    const older = strict.collections.get(name, OLDER)
+    const both = (): Promise<unknown>[] => [
+      newer.update([1], { secret: increment(1) }),
+      older.upsert([{ id: 1, email: 'b' }]),
+    ]
+    await Promise.all(Array.from({ length: 20 }, both).flat())
+    assert.deepEqual(await newer.get([1]), [{ id: 1, email: 'b', token: null, secret: 20 }])
+  },
+
+  async 'a key with an unpaired surrogate is refused, or else logged once'(strict, lax, name) {
+    const [key, refusal] = [`${name}\ud83d`, invalid(/unpaired surrogate/)]
+    await assert.rejects(strict.keys.set(key, 1), refusal)
+    await assert.rejects(
+      strict.transaction((tx) => tx.keys.set(key, 1)),
+      refusal,
+    )
+    await lax.keys.set(key, 1)
+    assert.equal(await lax.keys.increment(key), 2)
+    assert.equal(logged(/surrogate/).length, 1)
+  },
+
+  async 'dropIndex warns of an index that has the fields in another order'(_, lax, name) {
+    const rows = await lax.collections.create(name, {
+      ...NEWER,
+      indexes: [['email', 'token']],
+      unique: [['email', 'secret']],
+    })
+    for (const other of ['token', 'secret']) {
+      await rows.dropIndex([other, 'email'])
+      assert.match(logged(/dropIndex/).join(), new RegExp(`as \\(email, ${other}\\)$`))
+      await rows.dropIndex(['email', other])
+      await rows.dropIndex(['email', other])
+      assert.deepEqual(logged(/dropIndex/), [])
+    }
+  },
+}
+
+for (const [kind, [strict, lax]] of Object.entries({ open: local, connect: remote }))
+  describe(`${kind}()`, () => {
+    for (const [at, [title, run]] of Object.entries(CASES).entries())
+      it(title, () => run(strict, lax, `${kind}_${at}`))
+  })
+
+it('a list of options that omits one of the type does not compile', () => {
+  // @ts-expect-error The list lacks 'added'.
+  assert.throws(() => checkOptions('call()', { old: 1, added: 1 }, ['old']), invalid(/no option 'added'/))
+})

@@ -1,0 +1,43 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { pathToFileURL } from 'node:url'
+import { readManualProgram } from '../library-manual.ts'
+
+for (const page of [
+  'keys.md',
+  'tables.md',
+  'search.md',
+  'errors.md',
+  'testing.md',
+  'deploying.md',
+  'growing.md',
+  'library.md',
+  'queries.md',
+  'user-input.md',
+  'indexes.md',
+  'migrations.md',
+  'transactions.md',
+  'reports.md',
+  'sharded-tables.md',
+  'queues.md',
+  'schema-changes.md',
+])
+  test(`the examples of docs/guide/${page} give the results that they show`, (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'holdfast-manual-'))
+    t.after(() => rmSync(cwd, { recursive: true }))
+    const source = JSON.stringify(new URL('../../../src/index.ts', import.meta.url))
+    writeFileSync(
+      join(cwd, 'manual.mts'),
+      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`),
+    )
+    const backups = join(cwd, 'backups')
+    mkdirSync(backups)
+    const env = { TMPDIR: tmpdir(), BACKUP_URL: pathToFileURL(backups).href }
+    const options = { cwd, env, encoding: 'utf8', timeout: 120_000, killSignal: 'SIGKILL' } as const
+    const { status, stdout, stderr } = spawnSync(process.execPath, ['manual.mts'], options)
+    assert.deepEqual({ status, stderr }, { status: 0, stderr: '' }, stdout + stderr)
+  })

@@ -1,0 +1,155 @@
+/**
+ * Each call of a migration step ends as if it had run once. Every sample runs undisturbed, and then with a step that throws at its
+ * end and with a process that dies after each of its writes, including those to the journal. All must end in the same state.
+ */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, describe, test } from 'node:test'
+import { pathToFileURL } from 'node:url'
+import { OPERATIONS, type Operations } from '../../../src/api/operations/table.ts'
+import { type Database, HoldfastError, type MigrationStep, open } from '../../../src/index.ts'
+import { createPolicy } from '../../../src/library/handle-policy.ts'
+import { createDatabase } from '../../../src/library/handles.ts'
+import { resolveSettings } from '../../../src/library/remote/connect-options.ts'
+import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
+import { CLOSED, type Transport } from '../../../src/library/transport.ts'
+import { type Sample, type Scene, STEP_SAMPLES, TABLE } from '../migration-samples.ts'
+
+const directory = mkdtempSync(join(tmpdir(), 'holdfast-replay-'))
+const root = await open({
+  dataDir: ':memory:',
+  listen: { redis: 0 },
+  settings: { 'backup-to': pathToFileURL(directory).href },
+  onLog: () => {},
+})
+const node = new RemoteTransport(resolveSettings(`holdfast://127.0.0.1:${root.endpoints.redis?.port}`, {}))
+await node.start()
+after(async () => {
+  await node.close()
+  await root.close()
+  rmSync(directory, { recursive: true })
+})
+let trials = 0
+
+/** A handle that loses the reply to its last write, and sends nothing after it. Its successor takes its lock at once. */
+function startProcess(
+  sent: string[],
+  writes = Number.POSITIVE_INFINITY,
+  diesBefore?: keyof Operations,
+): Database {
+  let left = writes
+  const call = async (operation: 'list', ...args: []): Promise<unknown> => {
+    if (operation === diesBefore) left = 0
+    if (left === 0) throw new HoldfastError(CLOSED)
+    sent.push(operation)
+    const isLast = OPERATIONS[operation].retry !== 'read' && --left === 0
+    const result = await node.call(operation, ...args)
+    if (isLast) throw new HoldfastError(CLOSED)
+    return result
+  }
+  const transport = { env: node.env, call } as unknown as Transport
+  return createDatabase(transport, root.endpoints, createPolicy({ onLog: () => {} }), node.env.uniqueId())
+}
+
+/** Also drops the tables. Generated IDs differ between trials, so it omits IDs. */
+async function takeState(prefix: string): Promise<unknown> {
+  const { collections, snapshots, keys, queues } = root
+  const aliases = Object.entries(await collections.aliases()).filter(([alias]) => alias.startsWith(prefix))
+  for (const [alias] of aliases) await collections.dropAlias(alias)
+  const state: unknown[] = [
+    aliases,
+    await keys.get(`${prefix}a`),
+    (await queues.get(`${prefix}a_jobs`).stats()).waiting,
+  ]
+  for (const name of (await collections.list()).filter((one) => one.startsWith(prefix)).sort()) {
+    const table = collections.get(name)
+    // This row shows the table's defaults and expiry.
+    await table
+      .upsert([{ id: 0, until: new Date(0), price: 0 }])
+      .catch(({ code }: HoldfastError) => state.push(code))
+    const rows = (await table.query({ limit: 99 })).map(({ id: _id, ...row }) => row)
+    state.push(
+      name,
+      rows,
+      await table.listIndexes(),
+      (await snapshots.list(name)).map((one) => [one.name, one.pins.length]),
+    )
+    await collections.drop(name)
+  }
+  return JSON.parse(JSON.stringify(state).replaceAll(prefix, ''))
+}
+
+async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | number) {
+  const name = `t${++trials}_`
+  const [a, b, c] = [`${name}a`, `${name}b`, `${name}c`]
+  const sceneOf = (db: Database, step?: MigrationStep) =>
+    ({ ...db, ...step, db, a, b, c, table: db.collections.get(a) }) as Scene
+  for (const [table, price] of [
+    [a, 5],
+    [b, 7],
+  ] as const)
+    await (await root.collections.create(table, TABLE)).upsert(
+      [1, 2].map((id) => ({ id, price: id * price })),
+    )
+  await prepare?.(sceneOf(root))
+  const sent: string[] = []
+  const migrate = (db: Database, last = (): void => {}): Promise<string[]> =>
+    db.migrate([{ name, run: (step) => run(sceneOf(db, step)).then(last) }])
+  if (typeof stop === 'number') await Promise.allSettled([migrate(startProcess(sent, stop))])
+  // Twice, because a repeated run may also be interrupted.
+  if (stop === 'throws')
+    for (const _ of [1, 2])
+      await assert.rejects(
+        migrate(startProcess(sent), () => assert.fail('interrupted')),
+        /interrupted/,
+      )
+  await assert.doesNotReject(migrate(startProcess(sent)), `stop: ${stop}`)
+  return { sent, state: [await takeState(name), sent.filter((one) => one === 'backup').length] }
+}
+
+test('every operation has a sample', () =>
+  assert.deepEqual(Object.keys(STEP_SAMPLES).sort(), Object.keys(OPERATIONS).sort()))
+
+const checked = new Set<Sample>()
+describe('a repeated step ends as if it had run once', () => {
+  for (const [operation, samples] of Object.entries(STEP_SAMPLES))
+    for (const [at, sample] of (typeof samples === 'string' ? [] : samples).entries())
+      test(`${operation}, sample ${at + 1}`, async () => {
+        const { sent, state } = await runTrial(sample, 'never')
+        assert(sent.includes(operation), 'the sample does not send its operation')
+        if (checked.has(sample)) return
+        checked.add(sample)
+        const { length } = sent.filter((one) => OPERATIONS[one as keyof Operations].retry !== 'read')
+        // The first two writes create the journal and take the lock. The last two record the step and release the lock.
+        const deaths = sample.repeatsIfUnrecorded
+          ? [2, length - 2]
+          : Array.from({ length: length - 3 }, (_, write) => write + 2)
+        for (const stop of ['throws', ...deaths] as const)
+          assert.deepEqual({ stop, state: (await runTrial(sample, stop)).state }, { stop, state })
+      })
+})
+
+for (const unsent of ['dropField', 'rename'] as const)
+  test(`a ${unsent} that was recorded but never sent supersedes no write`, async () => {
+    const name = `unsent_${unsent}`
+    const final = unsent === 'rename' ? `${name}_new` : name
+    const table = await root.collections.create(name, {
+      schema: { source: 'integer', updated: 'integer?', filled: 'integer?' },
+    })
+    const migrate = (db: Database): Promise<string[]> => {
+      const run = async ({ backfill }: MigrationStep): Promise<void> => {
+        await backfill(name, ({ source }) => ({ filled: source }), { where: { filled: null } })
+        await db.collections.get(name).update({ where: { source: 7 } }, { updated: 7 })
+        if (final !== name) await db.collections.rename(name, final)
+        await db.collections.dropField(final, 'source')
+      }
+      return db.migrate([{ name, run }])
+    }
+    await table.insert([{ id: 1, source: 7 }])
+    await assert.rejects(migrate(startProcess([], undefined, unsent)), { code: 'closed' })
+    await table.insert([{ id: 2, source: 7 }])
+    await migrate(startProcess([]))
+    assert.deepEqual(await root.collections.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
+  })
