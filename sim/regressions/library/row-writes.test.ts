@@ -472,7 +472,7 @@ test('cluster version 7 refuses an upsert by a unique field', () =>
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
     async ({ connect }) => {
       const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
-      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { by: 'n' }), { code: 'clusterVersionTooLow' })
+      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { by: 'n' }), { code: 'unimplemented' })
     },
   ))
 

@@ -1,7 +1,6 @@
 /** Plans an upsert by a unique constraint or by the key. It validates and routes the rows, and generates their IDs, as an insert does. */
 
 import assert from 'node:assert/strict'
-import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
@@ -17,6 +16,7 @@ import {
 } from '../../../collections/schema.ts'
 import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
 import { blockBytes, type RowBlock } from '../../../collections/values/row-block.ts'
+import { requireVersion } from '../service/call.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { inRequestOrder } from './upsert-declared.ts'
@@ -41,10 +41,7 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
 export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
   const { by: names, given, generated, returned } = options
   return (call, collection) => {
-    if (call.clusterVersion() < FEATURE_VERSIONS.upsertBy)
-      throw storageError('clusterVersionTooLow', {
-        message: `an upsert with by requires cluster version ${FEATURE_VERSIONS.upsertBy}, but the cluster is at version ${call.clusterVersion()}`,
-      })
+    requireVersion(call, FEATURE_VERSIONS.upsertBy, 'an upsert with by')
     const { schema, hasPartitionKey, partitions } = collection
     const fields = names.map(
       (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
