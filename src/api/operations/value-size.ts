@@ -19,16 +19,10 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
   let bytes = VALUE_BYTES
   ancestors.push(value)
   if (Array.isArray(value))
-    for (let at = 0; at < value.length; at++) bytes += sizeOfItem(value[at], ancestors)
-  else for (const name in value) bytes += sizeOfItem(value[name as keyof object], ancestors)
+    for (let at = 0; at < value.length; at++) bytes += sizeOf(value[at], ancestors)
+  else for (const name in value) bytes += sizeOf(value[name as keyof object], ancestors)
   ancestors.pop()
   return bytes
-}
-
-/** V8 inlines this function, but not a recursive call. */
-function sizeOfItem(item: unknown, ancestors: object[]): number {
-  if (typeof item === 'object') return sizeOf(item, ancestors)
-  return typeof item === 'string' ? VALUE_BYTES + item.length : VALUE_BYTES
 }
 
 /** The number of values that become objects when a call executes. */
