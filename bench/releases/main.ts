@@ -1,14 +1,17 @@
 /**
  * Compares this checkout with the previous release on ordinary calls, with and without a memory limit. Needs root and the cgroup memory controller.
+ * Both run at the same time, so that a change in the host's speed affects them alike.
  *
  *   node bench/releases/main.ts [--before 0.7.0] [--limit-mib 512] [--rounds 3]
  *
  * Exits with 1 if this checkout does not finish. A dash marks the calls that a release did not reach.
  */
-import { spawnSync } from 'node:child_process'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'
 import { createMemoryCgroup } from '../../test/support/memory-cgroup.ts'
 import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
@@ -25,7 +28,7 @@ const { values: flags } = parseArgs({
   },
 })
 
-function runCalls(checkout: string, limitMib: number | null): CallFigures[] {
+async function runCalls(checkout: string, limitMib: number | null): Promise<CallFigures[]> {
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-releases-'))
   const cgroup = limitMib === null ? null : createMemoryCgroup(limitMib * 2 ** 20)
   try {
@@ -36,10 +39,9 @@ function runCalls(checkout: string, limitMib: number | null): CallFigures[] {
       checkout,
       directory,
     ]
-    const { status, signal, stdout } = spawnSync(program, args, {
-      encoding: 'utf8',
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
+    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    const [stdout] = await Promise.all([text(child.stdout), once(child, 'exit')])
+    const { exitCode: status, signalCode: signal } = child
     console.error(`${checkout}: exit status ${status ?? signal}`)
     if (status !== 0 && checkout === PROJECT_ROOT) process.exitCode = 1
     return stdout
@@ -67,8 +69,9 @@ for (const limitMib of [null, Number(flags['limit-mib'])]) {
     figures: [] as CallFigures[],
   }))
   for (let round = 0; round < Number(flags.rounds); round++)
-    for (const { checkout, figures } of round % 2 === 0 ? sides : sides.toReversed())
-      figures.push(...runCalls(checkout, limitMib))
+    await Promise.all(
+      sides.map(async ({ checkout, figures }) => figures.push(...(await runCalls(checkout, limitMib)))),
+    )
   const rows = [...new Set(sides.flatMap(({ figures }) => figures.map(({ name }) => name)))].map((name) => {
     const [before = null, after = null] = sides.map(({ figures }) => medianOf(figures, name, 'cpuMs'))
     const counts = (['descriptors', 'refusals'] as const).map((figure) =>
