@@ -182,6 +182,9 @@ function attach(node: OpenNode, handle: Handle): Transport {
     get isOrderEnforced() {
       return transport.isOrderEnforced !== false
     },
+    get acceptsReadBatches() {
+      return transport.acceptsReadBatches !== false
+    },
     async wait(args, signal) {
       if (closing !== null) return
       const wait = new AbortController()

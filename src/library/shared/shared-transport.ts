@@ -86,6 +86,10 @@ export class SharedTransport extends RemoteTransport {
     return this.#thread !== null || super.isOrderEnforced
   }
 
+  override get acceptsReadBatches(): boolean {
+    return this.#thread !== null || super.acceptsReadBatches
+  }
+
   #directThread(): NodeThread | null {
     if (this.#socketCalls === 0) this.#thread ??= this.#election.ownThread
     return this.#thread

@@ -74,3 +74,16 @@ for (const release of releasesSince(RELEASE_0_6))
       assert.equal(await alone.keys.get('n'), '4')
       assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
     })
+
+for (const release of releasesSince(RELEASE_0_6))
+  test(`from ${release.name}: an older owner serves concurrent reads`, async (t) => {
+    const dataDir = await temporaryDirectory(t)
+    const owner = await startReleased(t, release, dataDir)
+    await using db = await open({ dataDir, shared: true, onLog: () => {} })
+    const table = await db.collections.create('rows', { schema: { text: 'string' } })
+    const rows = [{ id: 1, text: 'a' }]
+    await table.insert(rows)
+    assert.deepEqual(await Promise.all([table.get([1]), table.count()]), [rows, 1])
+    await db.close()
+    await owner.close()
+  })
