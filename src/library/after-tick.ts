@@ -5,9 +5,10 @@ const FALLBACK_MICROTASKS = 32
 
 /** A test that fakes `process.nextTick` would never run its callback, so microtasks take its place there. */
 export function afterTick(run: () => void): void {
-  // oxlint-disable-next-line typescript/unbound-method -- it is not called
-  const isFake = 'clock' in process.nextTick || 'mock' in process.nextTick
-  void (isFake ? microtasks().then(run) : Promise.resolve().then(() => process.nextTick(run)))
+  // oxlint-disable-next-line typescript/unbound-method -- it does not use `this`
+  const { nextTick } = process
+  const isFake = 'clock' in nextTick || 'mock' in nextTick
+  void (isFake ? microtasks().then(run) : Promise.resolve().then(() => nextTick(run)))
 }
 
 async function microtasks(): Promise<void> {
