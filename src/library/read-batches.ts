@@ -43,6 +43,7 @@ export class ReadBatches {
   readonly #inFlight = new Set<Promise<void>>()
   #waiting: Waiting[] = []
   #listeners: (() => void)[] = []
+  readonly #closeListeners: (() => void)[] = []
   #isClosing = false
   #unanswered = 0
   #hold: Timer | null = null
@@ -79,7 +80,13 @@ export class ReadBatches {
     this.#listeners.push(listener)
   }
 
+  /** Calls `listener` when the handle closes, while it still accepts calls. */
+  beforeClose(listener: () => void): void {
+    this.#closeListeners.push(listener)
+  }
+
   readonly close = (): Promise<void> => {
+    for (const listener of this.#closeListeners.splice(0)) listener()
     this.#isClosing = true
     this.#flush()
     return this.#inFlight.size === 0

@@ -219,3 +219,30 @@ scenario(
     assert.deepEqual(await sentAfter(0, ['a']), ['get', 'get', 'get'])
   },
 )
+
+scenario(
+  'close() commits a transaction that waits for its group',
+  async ({ db, connect, wait }, { mock }) => {
+    const [written, mayEnd] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const ended = db.transaction(async (tx) => {
+      await tx.collection('a').update([1], { text: 'new' })
+      written.resolve()
+      await mayEnd.promise
+    })
+    await written.promise
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
+    const { nextSequence } = ShardReader.prototype
+    mock.method(ShardReader.prototype, 'nextSequence', async function (this: ShardReader, shard: string) {
+      await wait(100)
+      return nextSequence.call(this, shard)
+    })
+    const running = Promise.allSettled(
+      [1, 2].map((id) => db.transaction((tx) => tx.collection('b').get([id]))),
+    )
+    await wait(5)
+    mayEnd.resolve()
+    await wait(5)
+    await Promise.all([db.close(), ended, running])
+    assert.equal(await read(await connect(), 'a'), 'new')
+  },
+)
