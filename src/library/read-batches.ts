@@ -30,7 +30,12 @@ const ROUND_TRIP_WEIGHT = 1 / 8
 const BACKOFFS_MAX = 1_024
 const COMMITS: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
 /** Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate. */
-const UNORDERED: ReadonlySet<string> = new Set([...COMMITS, 'search', 'command', 'unorderedCommand'])
+const UNORDERED: ReadonlySet<string> = new Set([
+  ...COMMITS,
+  ...BATCHED_OPERATIONS,
+  'command',
+  'unorderedCommand',
+])
 
 export class ReadBatches {
   /** The previews that wait for a batch, or are in one. */
@@ -62,10 +67,9 @@ export class ReadBatches {
     if (this.#isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const read = this.#copyIfShort(call)
     if (read === null) {
-      if (!UNORDERED.has(call[0]) && this.#waiting.some((one) => one.read[0] !== 'preview')) this.#flush()
+      if (!UNORDERED.has(call[0])) this.#sendOrderedReads()
       const result = this.#send(...call)
-      if (this.#queueingMs > HOLD_MS.min && COMMITS.has(call[0])) this.#holdUntil(result)
-      return result
+      return this.#queueingMs > HOLD_MS.min && COMMITS.has(call[0]) ? this.#holdUntil(result) : result
     }
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
@@ -118,7 +122,8 @@ export class ReadBatches {
       )
   }
 
-  #holdUntil(reply: Promise<unknown>, batchSize = 0): void {
+  /** Use the result in place of `reply`. V8 ends an async stack trace at a promise with two handlers. */
+  #holdUntil(reply: Promise<unknown>, batchSize = 0): Promise<unknown> {
     const { clock } = this.#transport.env
     const sentMs = clock.monotonicMs()
     const onReply = (): void => {
@@ -127,7 +132,7 @@ export class ReadBatches {
       if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
     }
     this.#unanswered += 1
-    reply.then(onReply, onReply)
+    return reply.finally(onReply)
   }
 
   /** A single read may be a long scan, so only a batch can raise the average. */
@@ -140,16 +145,22 @@ export class ReadBatches {
     this.#queueingMs += ROUND_TRIP_WEIGHT * (excessMs - this.#queueingMs)
   }
 
+  /** Each goes alone, because a batch may decline a read, which would then follow the caller's write. */
+  #sendOrderedReads(): void {
+    for (const one of this.#waiting.splice(0))
+      if (one.read[0] === 'preview') this.#waiting.push(one)
+      else one.resolve(this.#send(...one.read))
+  }
+
   #flush(): void {
     const batch = this.#waiting
-    if (batch.length === 0) return
     this.#waiting = []
     this.#hold?.cancel()
     this.#hold = null
+    if (batch.length === 0) return
     if (batch.length === 1) {
       const result = this.#send(...(batch[0] as Waiting).read)
-      this.#holdUntil(result, 1)
-      return this.#settle(batch, [result])
+      return this.#settle(batch, [this.#holdUntil(result, 1)])
     }
     const sent = this.#transport
       .call(
@@ -173,7 +184,7 @@ export class ReadBatches {
         },
       )
     this.#inFlight.add(sent)
-    this.#holdUntil(sent, batch.length)
+    void this.#holdUntil(sent, batch.length)
   }
 
   #settle(batch: readonly Waiting[], results: readonly unknown[]): void {

@@ -246,3 +246,15 @@ scenario(
     assert.equal(await read(await connect(), 'a'), 'new')
   },
 )
+
+scenario('a write does not overtake a large read of the same tick', async ({ db, batch }) => {
+  const [table, text] = [db.collections.get('a'), 'x'.repeat(200_000)]
+  await table.update([1], { text })
+  assert.deepEqual(
+    await batch(() => [read(db, 'a').then((found) => found === text), table.count(), table.delete([1])]),
+    {
+      results: [true, 1, 1],
+      sent: ['get', 'count', 'delete'],
+    },
+  )
+})

@@ -292,3 +292,11 @@ test('open() refuses a directory in use and invalid options', async () => {
     code: 'invalidConfiguration',
   })
 })
+
+test('the stack of a failed read names its caller', async () => {
+  await using db = await open({ dataDir: ':memory:' })
+  async function readAbsent() {
+    await db.collections.get('absent').get([1])
+  }
+  await assert.rejects(readAbsent(), { code: 'collectionNotFound', stack: /readAbsent/ })
+})
