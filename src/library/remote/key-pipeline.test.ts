@@ -7,7 +7,10 @@ import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
+import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
+import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
 import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
+import { LEASE_LOST } from '../../kv/types/queue/leases.ts'
 import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
 import type { RemoteHost } from './remote-host.ts'
 
@@ -58,7 +61,7 @@ function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
     await delay(1)
     return opened[number] as FakeConnection
   }
-  return { add, connection }
+  return { add, connection, pipeline }
 }
 
 test('after a lost connection, calls are resent in order under their request IDs, except unsafe ones', async (t) => {
@@ -174,4 +177,26 @@ test('at the deadline, only a write that was already sent rejects with outcomeUn
   const { add } = setUp(t, 200)
   const results = [add('once', 'set', 'a'), add('read', 'hgetall', 'b'), add('once', 'set', 'b')]
   assert.deepEqual(await Promise.all(results), ['outcomeUnknown', 'deadlineExceeded', 'deadlineExceeded'])
+})
+
+test('a call without a deadline outlasts a full disk, and ends at an error that its session has stored', async (t) => {
+  for (const stored of [LEASE_LOST, KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN, MEMORY_LIMIT_EXCEEDED]) {
+    const { pipeline, connection } = setUp(t)
+    const name = 'holdfast.qrelease'
+    const result = pipeline.add({
+      name,
+      message: [name],
+      bytes: 1,
+      retry: 'once',
+      isCheap: false,
+      keepsWaiting: () => true,
+    })
+    ;(await connection(0)).close()
+    ;(await connection(1)).reply({ kind: 'error', text: 'MISCONF 2002 diskFull: the disk is full' })
+    const third = await connection(2)
+    third.reply(stored)
+    // Ends a wrongly retried call, so that the test fails instead of hanging.
+    if (third.failure !== null) (await connection(3)).reply('retried')
+    assert.deepEqual(await result, stored)
+  }
 })

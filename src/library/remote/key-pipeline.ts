@@ -76,6 +76,9 @@ const RECORDED_READS_MAX = 8
 const RECORDED_REPLY_BYTES_MAX = 4 * 1024
 /** Matches an error of the catalogue, such as a full disk. */
 const STORAGE_ERROR = /^[A-Z]+ \d{4} /
+/** The errors of the catalogue that the state machine returns. A session stores them, so every retry would get the same one. */
+const STORED_ERROR =
+  /^[A-Z]+ \d{4} (leaseLost: |(keyTooLarge|valueTooLarge|memoryExhausted): .*; nothing was changed)/
 const TICKS_PER_ATTEMPT = 4
 
 export class KeyPipeline {
@@ -425,5 +428,6 @@ function isRecordedRead({ request, id }: Entry): boolean {
 function classifyReply({ request, mayHaveExecuted }: Entry, text: string): Verdict {
   const verdict = classifyErrorReply(text)
   const needsResult = mayHaveExecuted && request.keepsWaiting !== undefined
+  if (needsResult && STORED_ERROR.test(text)) return 'answered'
   return verdict === 'rejected' && needsResult && STORAGE_ERROR.test(text) ? 'unavailable' : verdict
 }
