@@ -25,9 +25,13 @@ type Waiting = {
 const READ_BYTES_MAX = 16 * 1024
 
 const HOLD_MS = { min: 2, max: 25 }
+/** A hold also ends after this many replies, because its timer may be fake. */
+const HOLD_REPLIES_MAX = 4
 /** The weight of the latest round trip in their moving average. */
 const ROUND_TRIP_WEIGHT = 1 / 8
 const BACKOFFS_MAX = 1_024
+/** Single reads may succeed after these: one preview is not plain data, or the batch is too large for the node's free memory. */
+const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
 const COMMITS: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
 /** Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate. */
 const UNORDERED: ReadonlySet<string> = new Set([
@@ -52,6 +56,7 @@ export class ReadBatches {
   #isClosing = false
   #unanswered = 0
   #hold: Timer | null = null
+  #repliesInHold = 0
   #leastRoundTripMs = Number.POSITIVE_INFINITY
   /** The average excess of a round trip over the least one. It is near zero unless the node or this process is saturated. */
   #queueingMs = 0
@@ -114,7 +119,7 @@ export class ReadBatches {
    * than a read in it, so they wait longer under load, when they would only queue on the node.
    */
   readonly #flushOrHold = (): void => {
-    if (this.#unanswered === 0) this.#flush()
+    if (this.#unanswered === 0 || this.#repliesInHold >= HOLD_REPLIES_MAX) this.#flush()
     else if (this.#waiting.length > 0)
       this.#hold ??= this.#transport.env.clock.setTimer(
         Math.ceil(Math.min(HOLD_MS.max, Math.max(HOLD_MS.min, 2 * this.#queueingMs))),
@@ -129,6 +134,7 @@ export class ReadBatches {
     const onReply = (): void => {
       if (batchSize > 0) this.#observe(clock.monotonicMs() - sentMs, batchSize)
       this.#unanswered -= 1
+      if (this.#hold !== null) this.#repliesInHold += 1
       if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
     }
     this.#unanswered += 1
@@ -157,6 +163,7 @@ export class ReadBatches {
     this.#waiting = []
     this.#hold?.cancel()
     this.#hold = null
+    this.#repliesInHold = 0
     if (batch.length === 0) return
     if (batch.length === 1) {
       const result = this.#send(...(batch[0] as Waiting).read)
@@ -176,8 +183,7 @@ export class ReadBatches {
         },
         (error: unknown) => {
           this.#inFlight.delete(sent)
-          // The arguments of one preview may not be plain data.
-          if (error instanceof HoldfastError && error.code === 'parameterInvalid')
+          if (error instanceof HoldfastError && BATCH_ERRORS.includes(error.code))
             return this.#settle(batch, [])
           for (const { reject } of batch) reject(error)
           this.#answered(batch)
