@@ -9,6 +9,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { getHeapSpaceStatistics } from 'node:v8'
 import { summarize } from '../../../bench/reports/rounds.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { open } from '../../../src/index.ts'
@@ -16,7 +17,7 @@ import { open } from '../../../src/index.ts'
 const MIB = 2 ** 20
 const ROWS = 2_000
 const PERIODS = 5
-/** V8's young generations and the allocator's arenas keep growing for a while, up to their limits. */
+/** The worker threads' heaps and the allocator's arenas keep growing for a while, up to their limits. */
 const RSS_GROWTH_MIB_MAX = 48
 /** One WAL segment and one engine flush. */
 const DISK_GROWTH_MIB_MAX = 48
@@ -27,7 +28,8 @@ const TABLE = {
   indexes: ['round'],
 } as const
 
-type Usage = { readonly rssMib: number; readonly diskMib: number }
+/** `youngMib` is this thread's young generation. V8 doubles it at unpredictable times, and no leak can stay in it. */
+type Usage = { readonly rssMib: number; readonly youngMib: number; readonly diskMib: number }
 
 const { values } = parseArgs({
   options: {
@@ -52,7 +54,12 @@ function measure(): Usage {
   let bytes = 0
   for (const name of readdirSync(dataDir, { recursive: true, encoding: 'utf8' }))
     if (name !== '.reserve') bytes += statSync(join(dataDir, name), { throwIfNoEntry: false })?.size ?? 0
-  return { rssMib: process.memoryUsage.rss() / MIB, diskMib: bytes / MIB }
+  const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space') ?? assert.fail()
+  return {
+    rssMib: process.memoryUsage.rss() / MIB,
+    youngMib: young.physical_space_size / MIB,
+    diskMib: bytes / MIB,
+  }
 }
 
 let db = await open({ dataDir })
@@ -76,8 +83,10 @@ try {
     }
     const median = (name: keyof Usage): number =>
       Math.round(summarize(samples.map((one) => one[name])).median)
-    periods.push({ rssMib: median('rssMib'), diskMib: median('diskMib') })
-    console.log(`${round * ROWS} updates: median RSS ${median('rssMib')} MiB, disk ${median('diskMib')} MiB`)
+    periods.push({ rssMib: median('rssMib'), youngMib: median('youngMib'), diskMib: median('diskMib') })
+    console.log(
+      `${round * ROWS} updates: median RSS ${median('rssMib')} MiB (young generation ${median('youngMib')}), disk ${median('diskMib')} MiB`,
+    )
   }
   await db.close()
   db = await open({ dataDir })
@@ -87,7 +96,8 @@ try {
     rows.map(({ id, text }) => ({ id, round, text })),
   )
   const [early, late] = [periods[1] as Usage, periods.at(-1) as Usage]
-  assert(late.rssMib - early.rssMib <= RSS_GROWTH_MIB_MAX, 'the resident memory keeps growing')
+  const growthMib = late.rssMib - late.youngMib - (early.rssMib - early.youngMib)
+  assert(growthMib <= RSS_GROWTH_MIB_MAX, 'the resident memory keeps growing')
   assert(late.diskMib - early.diskMib <= DISK_GROWTH_MIB_MAX, 'the data directory keeps growing')
 } finally {
   await db.close()
