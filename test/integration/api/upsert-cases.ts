@@ -27,7 +27,7 @@ export const UPSERT_CASES: Cases = {
     )
     assert(ada && bob && again && again.updated > ada.updated)
     assert.deepEqual(again, { ...ada, name: null, updated: again.updated })
-    assert.deepEqual(await users.query({ limit: 9 }), [again, bob])
+    assert.deepEqual(await users.query({ orderBy: { email: 'asc' }, limit: 9 }), [again, bob])
     assert.deepEqual(await users.upsert([{ id: 777, email: 'bob' }], BY_EMAIL), [bob.id])
     assert.deepEqual(
       await users.upsert([{ id: ada.id, email: 'new' }], { by: 'id', returning: ['email', 'created'] }),
