@@ -53,10 +53,9 @@ async function createBucket(): Promise<string> {
   return `s3://${Bucket}/a?endpoint=${endpoint}&region=us-east-1`
 }
 
-async function backup(url: string, ...words: readonly string[]): Promise<string> {
+function backup(url: string, ...words: readonly string[]): Promise<{ stdout: string; stderr: string }> {
   const command = holdfastArguments(['backup', ...words, '--from', url])
-  return (await promisify(execFile)(process.execPath, command, { env: { ...process.env, ...environment } }))
-    .stdout
+  return promisify(execFile)(process.execPath, command, { env: { ...process.env, ...environment } })
 }
 
 async function findArchiver({ nodes }: RealCluster): Promise<NodeProcess> {
@@ -83,19 +82,24 @@ async function injectFaults(cluster: RealCluster): Promise<void> {
   }
 }
 
+/** After the kills, a restore may stop early because of clock skew. It must then warn, and reach the time with the flag that it names. */
 async function checkRestore(
   url: string,
   dataDir: string,
   atMs: number,
   recorders: readonly Recorder[],
+  ...flags: readonly string[]
 ): Promise<void> {
   const at = new Date(atMs).toISOString()
-  const out = await backup(url, 'restore', '--at', at, '--data-dir', dataDir)
-  assert(out.includes(`reached ${at}\n`), out)
+  const { stdout, stderr } = await backup(url, 'restore', '--at', at, '--data-dir', dataDir, ...flags)
+  const reached = /^reached (\S+Z)/m.exec(stdout)?.[1] ?? assert.fail(stdout)
   const db = await open({ dataDir })
-  const counts = await Promise.all(recorders.map((recorder) => recorder.check(db, atMs)))
+  const counts = await Promise.all(recorders.map((recorder) => recorder.check(db, Date.parse(reached), atMs)))
   await db.close()
-  console.log(`${at}: equal after ${counts.join(', ')}`)
+  console.log(`${reached}: equal after ${counts.join(', ')}`)
+  if (reached === at) return
+  assert(flags.length === 0 && stderr.includes('--ignore-clock-skew'), stdout + stderr)
+  await checkRestore(url, `${dataDir}-exact`, atMs, recorders, '--ignore-clock-skew')
 }
 
 console.log(`seed ${values.seed}`)
@@ -119,8 +123,8 @@ try {
   await untilArchived(...directories)
   await cluster.stopAll()
 
-  console.log((await backup(url, 'verify')).trimEnd())
-  const [{ periods }] = JSON.parse(await backup(url, 'history', '--json')) as [
+  console.log((await backup(url, 'verify')).stdout.trimEnd())
+  const [{ periods }] = JSON.parse((await backup(url, 'history', '--json')).stdout) as [
     { periods: { from: string; until: string }[] },
   ]
   assert.equal(periods.length, 1, 'the archive has a gap')

@@ -52,11 +52,11 @@ export class Recorder {
     }
   }
 
-  /** The state must have every step acknowledged before `atMs`, and none sent after it. */
-  async check(db: Database, atMs: number): Promise<string> {
+  /** The state must have every step acknowledged before `reachedMs`, and none sent after `atMs`. */
+  async check(db: Database, reachedMs: number, atMs: number): Promise<string> {
     const { name, read } = this.#writer
     const steps = await read(db)
-    const least = this.#acknowledgedMs.filter((timeMs) => timeMs < atMs).length
+    const least = this.#acknowledgedMs.filter((timeMs) => timeMs < reachedMs).length
     const most = this.sentMs.filter((timeMs) => timeMs <= atMs).length
     assert(
       least <= steps && steps <= most,
