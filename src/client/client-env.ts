@@ -1,9 +1,12 @@
 /** The sources of time and randomness of a client. The simulator substitutes seeded ones, so library code uses no others. */
 import { randomBytes } from 'node:crypto'
+import { clearTimeout as clearRealTimeout, setTimeout as setRealTimeout } from 'node:timers'
 import type { Clock } from '../env/clock.ts'
 
 export type ClientEnv = {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs' | 'setTimer'>
+  /** For a delay that the application has not asked for, which must end even if its tests fake the timers. Default: `clock`. */
+  readonly realClock?: Pick<Clock, 'setTimer'>
   /** Uniform in [0, 1). */
   readonly random: () => number
   /** 16 unpredictable bytes in hexadecimal. */
@@ -17,6 +20,12 @@ export const SYSTEM_ENV: ClientEnv = {
     setTimer: (delayMs, run) => {
       const timer = setTimeout(run, delayMs)
       return { cancel: () => clearTimeout(timer) }
+    },
+  },
+  realClock: {
+    setTimer: (delayMs, run) => {
+      const timer = setRealTimeout(run, delayMs)
+      return { cancel: () => clearRealTimeout(timer) }
     },
   },
   random: Math.random,

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict'
 import { backoff } from '../../base/backoff.ts'
 import { delay } from '../../client/client-env.ts'
+import type { Timer } from '../../env/clock.ts'
 import { encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 import { nextTickMs } from './cron.ts'
@@ -21,6 +22,12 @@ import {
 
 /** An idle worker reads the queue this often, in case its wait is stuck or the cluster's clock has jumped. */
 const IDLE_MS_MAX = 30_000
+/**
+ * A claim that has emptied the queue with several jobs is followed by a pause of this many of its round trips. More jobs are then
+ * likely, and a wait would cost a call and return for the first of them. A node that answers within the minimum has CPU time to spare.
+ */
+const PAUSE_ROUND_TRIPS = 2
+const PAUSE_MS = { min: 5, max: 50 }
 const RETRY_MS_MIN = 200
 const RETRY_MS_MAX = 5_000
 /** How often a worker that had to fall back to QCLAIM tries QLEASE again. */
@@ -55,15 +62,15 @@ export class JobSource {
   readonly #name: string
   readonly #call: QueueCall
   readonly #sink: JobSink
-  #step: 'check' | 'claim' | 'wait' | 'backOff' = 'check'
+  #step: 'check' | 'claim' | 'pause' | 'wait' | 'backOff' = 'check'
   #nextMs: number | null = null
-  /** The end of the wait or the backoff, on the monotonic clock. */
+  /** The end of the pause, the wait or the backoff, on the monotonic clock. */
   #resumeMs = 0
   /** After a schedule failed to fire, for example on a full disk, claims continue but ignore schedules until this time. */
   #fireFromMs = Number.NEGATIVE_INFINITY
   #fallbackUntilMs = Number.NEGATIVE_INFINITY
   #failures = 0
-  #watch: AbortController | null = null
+  #watch: Timer | null = null
 
   constructor(transport: Transport, name: string, sink: JobSink) {
     this.#transport = transport
@@ -98,9 +105,21 @@ export class JobSource {
 
   /** Arranges a call of `wake`. */
   watch(): void {
-    if (this.#watch !== null) return
-    this.#watch = new AbortController()
-    const { signal } = this.#watch
+    this.#watch ??= this.#step === 'pause' ? this.#pause() : this.#wait()
+  }
+
+  #pause(): Timer {
+    const { clock, realClock = clock } = this.#transport.env
+    return realClock.setTimer(Math.max(1, Math.ceil(this.#resumeMs - this.#nowMs)), () => {
+      this.#watch = null
+      this.#step = 'claim'
+      this.#sink.wake()
+    })
+  }
+
+  #wait(): Timer {
+    const controller = new AbortController()
+    const { signal } = controller
     const end = (update: () => unknown): void => {
       if (signal.aborted) return
       this.unwatch()
@@ -111,18 +130,19 @@ export class JobSource {
       () => end(() => (this.#step = 'check')),
       (error: unknown) => end(() => this.#backOff(error)),
     )
-    if (this.#step === 'backOff') return
-    void this.#transport
-      .wait(encodeCommand(['holdfast.qwait', this.#name, this.#nextMs ?? 0, 0]), signal)
-      .then(
-        () => end(() => (this.#step = 'claim')),
-        (error: unknown) => end(() => this.#backOff(error)),
-      )
+    if (this.#step === 'wait')
+      void this.#transport
+        .wait(encodeCommand(['holdfast.qwait', this.#name, this.#nextMs ?? 0, 0]), signal)
+        .then(
+          () => end(() => (this.#step = 'claim')),
+          (error: unknown) => end(() => this.#backOff(error)),
+        )
+    return { cancel: () => controller.abort(null) }
   }
 
   /** The node wakes one worker for each change, so a worker must not stay in the wait queue when it may become busy. */
   unwatch(): void {
-    this.#watch?.abort(null)
+    this.#watch?.cancel()
     this.#watch = null
   }
 
@@ -146,6 +166,10 @@ export class JobSource {
     if (due.length > 0 && this.#nowMs >= this.#fireFromMs)
       await Promise.all(due.map((schedule) => this.#fire(schedule, timeMs)))
     this.#plan({ timeMs: timeMs + (this.#nowMs - receivedMs), nextMs })
+    const pauseMs = Math.min(PAUSE_MS.max, PAUSE_ROUND_TRIPS * (receivedMs - claimedMs))
+    if (this.#step !== 'wait' || jobs.length < 2 || pauseMs < PAUSE_MS.min) return
+    this.#step = 'pause'
+    this.#resumeMs = Math.min(this.#resumeMs, receivedMs + pauseMs)
   }
 
   /** Falls back to QCLAIM at cluster version 5, and for a user whose ACL lists only that version's commands. */

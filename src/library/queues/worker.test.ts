@@ -43,6 +43,41 @@ for (const [awaited, before] of Object.entries(BEFORE_COMPUTING))
     assert.deepEqual(overdueMs, Array(10).fill(0))
   })
 
+for (const [roundTripMs, expected] of [
+  [1, [2, 'wait']],
+  [5, [2, 2, 0, 'wait']],
+] as const)
+  test(`only a slow claim of several jobs replaces the wait with a pause (${roundTripMs} ms)`, async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] })
+    const { client, q } = start()
+    for (const data of [1, 2]) q('add', data)
+    const steps: unknown[] = []
+    const waiting = Promise.withResolvers<void>()
+    const call = async (_: string, args: string[]) => {
+      const reply = client.call(...args) as unknown[][]
+      client.timeMs += roundTripMs
+      if (args[0] === 'holdfast.qlease' && steps.push(reply[3]?.length) === 1)
+        for (const data of [3, 4]) q('add', data)
+      return reply
+    }
+    const wait = () => {
+      steps.push('wait')
+      waiting.resolve()
+      return new Promise(() => {})
+    }
+    const env = { ...SYSTEM_ENV, clock: { ...SYSTEM_ENV.clock, monotonicMs: () => client.timeMs } }
+    const worker = new JobWorker(
+      { env, call, wait } as unknown as Transport,
+      'q',
+      () => waiting.promise,
+      { concurrency: 10 },
+      { isolation: new Isolation(), policy: createPolicy({}) },
+    )
+    await waiting.promise
+    assert.deepEqual(steps, expected)
+    await worker.stop()
+  })
+
 test('the default report escapes control characters, and indents further lines', (t) => {
   const { mock } = t.mock.method(console, 'error', () => {})
   printError('q\x07', new Error('\x1b[2J%s\nforged'))
