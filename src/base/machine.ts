@@ -234,6 +234,11 @@ export interface Machine<Command, Reply> {
   hasDivisibleWrites?(command: Command): boolean
   /** Whether the reply to a query contains none of the values that it reads, so that the host need not admit copies of them. */
   omitsValues?(command: Command): boolean
+  /**
+   * For a key that commands look up before they write it, the prefix for which the host may keep a Bloom filter; otherwise null.
+   * The byte after the prefix must be below 0xff.
+   */
+  readonly filterPrefixOf?: (key: ByteString) => ByteString | null
   /** Whether a command neither stores nor returns the values that it reads, so that the host may let it read more of them. */
   onlyDeletes?(command: Command): boolean
   query(

@@ -379,6 +379,11 @@ export function shardPrefix(shard: ByteString): ByteString {
   return SHARD_PREFIX + slotBytes(slotOfShard(shard)) + shard
 }
 
+/** The length of the key's `shardPrefix`, or null if the record belongs to no shard. */
+export function shardPrefixLengthOf(key: ByteString): number | null {
+  return key.startsWith(SHARD_PREFIX) ? SHARD_PREFIX.length + 2 + SHARD_ID_BYTES : null
+}
+
 function outboxPrefix(slot: number, kind: string): ByteString {
   return OUTBOX_PREFIX + slotBytes(slot) + kind
 }

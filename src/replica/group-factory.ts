@@ -117,7 +117,8 @@ export class GroupFactory {
         engine,
         isReturning: state.isReturning === true,
         ...(fault === undefined ? {} : { fault }),
-        makeStore: (callbacks) => new StateStore(engine, state, groupOptions.store, callbacks),
+        makeStore: (callbacks) =>
+          new StateStore(engine, state, groupOptions.store, callbacks, machine.filterPrefixOf),
       },
       { ...this.#world, nextStream: () => ++this.#lastStream, shortage: this.#callbacks.shortage },
       groupOptions,

@@ -5,10 +5,12 @@ import { CONTROL_GROUP, type GroupId } from '../base/ids.ts'
 import { readJson } from '../base/json/read-json.ts'
 import { writeJson } from '../cluster/cluster-machine.ts'
 import { executeShardStep, makesShardGrow } from '../collections/shard/execute-shard.ts'
+import { epochPrefixOf } from '../collections/shard/request-receipts.ts'
 import type { KvCommand } from '../kv/command.ts'
 import { kvCommands } from '../kv/command-table.ts'
 import { createKvMachine } from '../kv/machine.ts'
 import { carriedCommands } from '../kv/outbox/outbox-command.ts'
+import { shardPrefixLengthOf } from '../kv/record-keys.ts'
 import type { Reply } from '../kv/reply.ts'
 import { decodeReply, encodeReply } from '../kv/reply-codec.ts'
 import type { GroupMachine } from '../replica/group-machine.ts'
@@ -57,11 +59,17 @@ export function partitionerOf(group: GroupId): (key: ByteString) => number {
   return (key) => machine.partitionOf(key)
 }
 
+function receiptPrefixOf(key: ByteString): ByteString | null {
+  const start = shardPrefixLengthOf(key)
+  return start === null ? null : epochPrefixOf(key, start)
+}
+
 export function makeMachines(maxValueBytes: number, v1MaxValueBytes = (): number => maxValueBytes): Machines {
   const cluster = { ...createControlMachine(), minimumVersion: controlCommandVersion }
   const keys = {
     ...createKvMachine({ maxValueBytes, v1MaxValueBytes, shards: executeShardStep }),
     minimumVersion: dataCommandVersion,
+    filterPrefixOf: receiptPrefixOf,
   }
   return {
     of: (group) =>

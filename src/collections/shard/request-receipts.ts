@@ -11,6 +11,7 @@ import { u64Bytes } from './shard-records.ts'
 export const RECEIPT_EPOCH_MS = 600_000
 const PREFIX = 'r'
 const PREFIX_END = 's'
+const EPOCH_BYTES = 8
 /**
  * A request whose identifier sorts below this value also deletes expired receipts. Identifiers are uniformly distributed, so
  * that is one request in 64, which deletes receipts four times as fast as they accumulate.
@@ -123,6 +124,11 @@ function isSameRequest({ connections, hasOriginal }: Receipt, delivery: Delivery
 
 export function listReceipts(records: ShardRecords, limit: number): readonly KeyValue[] | undefined {
   return records.range(PREFIX, PREFIX_END, limit)
+}
+
+/** The part of a receipt's key before the request ID, or null for another record. The shard's own keys begin at `start`. */
+export function epochPrefixOf(key: ByteString, start: number): ByteString | null {
+  return key[start] === PREFIX ? key.slice(0, start + PREFIX.length + EPOCH_BYTES) : null
 }
 
 function receiptKey(epoch: number, id: string): ByteString {

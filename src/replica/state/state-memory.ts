@@ -26,6 +26,7 @@ import {
 } from './engine-records.ts'
 import { hashOf } from './location-index.ts'
 import { type Layer, Overlay } from './overlay.ts'
+import { PrefixFilters, type PrefixOf } from './prefix-filters.ts'
 import { RangeCache } from './range-cache.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { ValueCache } from './value-cache.ts'
@@ -37,8 +38,8 @@ export type Batch = {
 }
 
 const CACHED_META_BYTES_MAX = 65_536
-/** The range cache gets 1 / `RANGES_DIVISOR` of the cache budget. */
-const RANGES_DIVISOR = 8
+/** The shares of the cache budget. */
+const SHARES = { values: 13 / 16, ranges: 2 / 16, filters: 1 / 16 }
 
 const NO_KEYS: readonly ByteString[] = []
 
@@ -46,6 +47,7 @@ export class StateMemory {
   readonly #overlay = new Overlay()
   readonly #cache: ValueCache
   readonly #ranges: RangeCache
+  readonly #filters: PrefixFilters
   readonly #emptyRanges = new EmptyRanges()
   #hash: StoredHash
   #keys: EngineKeys
@@ -59,18 +61,24 @@ export class StateMemory {
   #entryBytes = 0
   #largestWriteBytes = 0
 
-  constructor(found: { readonly applied: AppliedRecord; readonly hash: StoredHash }, cacheBytes: number) {
+  constructor(
+    found: { readonly applied: AppliedRecord; readonly hash: StoredHash },
+    cacheBytes: number,
+    prefixOf: PrefixOf = () => null,
+  ) {
     const { epochs } = found.applied
-    this.#cache = new ValueCache(cacheBytes - cacheBytes / RANGES_DIVISOR)
-    this.#ranges = new RangeCache(cacheBytes / RANGES_DIVISOR)
+    this.#cache = new ValueCache(cacheBytes * SHARES.values)
+    this.#ranges = new RangeCache(cacheBytes * SHARES.ranges)
+    this.#filters = new PrefixFilters(prefixOf, cacheBytes * SHARES.filters)
     this.#hash = found.hash
     this.#keys = makeEngineKeys(epochs)
     this.#nextEpoch = Math.max(epochs.data, epochs.meta) + 1
   }
 
   limitCache(bytes: number): void {
-    this.#cache.limit(bytes - bytes / RANGES_DIVISOR)
-    this.#ranges.limit(bytes / RANGES_DIVISOR)
+    this.#cache.limit(bytes * SHARES.values)
+    this.#ranges.limit(bytes * SHARES.ranges)
+    this.#filters.limit(bytes * SHARES.filters)
   }
 
   evictValues(which: 'large' | 'all'): void {
@@ -84,7 +92,7 @@ export class StateMemory {
   }
 
   get bytes(): number {
-    return this.#overlay.activeBytes + this.#cache.bytes + this.#ranges.bytes
+    return this.#overlay.activeBytes + this.#cache.bytes + this.#ranges.bytes + this.#filters.bytes
   }
 
   /** The size of the writes that the next batch will hold. */
@@ -131,7 +139,8 @@ export class StateMemory {
   get(key: ByteString): ByteString | null | undefined {
     const hash = hashOf(key)
     const value = this.#overlay.get(key, hash)
-    return value !== undefined ? value : this.#cache.get(key, hash)
+    const known = value !== undefined ? value : this.#cache.get(key, hash)
+    return known === undefined && this.#filters.isAbsent(key, hash) ? null : known
   }
 
   /** Returns undefined on a cache miss. */
@@ -161,8 +170,16 @@ export class StateMemory {
     return this.#emptyRanges.beginOf(range.from, range.to)
   }
 
+  /** The ranges whose fetch, together with these keys, may start a Bloom filter. */
+  probesFor(keys: readonly ByteString[]): readonly KeyRange[] {
+    return this.#filters.unknownRanges(keys)
+  }
+
   /** Caches fetched values. The fetch must be current: no flush may have begun since it started. */
-  keep(fetched: Fetched): void {
+  keep(fetched: Fetched, probes: readonly KeyRange[] = []): void {
+    for (const { range, records, exhausted } of fetched.ranges)
+      if (probes.includes(range))
+        this.#filters.learn(range, this.#overlay.merge(range, records, exhausted)?.length === 0)
     for (const [key, value] of fetched.values) {
       if (this.#overlay.get(key) === undefined) this.#cache.set(key, value)
     }
@@ -265,6 +282,7 @@ export class StateMemory {
   /** Call once the engine holds the new state. Discards everything known about the old one. */
   install(applied: AppliedRecord, hash: StoredHash): void {
     this.#overlay.reset()
+    this.#filters.clear()
     this.#cache.clear()
     this.#ranges.clear()
     this.#emptyRanges.clear()
@@ -296,6 +314,7 @@ export class StateMemory {
     if (before !== null) this.#countGarbage(write, before)
     if (value !== null) this.#emptyRanges.put(key)
     this.#ranges.written(partition, key)
+    this.#filters.written(key, hash, value === null)
     return result === 'added'
   }
 

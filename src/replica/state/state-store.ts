@@ -36,6 +36,7 @@ import {
 } from './engine-records.ts'
 import { FrozenState } from './frozen-state.ts'
 import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
+import type { PrefixOf } from './prefix-filters.ts'
 import { type Batch, StateMemory } from './state-memory.ts'
 import type { StateStoreLimits } from './store-limits.ts'
 import type { StoredHash } from './stored-hash.ts'
@@ -91,10 +92,11 @@ export class StateStore {
     found: { readonly applied: AppliedRecord; readonly hash: StoredHash },
     limits: StateStoreLimits,
     callbacks: { readonly onFlushed: () => void; readonly onFailure: (error: unknown) => void },
+    filterPrefixOf?: PrefixOf,
   ) {
     this.#engine = engine
     this.#limits = limits
-    this.#memory = new StateMemory(found, limits.cacheBytes)
+    this.#memory = new StateMemory(found, limits.cacheBytes, filterPrefixOf)
     this.#applied = found.applied
     this.#timeMs = found.applied.timeMs
     this.#scope = found.applied.scope
@@ -218,8 +220,9 @@ export class StateStore {
   async fetch(keys: readonly ByteString[], ranges: readonly KeyRange[], guard?: Guard): Promise<Fetched> {
     for (let attempt = 0; attempt < FREE_ATTEMPTS; attempt++) {
       await this.#installEnd()
-      const fetched = await this.#fetchOnce(keys, ranges, guard)
-      if (this.#keep(fetched)) return fetched
+      const probes = this.#memory.probesFor(keys)
+      const fetched = await this.#fetchOnce(keys, [...ranges, ...probes], guard)
+      if (this.#keep(fetched, probes)) return fetched
     }
     this.#holds += 1
     try {
@@ -248,9 +251,9 @@ export class StateStore {
   }
 
   /** Caches a fetch. Returns false if it is already stale. */
-  #keep(fetched: Fetched): boolean {
+  #keep(fetched: Fetched, probes?: readonly KeyRange[]): boolean {
     if (!this.isCurrent(fetched)) return false
-    this.#memory.keep(fetched)
+    this.#memory.keep(fetched, probes)
     return true
   }
 
