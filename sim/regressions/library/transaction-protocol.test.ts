@@ -7,8 +7,10 @@ import { increment } from '../../../src/api/increment.ts'
 import type { TransactionCollection } from '../../../src/api/transaction-types.ts'
 import type { Hello } from '../../../src/api/wire/protocol.ts'
 import type { ShardOutput } from '../../../src/collections/executor/program.ts'
+import { shardPrefixLengthOf } from '../../../src/kv/record-keys.ts'
 import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
+import { StateStore } from '../../../src/replica/state/state-store.ts'
 import { LeasedReader } from '../../../src/server/collections/service/leased-reader.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
@@ -131,6 +133,36 @@ scenario(
     assert.deepEqual(await values(), [10, 20, 30, 5])
   },
 )
+
+scenario(
+  'the preview of an update omits its rows until a transaction reads them',
+  async ({ connect, sent, values }) => {
+    const db = await connect()
+    const run = async (id: number): Promise<unknown[]> => {
+      sent()
+      const results = await db.transaction(async (tx) => {
+        const rows = tx.collection('rows')
+        const updated = await rows.update([1, 9], { n: increment(1) }, { returning: ['n'] })
+        return [updated, (await rows.get([id]))[0]?.['n']]
+      })
+      return [...results, sent().filter((name) => name === 'preview').length]
+    }
+    await run(2)
+    assert.deepEqual(await run(2), [[{ id: 1, n: 2 }], 0, 2])
+    assert.deepEqual(await run(1), [[{ id: 1, n: 3 }], 3, 3])
+    assert.deepEqual(await run(1), [[{ id: 1, n: 4 }], 4, 2])
+    assert.deepEqual(await values(), [4, 0, 0, 0])
+  },
+)
+
+scenario('a new receipt needs no read from the engine', async ({ outside }, t) => {
+  const fetches = t.mock.method(StateStore.prototype, 'fetch').mock
+  for (let n = 0; n < 20; n++) await outside.update([1], { n })
+  assert.deepEqual(
+    fetches.calls.flatMap(({ arguments: [keys] }) => keys.filter(shardPrefixLengthOf)),
+    [],
+  )
+})
 
 scenario('later statements see staged writes, also through an alias', async ({ db, run, values }) => {
   await db.collections.setAlias('alias', 'rows')

@@ -71,13 +71,17 @@ export type Preview = {
 }
 
 export type PreviewOperations = {
-  /** `rows` and `deleted` are the transaction's earlier changes to the collection, or some of them if it `isPartial`. */
+  /**
+   * `rows` and `deleted` are the transaction's earlier changes to the collection, or some of them if it `isPartial`. An update that
+   * `omitsRows` reports only the IDs that it writes.
+   */
   preview(
     statement: Statement,
     rows: readonly Row[],
     deleted: readonly Id[],
     isPartial?: boolean,
     layoutVersion?: number,
+    omitsRows?: boolean,
   ): Promise<Preview>
 }
 
@@ -88,19 +92,27 @@ type PreviewRequest = {
   readonly deleted: readonly Id[]
   readonly isPartial: boolean
   readonly layoutVersion: number | undefined
+  readonly omitsRows: boolean
 }
 
 export function previewOperations(caller: ReadClient): PreviewOperations {
   return {
-    preview: (statement, rows, deleted, isPartial, layoutVersion) =>
-      preview(caller, { statement, rows, deleted, isPartial: isPartial === true, layoutVersion }),
+    preview: (statement, rows, deleted, isPartial, layoutVersion, omitsRows) =>
+      preview(caller, {
+        statement,
+        rows,
+        deleted,
+        isPartial: isPartial === true,
+        layoutVersion,
+        omitsRows: omitsRows === true && statement?.[0] === 'Update',
+      }),
   }
 }
 
 function preview(caller: ReadClient, given: PreviewRequest): Promise<Preview> {
-  const { statement, rows, deleted } = given
+  const { statement, rows, deleted, omitsRows } = given
   const drawn: Drawn = {}
-  const request = statementRequest(caller, statement, drawn, { kind: 'preview' })
+  const request = statementRequest(caller, statement, drawn, { kind: 'preview', omitsRows })
   if (!Array.isArray(rows) || !Array.isArray(deleted))
     throw invalidArgument('the earlier changes must be arrays')
   const read: Action<Collection, Preview> = async (call, collection) => {
@@ -122,7 +134,7 @@ function preview(caller: ReadClient, given: PreviewRequest): Promise<Preview> {
 async function runPreview(
   planned: PlannedStatement,
   earlier: readonly PlannedStatement[],
-  { statement, isPartial, layoutVersion }: PreviewRequest,
+  { statement, isPartial, layoutVersion, omitsRows }: PreviewRequest,
   drawn: Drawn,
 ): Promise<Preview | null> {
   const { call, collection, request, plan } = planned
@@ -174,7 +186,7 @@ async function runPreview(
   if (outcome instanceof Rejection) return { error: fieldsOf(outcome), ...reply }
   const result = plan.summarize(outcome)
   reply.result = request.output?.(collection, result)
-  if (statement[0] !== 'Query') reply.written = writtenBy(statement, collection, result)
+  if (statement[0] !== 'Query') reply.written = writtenBy(statement, collection, result, omitsRows)
   const mayInsert =
     statement[0] === 'Insert' || (statement[0] === 'Upsert' && partsOf(statement).options.by !== undefined)
   if (mayInsert && idFieldOf(collection.schema).isAutoId && outcome[0] !== undefined)
@@ -188,16 +200,19 @@ function writtenBy(
   change: RowChange,
   collection: Collection,
   { rows, skipped = [] }: StatementResult,
+  omitsRows: boolean,
 ): Written {
   const { method, options } = partsOf(change)
   const written = {
     key: idFieldOf(collection.schema).name,
     ids: idsOf(collection, rows),
     skipped,
-    hashes: rows === null ? [] : watchableHashes(collection, rows),
+    hashes: rows === null || omitsRows ? [] : watchableHashes(collection, rows),
   }
   const keepsFields = method === 'Update' || (options.strictFields ?? options.by) !== undefined
-  return keepsFields && rows !== null ? { rows: objectsOf(collection, rows, true), ...written } : written
+  return keepsFields && rows !== null && !omitsRows
+    ? { rows: objectsOf(collection, rows, true), ...written }
+    : written
 }
 
 function watchableHashes(collection: Collection, rows: RowBlock): Written['hashes'] {

@@ -83,6 +83,8 @@ export type WriteOperations = {
 export type Use = Pick<RowRequest, 'expectation' | 'member'> & {
   readonly kind: 'single' | 'commit' | 'preview' | 'transaction'
   readonly firstKey?: number | undefined
+  /** The client previews this update again if it needs the rows. */
+  readonly omitsRows?: boolean
 }
 
 const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
@@ -249,12 +251,13 @@ function keepsShardKey(
 function wantedFields(
   method: RowChange[0],
   { returning, strictFields, by }: ChangeOptions,
-  { kind }: Use,
+  { kind, omitsRows }: Use,
 ): Returned | undefined {
   // Only the executor knows the IDs of matched rows.
   if (by !== undefined && kind !== 'commit') return kind === 'preview' || (returning ?? [])
   if (kind === 'single' || kind === 'commit')
     return method === 'Update' || method === 'Delete' ? returning : undefined
+  if (omitsRows === true) return returning ?? []
   if (kind === 'preview' && (method === 'Update' || strictFields !== undefined)) return true
   // Only a delete that returns rows counts them.
   return method === 'Delete' ? (returning ?? []) : returning

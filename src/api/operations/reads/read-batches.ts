@@ -17,7 +17,7 @@ export type ReadBatchOperations = {
 
 type Reads = Record<string, (...args: unknown[]) => Promise<unknown>>
 
-const ARGUMENTS_MAX = 5
+const ARGUMENTS_MAX = 6
 
 export function readBatchOperations(caller: ServiceClient): ReadBatchOperations {
   return {
