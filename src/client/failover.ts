@@ -1,4 +1,5 @@
 /** Runs calls over a set of hosts, independent of the protocol. It owns the limits that all calls share. */
+import { InFlight } from '../base/in-flight.ts'
 import { Call, type FailoverContext, type Request } from './call.ts'
 import { FailoverError } from './failover-error.ts'
 import { type Endpoint, HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
@@ -9,7 +10,7 @@ const HEDGE_BURST = 20
 
 export class Failover<Host extends Endpoint> {
   readonly #context: FailoverContext<Host>
-  readonly #calls = new Set<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
+  readonly #calls = new InFlight<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
   #hedges = HEDGE_BURST
   /** When the retry budget is full again. Each retry costs one attempt timeout. */
   #retriesRepaidMs = Number.NEGATIVE_INFINITY
@@ -36,7 +37,7 @@ export class Failover<Host extends Endpoint> {
       throw new FailoverError('overloaded', `${request.operation} failed: ${pendingMax} calls are pending`)
     if (request.kind === 'read') this.#hedges = Math.min(HEDGE_BURST, this.#hedges + HEDGES_PER_READ)
     const call = new Call(this.#context, request)
-    this.#calls.add(call)
+    this.#calls.set(call)
     const abort = (): void => call.abort('closed', 'the caller aborted it')
     request.signal?.addEventListener('abort', abort)
     try {
@@ -50,7 +51,7 @@ export class Failover<Host extends Endpoint> {
   /** Rejects new calls and waits for the pending ones. */
   async drain(): Promise<void> {
     this.#isClosed = true
-    await Promise.allSettled([...this.#calls].map((call) => call.result))
+    await Promise.allSettled(this.#calls.keys().map((call) => call.result))
     this.close()
   }
 
@@ -58,7 +59,7 @@ export class Failover<Host extends Endpoint> {
   close(): void {
     this.#isClosed = true
     this.#context.pool.close()
-    for (const call of this.#calls) call.abort('closed', 'the client is closed')
+    for (const call of this.#calls.keys()) call.abort('closed', 'the client is closed')
   }
 
   /** A full budget suffices to eject a host that answers probes but no calls. */

@@ -12,6 +12,7 @@ import { invalidArgument } from '../api/arguments.ts'
 import { type ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import type { ByteString } from '../base/bytes.ts'
+import { InFlight } from '../base/in-flight.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../client/client-env.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { trimArenas, tuneAllocator } from '../env-node/load-addon.js'
@@ -30,7 +31,7 @@ export class NodeThread implements Transport {
   readonly #worker: Worker
   readonly #sender: MessageSender<ToWorker>
   #onLog: (entry: LogEntry) => void
-  readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()
+  readonly #pending = new InFlight<number, PromiseWithResolvers<unknown>>()
   readonly #subscriptions = new Map<number, SubscriptionRequest>()
   readonly #failed = Promise.withResolvers<ErrorFields>()
   #lastId = 0
@@ -136,7 +137,7 @@ export class NodeThread implements Transport {
   }
 
   #drain(): Promise<unknown> {
-    return Promise.allSettled([...this.#pending.values()].map(({ promise }) => promise))
+    return Promise.allSettled(this.#pending.values().map(({ promise }) => promise))
   }
 
   async #close(): Promise<void> {

@@ -10,6 +10,7 @@ import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
 import type { Statement } from '../api/operations/transaction-statements.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
 import type { Matching } from '../api/where-types.ts'
+import { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
 import { afterTick } from './after-tick.ts'
 import { GroupBackoff } from './commit-groups.ts'
@@ -49,7 +50,7 @@ export class ReadBatches {
   readonly #send: (...read: BatchedRead) => Promise<unknown>
   /** By operation and collection. */
   readonly #backoffs = new Map<string, GroupBackoff>()
-  readonly #inFlight = new Set<Promise<void>>()
+  readonly #inFlight = new InFlight<Promise<void>>()
   #waiting: Waiting[] = []
   #listeners: (() => void)[] = []
   readonly #closeListeners: (() => void)[] = []
@@ -100,7 +101,7 @@ export class ReadBatches {
     this.#flush()
     return this.#inFlight.size === 0
       ? this.#transport.close()
-      : Promise.all(this.#inFlight).then(() => this.#transport.close())
+      : Promise.all(this.#inFlight.keys()).then(() => this.#transport.close())
   }
 
   #copyIfShort(call: BatchedRead): BatchedRead | null {
@@ -189,7 +190,7 @@ export class ReadBatches {
           this.#answered(batch)
         },
       )
-    this.#inFlight.add(sent)
+    this.#inFlight.set(sent)
     void this.#holdUntil(sent, batch.length)
   }
 

@@ -6,6 +6,7 @@
  */
 
 import type { Outcome } from '../../api/wire/protocol.ts'
+import { InFlight } from '../../base/in-flight.ts'
 import type { Endpoint } from '../../client/host-pool.ts'
 import type { HostAddress } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
@@ -36,7 +37,7 @@ export class RemoteHost implements Endpoint {
   readonly #address: HostAddress
   readonly #settings: RemoteSettings
   readonly #connections = new Set<RespConnection>()
-  readonly #pending = new Map<number, Pending>()
+  readonly #pending = new InFlight<number, Pending>()
   /** The reads that ended while they were waiting for the connection. */
   readonly #cancelled = new WeakSet<EncodedCall>()
   #shared: RespConnection | null = null
@@ -93,8 +94,8 @@ export class RemoteHost implements Endpoint {
   /** Asks the node to end a read whose result is no longer needed. */
   cancel(call: EncodedCall): void {
     this.#cancelled.add(call)
-    for (const [id, pending] of this.#pending)
-      if (pending.call === call) this.#shared?.send(callWords(id, controlCall('cancel')))
+    for (const id of this.#pending.keys())
+      if (this.#pending.get(id)?.call === call) this.#shared?.send(callWords(id, controlCall('cancel')))
   }
 
   async probe(): Promise<void> {
@@ -168,7 +169,7 @@ export class RemoteHost implements Endpoint {
       if (silentIntervals === 1) connection.send(PING)
       if (silentIntervals < SILENT_ATTEMPTS_MAX) return
       // A node that is busy with large calls stops reading and does not see the ping, so give it until the deadline.
-      const isBusy = [...this.#pending.values()].reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES
+      const isBusy = this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES
       if ((!isBusy && addresses.length > 1) || silentIntervals * attemptTimeoutMs >= deadlineMs)
         connection.close(new Error(`${this.name} does not reply`))
     })

@@ -4,6 +4,7 @@
  */
 
 import { StorageError } from '../../base/errors/errors.ts'
+import { InFlight } from '../../base/in-flight.ts'
 import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
 import { PermissionDenied } from '../../collections/request/request-error.ts'
 import type { ActivityView, RunningCall } from '../../dashboard/state.ts'
@@ -28,7 +29,7 @@ export class Activity {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #latencies: RowCallLatencies
   /** Oldest first. */
-  readonly #running = new Map<number, TrackedCall>()
+  readonly #running = new InFlight<number, TrackedCall>()
   readonly #slow = new RecentCount(WINDOW_MS, WINDOW_MS / SLICE_MS)
   /** Newest first. */
   #slices: Slice[] = []

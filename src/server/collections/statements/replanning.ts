@@ -20,8 +20,10 @@ export function planStatement(call: Call, collection: Collection, planner: Plann
     return latest
   }
   const { sharedFirstKey } = first
+  // V8 allocates a function that is assigned straight to a property in the old generation, where it would retain the call.
+  const summarize: RowPlan['summarize'] = (effects) => latest.summarize(effects)
   const adapted = { ...first }
-  adapted.summarize = (effects) => latest.summarize(effects)
+  adapted.summarize = summarize
   // All shards must use the same keys, whichever schema each of them sees.
   adapted.operationIn =
     sharedFirstKey === undefined
