@@ -6,7 +6,13 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { Column, Rows } from '../column.ts'
-import { decodeStoredBatch, extractBatch, SECONDS_FIELD } from '../record-batch.ts'
+import {
+  decodeRecord,
+  decodeStoredBatch,
+  extractBatch,
+  SECONDS_FIELD,
+  type StoredBatch,
+} from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
 import { batchKey, u64Bytes } from './shard-records.ts'
 
@@ -60,7 +66,7 @@ export function keysOfBatches(batches: readonly ByteString[], keyField: number):
 }
 
 export function rowsOfBatches(batches: readonly ByteString[]): WrittenRows {
-  return flatten(batches.map((batch) => rowsOf(NO_TIME + batch)))
+  return flatten(batches.map((batch) => rowsOf(decodeRecord(NO_TIME + batch).batch)))
 }
 
 export function keysIn(written: WrittenRows, keyField: number): WrittenKeys {
@@ -79,15 +85,14 @@ function cachedRowsOf(record: ByteString): WrittenRows {
     decoded.rows.clear()
     decoded.bytes = 0
   }
-  const rows = rowsOf(record)
+  // `decodeRecord` would make each cached record retain a whole slab of the buffer pool.
+  const rows = rowsOf(decodeStoredBatch(extractBatch(0, record)).batch)
   decoded.rows.set(record, rows)
   decoded.bytes += record.length
   return rows
 }
 
-function rowsOf(record: ByteString): WrittenRows {
-  // `decodeRecord` would make each cached record retain a whole slab of the buffer pool.
-  const { batch } = decodeStoredBatch(extractBatch(0, record))
+function rowsOf(batch: StoredBatch['batch']): WrittenRows {
   // Skip expiry batches: readers already hide expired rows by the clock, so such a batch changes nothing visible.
   if (batch.kind === 'expiry') return []
   if (batch.kind === 'droppedPartition') return 'any'

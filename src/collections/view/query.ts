@@ -31,7 +31,20 @@ export type QueryRequest = Choice & {
 const WALKED_SHARE_MAX = 1 / 32
 
 export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
-  const { fields, limit, orderBy = [] } = request
+  return gatherResult(
+    read.segments,
+    request.fields,
+    yield* queryPlaces(read, request),
+    request.resultBytesMax,
+  )
+}
+
+/** The positions of the result's rows in `read.segments`, in order. */
+export function* queryPlaces(
+  read: ShardRead,
+  request: Pick<QueryRequest, 'limit' | 'orderBy' | 'after'>,
+): Task<Uint32Array> {
+  const { limit, orderBy = [] } = request
   const order = withKeyOrder(orderBy, read.keyField.id).map((key) => ({
     column: read.columnOf({ field: key.field, path: compilePath(key.path) }),
     field: key.field,
@@ -48,7 +61,7 @@ export function* queryRows(read: ShardRead, request: QueryRequest): Task<Rows> {
   const limits = walkLimits(read, lookup, limit)
   const top =
     (limits && (yield* walkIndex(read, wanted, limits))) ?? (yield* sortMatches(read, wanted, lookup))
-  return gatherResult(read.segments, fields, top.first(), request.resultBytesMax)
+  return top.first()
 }
 
 function* sortMatches(read: ShardRead, wanted: WantedRows, lookup: IndexLookup | null): Task<TopRows> {

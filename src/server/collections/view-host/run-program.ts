@@ -18,7 +18,7 @@ import type {
   RowQuery,
   RowStore,
 } from '../../../collections/executor/program.ts'
-import { isExpired, RowVersion } from '../../../collections/executor/row-version.ts'
+import { blockOfCells, isExpired, RowVersion } from '../../../collections/executor/row-version.ts'
 import type { Table } from '../../../collections/executor/table.ts'
 import { withoutExpired } from '../../../collections/filter/expired-rows.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
@@ -40,11 +40,12 @@ import {
   toRows,
 } from '../../../collections/values/row-block.ts'
 import { NO_ROW } from '../../../collections/view/key-index.ts'
+import { queryPlaces } from '../../../collections/view/query.ts'
 import { ReadTrace } from '../../../collections/view/read-plan.ts'
 import { AnswerTooLarge, gatherResult, NeedsMemory } from '../../../collections/view/result-size.ts'
 import { rowOf, segmentOf } from '../../../collections/view/row-places.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
-import type { PinnedChoice } from '../../../collections/view/shard-read.ts'
+import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
 import type { ShardView } from '../../../collections/view/shard-view.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { DECLINED, type ProgramRequest, type SlowScan, type ViewReply } from '../view-messages.ts'
@@ -223,16 +224,25 @@ class ViewStore implements RowStore {
     return rows
   }
 
-  *query({ filter, fields, limit, orderBy }: RowQuery, compiled?: Filter): Task<RowBlock> {
+  *query(query: RowQuery, compiled?: Filter): Task<RowBlock> {
     const trace = new ReadTrace()
-    const rows = yield* this.#hosted.view.query({
-      fields: this.#fieldsOf(fields),
-      limit,
-      orderBy,
-      ...this.#choiceOf(filter, trace, compiled),
-    })
+    const choice = this.#choiceOf(query.filter, trace, compiled)
+    const rows = yield* this.#hosted.view.read(choice, (read) => this.#queryIn(read, query))
     this.#record(trace, rows.count)
-    return this.#charged(rows)
+    return rows
+  }
+
+  /** A lookup of one row builds no columns. */
+  *#queryIn(read: ShardRead, query: RowQuery): Task<RowBlock> {
+    const { table } = this
+    const { fields } = query
+    const places = yield* queryPlaces(read, query)
+    const [first] = places
+    if (first === undefined) return blockOfCells(table, [], fields)
+    const inPlace = places.length === 1 ? columnsInMemory(read, table, [first], fields) : null
+    return inPlace === null
+      ? this.#charged(gatherResult(read.segments, this.#fieldsOf(fields), places, this.#spareBytes))
+      : blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
   }
 
   *count(filter: RowFilter): Task<number> {
@@ -292,7 +302,7 @@ class ViewStore implements RowStore {
 
 /** Null unless one segment has all the rows, and all the fields in memory. */
 function columnsInMemory(
-  { segments }: ShardView,
+  { segments }: Pick<ShardView, 'segments'>,
   { vectorFields }: Table,
   places: readonly number[],
   fields: readonly number[],
