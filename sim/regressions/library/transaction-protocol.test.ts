@@ -155,6 +155,29 @@ scenario(
   },
 )
 
+scenario(
+  'a query sees the update of a field with a former name, or one that JSON escapes',
+  async ({ db }) => {
+    const findsUpdate = (table: string, changed: string, queried: string, value: number): Promise<unknown> =>
+      db.transaction(async (tx) => {
+        await tx.collection(table).update([1], { [changed]: value })
+        return [(await tx.collection(table).query({ where: { [queried]: value } })).length, tx.attempt]
+      })
+    await (await db.collections.create('loose', {})).insert([{ id: 1 }])
+    await (await db.collections.create('typed', TABLE)).insert([{ id: 1, n: 0 }])
+    for (const table of ['typed', 'loose'])
+      await db.transaction((tx) => tx.collection(table).update([1], { n: 1 }))
+    await db.collections.renameField('typed', 'ratio', 'share')
+    assert.deepEqual(
+      [await findsUpdate('typed', 'ratio', 'share', 2), await findsUpdate('loose', 'a"b', 'a"b', 2)],
+      [
+        [1, 1],
+        [1, 1],
+      ],
+    )
+  },
+)
+
 scenario('a new receipt needs no read from the engine', async ({ outside }, t) => {
   const fetches = t.mock.method(StateStore.prototype, 'fetch').mock
   for (let n = 0; n < 20; n++) await outside.update([1], { n })
