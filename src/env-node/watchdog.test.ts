@@ -75,7 +75,11 @@ describe('watchdog', () => {
       const stuck = await until(watched.port, (live) => live.status === 503)
       assert.equal(stuck.body.part, 'log')
       watched.child.send('finish')
-      await until(watched.port, (live) => live.status === 200)
+      // The log line can arrive after the reply.
+      await until(
+        watched.port,
+        (live) => live.status === 200 && watched.stderr.includes('the WAL has resumed'),
+      )
       const scenario = watched.stderr
         .trim()
         .split('\n')
