@@ -281,8 +281,8 @@ export class StateMemory {
 
   /** Call once the engine holds the new state. Discards everything known about the old one. */
   install(applied: AppliedRecord, hash: StoredHash): void {
-    this.#overlay.reset()
     this.#filters.clear()
+    this.#overlay.reset()
     this.#cache.clear()
     this.#ranges.clear()
     this.#emptyRanges.clear()

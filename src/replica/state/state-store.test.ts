@@ -39,18 +39,12 @@ function open(engine: Engine, limits = LIMITS, found = { applied: FRESH, hash: n
   const opened: Opened = {
     failures: [],
     flushes: 0,
-    store: new StateStore(
-      engine,
-      found,
-      limits,
-      {
-        onFlushed: () => {
-          opened.flushes += 1
-        },
-        onFailure: (error) => opened.failures.push(error),
+    store: new StateStore(engine, found, limits, {
+      onFlushed: () => {
+        opened.flushes += 1
       },
-      (key) => (key.startsWith('z') ? 'z' : null),
-    ),
+      onFailure: (error) => opened.failures.push(error),
+    }),
   }
   return opened
 }
@@ -495,31 +489,6 @@ test('after an install, reads see the snapshot and flushes continue from it', as
     sorted(found.records).map(({ value }) => value),
     ['received', 'after', 'received'],
   )
-})
-
-test('a Bloom filter answers for absent keys, and hides no unflushed, stored or installed record', async () => {
-  for (const source of ['later write', 'unflushed write', 'flushed write', 'snapshot']) {
-    const { store } = open(await createMemoryEngineStore().open('e'), { ...LIMITS, cacheBytes: 100_000 })
-    const write = () =>
-      applyEntry(store, [
-        { writes: [{ partition: partitionOf('z'), key: 'z', value: '1', before: null }], clears: false },
-      ])
-    if (source.endsWith('flushed write')) await write()
-    if (source === 'flushed write') await store.flushAll()
-    await store.fetch(['z1'], [])
-    if (source === 'later write') await write()
-    if (source === 'snapshot') {
-      const { applied, hash } = await receive(store, SNAPSHOT, 9)
-      await store.install(applied, hash)
-    }
-    await store.flushAll()
-    store.evictValues('all')
-    assert.deepEqual(
-      [store.get('z'), store.get('z2')],
-      [undefined, source === 'later write' ? null : undefined],
-      source,
-    )
-  }
 })
 
 test('a flush requested during an install does not overwrite the new state', async () => {

@@ -82,7 +82,7 @@ export class StateStore {
   #installed: AppliedRecord | null = null
   #isStopped = false
   #failure: Error | null = null
-  #idle: (() => void)[] = []
+  readonly #idle: (() => void)[] = []
   readonly #watchers = new WriteWatchers()
   /** `IoBatchLimits.firstReads` for the next fetch. */
   #firstReads = 1
@@ -379,8 +379,7 @@ export class StateStore {
   #beginFlush(applied: AppliedRecord): void {
     this.#installed = null
     const batch = this.#memory.beginBatch(applied)
-    const { operations } = batch
-    this.#engine.write(operations).then(
+    this.#engine.write(batch.operations).then(
       () => this.#endFlush(batch, applied),
       (error) => this.#fail(error),
     )
@@ -591,9 +590,7 @@ export class StateStore {
   }
 
   #wakeIdle(): void {
-    const idle = this.#idle
-    this.#idle = []
-    for (const resolve of idle) resolve()
+    for (const resolve of this.#idle.splice(0)) resolve()
   }
 }
 
