@@ -12,7 +12,7 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
       const db = await connect()
       const outside = await (await connect()).collections.create('rows', TABLE)
       await outside.insert(Array.from({ length: 1_000 }, (_, id) => ({ id, n: id })))
-      const queries = mock.method(ShardView.prototype, 'query').mock
+      const queries = mock.method(ShardView.prototype, 'read').mock
       const after = async (interfere: () => unknown): Promise<object> => {
         queries.resetCalls()
         const result = await db.transaction(async (tx) => {
