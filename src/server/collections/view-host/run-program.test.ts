@@ -205,10 +205,10 @@ test('a view declines a program if it has changed, or has rows of a newer schema
 
 test('a query with a limit does not exclude every key that its program has written', ({ mock }) => {
   const shard = shardWith(numbered(2_000))
-  const queries = mock.method(ShardView.prototype, 'query').mock
+  const queries = mock.method(ShardView.prototype, 'read').mock
   const filterSizeAfter = (written: number): number => {
     assert.deepEqual(lastValues(run(shard, put(numbered(written)), query('n == 5', 1))), [5])
-    return serialize(queries.calls.at(-1)?.arguments[0].filter).length
+    return serialize(queries.calls.at(-1)?.arguments[0].filter ?? assert.fail('no read')).length
   }
   assert.equal(filterSizeAfter(1_000), filterSizeAfter(10))
   assert.deepEqual(
