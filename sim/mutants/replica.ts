@@ -69,8 +69,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         STORE,
-        '    this.#engine.write(operations).then(\n',
-        '    void this.#engine.write(operations.slice(0, -1)).catch(() => undefined)\n    this.#engine.write(operations.slice(-1)).then(\n',
+        '    this.#engine.write(batch.operations).then(\n',
+        '    void this.#engine.write(batch.operations.slice(0, -1)).catch(() => undefined)\n    this.#engine.write(batch.operations.slice(-1)).then(\n',
       ),
     ],
   },
