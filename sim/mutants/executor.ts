@@ -4,6 +4,7 @@ import { bug } from './scripted.ts'
 
 const EXECUTOR = 'src/collections/executor'
 const SERVER = 'src/server/collections'
+const UNIQUE_LOOKUP = 'src/collections/view/unique-lookup.ts'
 const RUN_PROGRAM = `${SERVER}/view-host/run-program.ts`
 
 export const EXECUTOR_MUTANTS: readonly Mutant[] = [
@@ -13,6 +14,27 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     `${EXECUTOR}/draft.ts`,
     'this.#keys.push(keys)',
     'void keys',
+  ),
+  bug(
+    'executor-unique-reads-dead-row',
+    'a unique lookup skips replaced rows',
+    UNIQUE_LOOKUP,
+    '!hasBit(alive, row)',
+    'false',
+  ),
+  bug(
+    'executor-unique-ignores-visibility',
+    'a unique lookup hides expired rows and other partitions',
+    UNIQUE_LOOKUP,
+    'partitions !== null || sinceSeconds > 0',
+    'false',
+  ),
+  bug(
+    'executor-unique-trusts-truncated-key',
+    'a truncated key does not identify a value',
+    UNIQUE_LOOKUP,
+    'found?.isExact === true',
+    'found',
   ),
   bug(
     'executor-ignores-reload',

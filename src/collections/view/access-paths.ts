@@ -131,7 +131,7 @@ function hasColumn(restriction: Restriction, column: KeyColumn): boolean {
   return restriction.kind === 'values' && restriction.column.id === column.id
 }
 
-function isEquality(condition: Condition): boolean {
+export function isEquality(condition: Condition): boolean {
   if ('low' in condition) return condition.low === condition.high
   if (condition.kind === 'not') return condition.operand.kind === 'exists'
   return condition.kind === 'textOrder'

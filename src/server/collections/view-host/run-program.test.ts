@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { serialize } from 'node:v8'
 import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
-import { HostedShard, SHARD } from '../../../../test/support/collections/hosted-shard.ts'
+import { definitionOf, HostedShard, SHARD } from '../../../../test/support/collections/hosted-shard.ts'
 import { digestOf } from '../../../collections/executor/digest.ts'
 import type {
   Effect,
@@ -233,4 +233,27 @@ test('a large update yields while it changes its rows', () => {
   const shard = shardWith(rows)
   assert([...start(shard, [update])].length >= 4)
   assert.deepEqual(lastValues(run(shard, update, get(0, 39_999)), NUMBER), [1, 40_000])
+})
+
+test('a lookup of a unique value returns the rows that the planner would', () => {
+  const fields = [KEY, makeField(NUMBER.id, 'name', DataType.varChar, { maxLength: 9_000 })]
+  const schema = { fields }
+  const table = { ...TABLE, schema, bySlot: fields, expiryField: null, unique: [[NUMBER.id]] }
+  const definition = { ...definitionOf(schema, ['name']), table }
+  const long = 'x'.repeat(8_000)
+  const rows = ['a', 'replaced', 'twice', 'twice', `${long}1`].map((name, id) => [id, name])
+  const shard = store(store(new HostedShard(definition), rows.toReversed(), schema), [[1, 'b']], schema)
+  const idsOf = (operation: RowOperation, on = shard) => [...lastValues(run(on, operation))]
+  const named = (name: string, limit?: number) => query(`name == "${name}"`, limit) as OperationOf<'query'>
+
+  assert.deepEqual(
+    ['a', 'b', 'replaced', 'absent', 'twice', `${long}1`, `${long}2`].map((name) => idsOf(named(name))),
+    [[0], [1], [], [], [2, 3], [4], []],
+  )
+  assert.deepEqual(idsOf(named('twice', 1)), [2])
+  assert.deepEqual(idsOf({ ...named('a'), filter: { ...named('a').filter, partitions: [2] } }), [])
+  assert.deepEqual(
+    idsOf(named('a'), store(new HostedShard({ ...definition, lifeSeconds: 1 }), rows, schema)),
+    [],
+  )
 })

@@ -46,8 +46,8 @@ import { AnswerTooLarge, gatherResult, NeedsMemory } from '../../../collections/
 import { rowOf, segmentOf } from '../../../collections/view/row-places.ts'
 import type { Segment } from '../../../collections/view/segment.ts'
 import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
+import { readUnique, uniqueLookupOf } from '../../../collections/view/unique-lookup.ts'
 import { DECLINED, type ProgramRequest, type SlowScan, type ViewReply } from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
 
@@ -208,7 +208,8 @@ class ViewStore implements RowStore {
     if (places.length === 0) return []
     this.rowsExamined += places.length
     this.isCostly ||= places.length >= COSTLY_ROWS
-    const inPlace = places.length > CELL_ROWS_MAX ? null : columnsInMemory(view, table, places, fields)
+    const inPlace =
+      places.length > CELL_ROWS_MAX ? null : columnsInMemory(view.segments, table, places, fields)
     const block =
       inPlace ??
       this.#charged(
@@ -227,21 +228,37 @@ class ViewStore implements RowStore {
   *query(query: RowQuery, compiled?: Filter): Task<RowBlock> {
     const trace = new ReadTrace()
     const choice = this.#choiceOf(query.filter, trace, compiled)
-    const rows = yield* this.#hosted.view.read(choice, (read) => this.#queryIn(read, query))
+    const { view } = this.#hosted
+    const lookup = query.limit > 0 ? uniqueLookupOf(choice, this.table.unique, view.scalarIndexes) : null
+    const found =
+      lookup && (yield* readUnique(view, lookup, (segments, places) => this.#rowsAt(segments, places, query)))
+    if (found !== null) {
+      this.rowsExamined += found.count
+      return found
+    }
+    const rows = yield* view.read(choice, (read) => this.#queryIn(read, query))
     this.#record(trace, rows.count)
     return rows
   }
 
-  /** A lookup of one row builds no columns. */
   *#queryIn(read: ShardRead, query: RowQuery): Task<RowBlock> {
+    return this.#rowsAt(read.segments, yield* queryPlaces(read, query), query)
+  }
+
+  /** A lookup of one row builds no columns. */
+  #rowsAt(
+    segments: readonly Segment[],
+    places: Uint32Array | readonly number[],
+    { fields }: RowQuery,
+  ): RowBlock {
     const { table } = this
-    const { fields } = query
-    const places = yield* queryPlaces(read, query)
-    const [first] = places
+    const first = places[0]
     if (first === undefined) return blockOfCells(table, [], fields)
-    const inPlace = places.length === 1 ? columnsInMemory(read, table, [first], fields) : null
+    const inPlace = places.length === 1 ? columnsInMemory(segments, table, [first], fields) : null
     return inPlace === null
-      ? this.#charged(gatherResult(read.segments, this.#fieldsOf(fields), places, this.#spareBytes))
+      ? this.#charged(
+          gatherResult(segments, this.#fieldsOf(fields), new Uint32Array(places), this.#spareBytes),
+        )
       : blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
   }
 
@@ -302,7 +319,7 @@ class ViewStore implements RowStore {
 
 /** Null unless one segment has all the rows, and all the fields in memory. */
 function columnsInMemory(
-  { segments }: Pick<ShardView, 'segments'>,
+  segments: readonly Segment[],
   { vectorFields }: Table,
   places: readonly number[],
   fields: readonly number[],
