@@ -78,22 +78,31 @@ class Lowering {
   conditions(where: unknown, what: string, depth: number): string {
     if (!isPlainObject(where)) throw wrong(what, 'an object of conditions', where)
     if (depth > DEPTH_MAX) throw invalidArgument(`where is nested deeper than ${DEPTH_MAX} levels`)
-    const nested = (part: unknown, at: string): string => this.conditions(part, at, depth + 1)
+    let expression = ''
+    for (const name of Object.keys(where)) {
+      const part =
+        name === 'and' || name === 'or' || name === 'not'
+          ? this.#logical(name, where[name], `${what}.${name}`, depth + 1)
+          : this.#field(name, where[name], what)
+      expression = both(expression, part)
+    }
+    return expression
+  }
+
+  #logical(operator: 'and' | 'or' | 'not', value: unknown, what: string, depth: number): string {
+    const nested = (part: unknown, at: string): string => this.conditions(part, at, depth)
     const required = (part: unknown, at: string): string => nonEmpty(nested(part, at), at)
-    const parts = Object.entries(where).flatMap(([name, value]) => {
-      const at = `${what}.${name}`
-      if (name === 'and') return mapList(value, at, nested)
-      if (name === 'or') return anyOf(mapList(value, at, required))
-      return name === 'not' ? this.#call('$not', required(value, at)) : this.#field(name, value, what)
-    })
-    return parts.filter((part) => part !== '').join(' and ')
+    if (operator === 'and') return mapList(value, what, nested).reduce(both, '')
+    return operator === 'or'
+      ? anyOf(mapList(value, what, required))
+      : this.#call('$not', required(value, what))
   }
 
   #field(name: string, condition: unknown, parent: string): string {
     const what = `${parent}.${name}`
     const { field, path } = resolveName(this.#schema, name, parent)
     const target: Target = {
-      text: field.name + path.map((step) => `[${JSON.stringify(step)}]`).join(''),
+      text: path.reduce<string>((text, step) => `${text}[${JSON.stringify(step)}]`, field.name),
       kind: kindOfField(field),
       isArray: field.type === DataType.array && path.length === 0,
       isRowId: field.isRowId === true,
@@ -256,6 +265,10 @@ function requireString({ kind, isArray }: Target, what: string): void {
 function mapList<Item>(list: unknown, what: string, map: (item: unknown, what: string) => Item): Item[] {
   if (!Array.isArray(list)) throw wrong(what, 'an array', list)
   return Array.from(list, (item: unknown, at) => map(item, `${what}[${at}]`))
+}
+
+function both(left: string, right: string): string {
+  return left === '' || right === '' ? left + right : `${left} and ${right}`
 }
 
 function anyOf(parts: readonly string[]): string {

@@ -334,7 +334,8 @@ export function objectsOf(collection: Collection, rows: RowBlock, returning: Ret
 const outputs = new PlanCache<OutputFields>()
 
 function outputOf(collection: Collection, returning: Returned): OutputFields {
-  const key = returning === true ? '' : JSON.stringify(returning)
+  let key = returning === true ? '*' : ''
+  if (returning !== true) for (const name of returning) key += `${name.length}:${name}`
   return outputs.get(collection, key) ?? outputs.set(collection, key, resolveOutput(collection, returning))
 }
 

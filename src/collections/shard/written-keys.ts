@@ -3,18 +3,18 @@
  * view of the rows. Pure.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
 import type { Column, Rows } from '../column.ts'
 import {
-  decodeRecord,
+  decodeRecordBatch,
   decodeStoredBatch,
   extractBatch,
   SECONDS_FIELD,
   type StoredBatch,
 } from '../record-batch.ts'
 import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
-import { batchKey, u64Bytes } from './shard-records.ts'
+import { batchKey } from './shard-records.ts'
 
 /** `'any'`: the keys are unknown, so every key counts as written. */
 export type WrittenKeys = readonly Column[] | 'any'
@@ -28,7 +28,6 @@ export const CHECKED_RECORDS_MAX = 512
 export const CHECKED_BYTES_MAX: number = 4 * 1024 * 1024
 /** Records requested from the engine at a time. */
 const FETCH_RECORDS = 32
-const NO_TIME = u64Bytes(0n)
 
 /**
  * Concurrent writes check the same recent records, so they are decoded once. The key is a record's content, so the cache cannot
@@ -66,7 +65,7 @@ export function keysOfBatches(batches: readonly ByteString[], keyField: number):
 }
 
 export function rowsOfBatches(batches: readonly ByteString[]): WrittenRows {
-  return flatten(batches.map((batch) => rowsOf(decodeRecord(NO_TIME + batch).batch)))
+  return flatten(batches.map((batch) => rowsOf(decodeRecordBatch(bytesToBuffer(batch)))))
 }
 
 export function keysIn(written: WrittenRows, keyField: number): WrittenKeys {

@@ -62,6 +62,10 @@ export function storedValues(
   if (Array.isArray(given)) {
     if (PLAIN_TYPES.has(field.type)) return given
     if (field.type === DataType.json) return given.map((cell) => parseStoredJson((cell ?? '') as string))
+    if (field.type === DataType.timestamptz)
+      return given.map((cell) =>
+        cell === null ? null : formatTimestamp(BigInt(cell as number | bigint), zone),
+      )
   }
   const column = toColumn(field as Field, given)
   const read = readerOf(field, column, zone)

@@ -9,6 +9,9 @@ import { type ClientEnv, SYSTEM_ENV } from '../../client/client-env.ts'
 import { type FailoverPolicy, type HostAddress, parseHosts, resolvePolicy } from '../../client/policy.ts'
 import { resolveTls } from '../../client/tls.ts'
 
+/** Shared by all sockets, because each read is copied before the next begins. */
+const readBuffer = Buffer.allocUnsafeSlow(64 * 1024)
+
 export type RemoteSettings = {
   readonly addresses: readonly HostAddress[]
   readonly env: ClientEnv
@@ -73,7 +76,7 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
       addresses: parseHosts(hosts, REDIS_PORT),
       env: SYSTEM_ENV,
       openSocket: ({ host, port }) =>
-        tlsOf === null ? connectTcp({ host, port }) : connectTls({ host, port, ...tlsOf(host) }),
+        tlsOf === null ? connectPlain(host, port) : connectTls({ host, port, ...tlsOf(host) }),
       setup: [
         ...(password === undefined ? [] : [['auth', ...login.map(utf8ToBytes)]]),
         ...(redisDatabase === 0 ? [] : [['select', String(redisDatabase)]]),
@@ -86,4 +89,16 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
   } catch (error) {
     throw invalidArgument(`connect(): ${(error as Error).message}`)
   }
+}
+
+/** Emits `data` without the readable stream, which would allocate a buffer and schedule a tick for each reply. */
+function connectPlain(host: string, port: number): Socket {
+  const callback = (length: number): true => {
+    const chunk = Buffer.allocUnsafe(length)
+    readBuffer.copy(chunk, 0, 0, length)
+    socket.emit('data', chunk)
+    return true
+  }
+  const socket = connectTcp({ host, port, onread: { buffer: readBuffer, callback } })
+  return socket
 }

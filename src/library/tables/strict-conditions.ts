@@ -9,15 +9,18 @@ const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']
 
 /** The condition of `getBy()`. */
 export function equalTo(values: unknown): Where {
-  const entries = isPlainObject(values) ? Object.entries(values) : []
-  if (entries.length === 0)
+  const where = isPlainObject(values) ? { ...values } : {}
+  const names = Object.keys(where)
+  if (names.length === 0)
     throw invalidArgument('getBy() takes an object with at least one field, for example { email }')
-  for (const [name, value] of entries)
+  for (const name of names) {
+    const value = where[name]
     if (!PLAIN_TYPES.includes(typeof value) && !isDate(value))
       throw invalidArgument(
         `getBy() needs a string, number, boolean or Date for '${name}', not ${showValue(value)}`,
       )
-  return Object.fromEntries(entries) as Where
+  }
+  return where as Where
 }
 
 /** The transport for the reads of a collection. For a strict handle, it checks the `where` of every argument. */
@@ -40,7 +43,8 @@ export function refuseNullOperands(options: unknown): void {
 
 function checkConditions(where: unknown, parent: string): void {
   if (!isPlainObject(where)) return
-  for (const [name, value] of Object.entries(where)) {
+  for (const name of Object.keys(where)) {
+    const value = where[name]
     if (typeof value !== 'object') continue
     const what = `${parent}.${name}`
     if (name === 'not') checkConditions(value, what)

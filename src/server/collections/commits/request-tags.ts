@@ -90,7 +90,7 @@ export async function inferredTag(
   const isRetry = metadata('grpc-previous-rpc-attempts') !== undefined || !(await stream.isHalfClosed())
   // Abort if the stream broke, because an original and a retry then cannot be distinguished.
   signal?.throwIfAborted()
-  const connection = hashText(stream.connection).slice(0, CONNECTION_CHARS)
+  const connection = sha256Hex(stream.connection).slice(0, CONNECTION_CHARS)
   const sender = [client, time, metadata('client-request-id') ?? '']
   return {
     id: await digest(call, sender, stableContent(collection, content)),
@@ -111,14 +111,10 @@ async function digest(
       hashes.push(sha256Hex(encodeRows(sliceRows(rows, from, Math.min(sliceCount, rows.count - from)))))
     }
   }
-  return hashText(toWideJson([sender, parameters, hashes])).slice(0, ID_CHARS)
-}
-
-function hashText(text: string): string {
-  return sha256Hex(Buffer.from(text))
+  return sha256Hex(toWideJson([sender, parameters, hashes])).slice(0, ID_CHARS)
 }
 
 /** The receipt ID of a catalog change or a commit. It is random if the client does not retry, so that the node itself still can. */
 export function changeReceipt({ requestId, random }: Call): string {
-  return requestId === undefined ? randomHex(random, ID_CHARS / 2) : hashText(requestId).slice(0, ID_CHARS)
+  return requestId === undefined ? randomHex(random, ID_CHARS / 2) : sha256Hex(requestId).slice(0, ID_CHARS)
 }
