@@ -105,8 +105,9 @@ for (const store of stores) {
       Number((await measure(store, { ms: TRIAL_MS, poolSize: size }))[RATE]),
     )
 }
+// In a fixed order, every store is idle for the same time before its turn.
 for (let round = 0; round < rounds; round++)
-  for (const store of round % 2 === 0 ? stores : stores.toReversed()) {
+  for (const store of stores) {
     // V8 discards optimized code while a process is idle.
     await measure(store, { ms: TRIAL_MS, poolSize })
     store.rounds.push(await measure(store, { ms: durationMs, poolSize }))
