@@ -107,8 +107,13 @@ export class ReadBatches {
   #copyIfShort(call: BatchedRead): BatchedRead | null {
     const operation = call[0]
     if (!BATCHED_OPERATIONS.includes(operation) || this.#node.acceptsReadBatches === false) return null
-    // The views spread other searches over several threads.
-    if (operation === 'search' && (call[3] as Matching | undefined)?.where === undefined) return null
+    // The views spread vector searches without a filter over several threads.
+    if (
+      operation === 'search' &&
+      typeof call[2] !== 'string' &&
+      (call[3] as Matching | undefined)?.where === undefined
+    )
+      return null
     if (this.#backoffs.size > 0 && this.#backoffs.get(kindOfRead(call))?.skips()) return null
     if (sizeOf(call) > READ_BYTES_MAX) return null
     // A transaction has copied its statement. Any other call with a signal is not plain data.

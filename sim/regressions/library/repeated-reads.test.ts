@@ -74,3 +74,24 @@ for (const holdClusterVersion of [7, 8])
           })
       }
     }))
+
+test('a filter finds the first insert of a transaction among many later ones', () =>
+  runConnected({ seed: 'first insert', nodes: 1 }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', { ...TABLE, unique: ['n'] })
+    await db.transaction(async (tx) => {
+      for (let id = 0; id < 12; id++) await tx.collection(rows).insert([{ id, n: id }])
+      for (const n of [0, 1, 11]) assert.equal((await tx.collection(rows).getBy({ n }))?.id, n)
+      assert.equal(tx.attempt, 1)
+    })
+    await assert.rejects(
+      db.transaction((tx) =>
+        tx.collection(rows).insert([
+          { id: 20, n: 20 },
+          { id: 21, n: 3 },
+        ]),
+      ),
+      { code: 'uniqueViolation' },
+    )
+    assert.equal(await rows.count(), 12)
+  }))

@@ -73,7 +73,7 @@ export type Preview = {
 export type PreviewOperations = {
   /**
    * `rows` and `deleted` are the transaction's earlier changes to the collection, or some of them if it `isPartial`. An update that
-   * `omitsRows` reports only the IDs that it writes.
+   * `omitsRows`, or such an insert, reports only the IDs that it writes.
    */
   preview(
     statement: Statement,
@@ -104,7 +104,7 @@ export function previewOperations(caller: ReadClient): PreviewOperations {
         deleted,
         isPartial: isPartial === true,
         layoutVersion,
-        omitsRows: omitsRows === true && statement?.[0] === 'Update',
+        omitsRows: omitsRows === true && (statement?.[0] === 'Update' || statement?.[0] === 'Insert'),
       }),
   }
 }

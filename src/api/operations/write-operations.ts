@@ -257,7 +257,7 @@ function wantedFields(
   if (by !== undefined && kind !== 'commit') return kind === 'preview' || (returning ?? [])
   if (kind === 'single' || kind === 'commit')
     return method === 'Update' || method === 'Delete' ? returning : undefined
-  if (omitsRows === true) return returning ?? []
+  if (omitsRows === true && method === 'Update') return returning ?? []
   if (kind === 'preview' && (method === 'Update' || strictFields !== undefined)) return true
   // Only a delete that returns rows counts them.
   return method === 'Delete' ? (returning ?? []) : returning

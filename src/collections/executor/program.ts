@@ -32,6 +32,8 @@ export type RowQuery = {
   readonly fields: readonly number[]
   readonly limit: number
   readonly orderBy?: readonly OrderKey[] | undefined
+  /** A hint that usually no row matches. */
+  readonly isProbe?: true
 }
 
 export type FieldIncrement = { readonly field: number; readonly name: string; readonly by: number | bigint }
@@ -167,8 +169,12 @@ export interface RowStore {
   admit(bytes: number): Task<void>
 }
 
-/** A program without such an operation needs no view. */
-export function readsRows(operation: RowOperation, { unique }: Table): boolean {
+/** A program without such an operation needs no view. A preview checks no constraints. */
+export function readsRows(operation: RowOperation, { unique }: Table, goal: Program['goal']): boolean {
   if (operation.kind !== 'put') return operation.kind !== 'tombstones' && operation.kind !== 'reject'
-  return unique.length > 0 || operation.onConflict !== 'replace' || operation.onTakenKey !== undefined
+  return (
+    (goal !== 'read' && unique.length > 0) ||
+    operation.onConflict !== 'replace' ||
+    operation.onTakenKey !== undefined
+  )
 }

@@ -10,7 +10,7 @@ import { showValue } from '../values/bad-value.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import { storedValues } from '../values/stored-values.ts'
 import type { Draft } from './draft.ts'
-import type { RowFilter, RowStore } from './program.ts'
+import type { RowFilter, RowQuery, RowStore } from './program.ts'
 import { Rejection } from './rejection.ts'
 import { type RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
 import { fieldIn, idsOfFields, type Table } from './table.ts'
@@ -142,7 +142,12 @@ export function* rowsWithValues(
   for (let from = 0; from < wanted.length; from += size) {
     if (from > 0) yield
     const filter = equalToAny(table, wanted.slice(from, from + size), fields)
-    const query = { filter, fields: [table.key.id, ...idsOfFields(fields)], limit: Number.MAX_SAFE_INTEGER }
+    const query: RowQuery = {
+      filter,
+      fields: [table.key.id, ...idsOfFields(fields)],
+      limit: Number.MAX_SAFE_INTEGER,
+      isProbe: true,
+    }
     for (const row of versionsOf(yield* store.query(query))) found.push(row)
   }
   return found

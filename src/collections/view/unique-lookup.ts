@@ -5,10 +5,14 @@ import { type KeyRange, rangesOf, targetOf } from '../scalar-index/key-ranges.ts
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { Task } from '../task.ts'
 import { isEquality } from './access-paths.ts'
-import { searchIndex } from './index-lookup.ts'
+import { entryCountOf, searchIndex } from './index-lookup.ts'
+import type { ReadTrace } from './read-plan.ts'
 import { placeOf } from './row-places.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
 import type { PinnedChoice, ReadSources } from './shard-read.ts'
+
+/** The values of a probe that are looked up without planning. If several of them exist, the planner repeats the search. */
+const PROBED_VALUES_MAX = 32
 
 export type UniqueLookup = { readonly index: ScalarIndex; readonly ranges: readonly KeyRange[] }
 
@@ -17,10 +21,14 @@ export function uniqueLookupOf(
   { filter, partitions, sinceSeconds = 0 }: PinnedChoice,
   unique: readonly (readonly number[])[],
   indexes: readonly ScalarIndex[],
+  isProbe = false,
 ): UniqueLookup | null {
   if (filter === null || partitions !== null || sinceSeconds > 0) return null
   const { condition } = filter
-  const field = 'source' in condition && isEquality(condition) ? targetOf(condition, 1)?.field : undefined
+  const field =
+    'source' in condition && isEquality(condition)
+      ? targetOf(condition, isProbe ? PROBED_VALUES_MAX : 1)?.field
+      : undefined
   if (!unique.some((fields) => fields.length === 1 && fields[0] === field)) return null
   const index = indexes.find(({ columns, leading }) => columns.length === 1 && leading.field.id === field)
   const found = index && rangesOf(condition, index.leading.keyType)
@@ -29,11 +37,12 @@ export function uniqueLookupOf(
 
 /**
  * Calls `gather` with at most one position, while its segment is readable. Null if the index is unavailable, or if several rows
- * have the value, which is possible while a new constraint is being validated.
+ * match. One value can have several while a new constraint is being validated.
  */
 export function* readUnique<Result>(
   view: Pick<ReadSources, 'segments'>,
   { index, ranges }: UniqueLookup,
+  trace: ReadTrace,
   gather: (segments: readonly Segment[], places: readonly number[]) => Result,
 ): Task<Result | null> {
   const segments = view.segments.slice()
@@ -50,6 +59,8 @@ export function* readUnique<Result>(
         else if (places.push(placeOf(segment, row)) > 1) return null
       }
     }
+    trace.indexes.push(index.name)
+    trace.rowsExamined += entryCountOf(spans)
     return gather(segments, places)
   } finally {
     for (const snapshot of snapshots) snapshot.segment.closeSnapshot(snapshot)

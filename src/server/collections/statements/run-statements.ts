@@ -40,7 +40,7 @@ export async function runStatements(
     for (const { operations } of statements)
       for (const operation of operations) {
         const attempt = attempts[operation.draft] as ShardAttempt
-        if (readsRows(operation, attempt.table)) sequences.add(attempt.begin())
+        if (readsRows(operation, attempt.table, program.goal)) sequences.add(attempt.begin())
         if ('rows' in operation) givenBytes += blockBytes(operation.rows)
         else if (operation.kind === 'update') givenBytes += valuesBytes(operation.changes as Cell[])
       }

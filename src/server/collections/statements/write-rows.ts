@@ -276,15 +276,14 @@ function checksRows({ collection, options: { onConflict = 'replace' } }: Inserti
 }
 
 function inserted(all: RowBlock, effects: readonly Effect[]): StatementResult {
+  if (effects.every(({ skipped }) => skipped === undefined || skipped.length === 0))
+    return { count: all.count, rows: all, skipped: [] }
   const skipped = effects.flatMap((effect) => effect.skipped ?? [])
   const omitted = new Set(skipped)
-  const rows =
-    skipped.length === 0
-      ? all
-      : gatherBlock(
-          all,
-          consecutiveRows(0, all.count).filter((row) => !omitted.has(row)),
-        )
+  const rows = gatherBlock(
+    all,
+    consecutiveRows(0, all.count).filter((row) => !omitted.has(row)),
+  )
   return { count: rows.count, rows, skipped }
 }
 

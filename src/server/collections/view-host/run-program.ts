@@ -229,14 +229,12 @@ class ViewStore implements RowStore {
     const trace = new ReadTrace()
     const choice = this.#choiceOf(query.filter, trace, compiled)
     const { view } = this.#hosted
-    const lookup = query.limit > 0 ? uniqueLookupOf(choice, this.table.unique, view.scalarIndexes) : null
+    const lookup =
+      query.limit > 0 ? uniqueLookupOf(choice, this.table.unique, view.scalarIndexes, query.isProbe) : null
     const found =
-      lookup && (yield* readUnique(view, lookup, (segments, places) => this.#rowsAt(segments, places, query)))
-    if (found !== null) {
-      this.rowsExamined += found.count
-      return found
-    }
-    const rows = yield* view.read(choice, (read) => this.#queryIn(read, query))
+      lookup &&
+      (yield* readUnique(view, lookup, trace, (segments, places) => this.#rowsAt(segments, places, query)))
+    const rows = found ?? (yield* view.read(choice, (read) => this.#queryIn(read, query)))
     this.#record(trace, rows.count)
     return rows
   }
