@@ -9,7 +9,7 @@ permissions:
   contents: read
 
 jobs:
-  # Suites of .ci/run. Those that need micromamba, other languages or downloaded models run only before a release.
+  # The long suites of .ci/run. The others run before a release, and most of them need further programs or models.
   long:
     strategy:
       fail-fast: false
