@@ -241,7 +241,9 @@ test('a lookup of a unique value returns the rows that the planner would', () =>
   const table = { ...TABLE, schema, bySlot: fields, expiryField: null, unique: [[NUMBER.id]] }
   const definition = { ...definitionOf(schema, ['name']), table }
   const long = 'x'.repeat(8_000)
-  const rows = ['a', 'replaced', 'twice', 'twice', `${long}1`].map((name, id) => [id, name])
+  // A smaller index would purge the entry of the replaced row.
+  const others = Array.from({ length: 20 }, (_, at) => `other ${at}`)
+  const rows = ['a', 'replaced', 'twice', 'twice', `${long}1`, ...others].map((name, id) => [id, name])
   const shard = store(store(new HostedShard(definition), rows.toReversed(), schema), [[1, 'b']], schema)
   const idsOf = (operation: RowOperation, on = shard) => [...lastValues(run(on, operation))]
   const named = (name: string, limit?: number) => query(`name == "${name}"`, limit) as OperationOf<'query'>
