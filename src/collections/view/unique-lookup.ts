@@ -43,7 +43,7 @@ export function* readUnique<Result>(
   view: Pick<ReadSources, 'segments'>,
   { index, ranges }: UniqueLookup,
   trace: ReadTrace,
-  gather: (segments: readonly Segment[], places: readonly number[]) => Result,
+  gather: (segments: readonly Segment[], places: Uint32Array) => Result,
 ): Task<Result | null> {
   const segments = view.segments.slice()
   const snapshots = segments.map((segment) => segment.openSnapshot())
@@ -61,7 +61,7 @@ export function* readUnique<Result>(
     }
     trace.indexes.push(index.name)
     trace.rowsExamined += entryCountOf(spans)
-    return gather(segments, places)
+    return gather(segments, new Uint32Array(places))
   } finally {
     for (const snapshot of snapshots) snapshot.segment.closeSnapshot(snapshot)
   }

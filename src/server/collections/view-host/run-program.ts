@@ -244,19 +244,13 @@ class ViewStore implements RowStore {
   }
 
   /** A lookup of one row builds no columns. */
-  #rowsAt(
-    segments: readonly Segment[],
-    places: Uint32Array | readonly number[],
-    { fields }: RowQuery,
-  ): RowBlock {
+  #rowsAt(segments: readonly Segment[], places: Uint32Array, { fields }: RowQuery): RowBlock {
     const { table } = this
     const first = places[0]
     if (first === undefined) return blockOfCells(table, [], fields)
     const inPlace = places.length === 1 ? columnsInMemory(segments, table, [first], fields) : null
     return inPlace === null
-      ? this.#charged(
-          gatherResult(segments, this.#fieldsOf(fields), new Uint32Array(places), this.#spareBytes),
-        )
+      ? this.#charged(gatherResult(segments, this.#fieldsOf(fields), places, this.#spareBytes))
       : blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
   }
 
