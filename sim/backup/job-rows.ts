@@ -14,6 +14,8 @@ export const TABLE = 'results'
 const OPTIONS = { shardBy: 'tenant', schema: { tenant: 'string' } } as const
 const QUEUE = 'work'
 const LEASE_MS = 600
+/** High enough that writes to a slow group do not hold up the writes to the other groups. */
+const CONCURRENCY = 16
 const JOBS_PER_TASK = 4
 const ROWS_MAX = 16_000
 
@@ -54,7 +56,7 @@ export class JobRows {
       await table.upsert([{ id, tenant: `t${id}` }])
       row.acknowledgedMs = Math.min(row.acknowledgedMs, this.#nowMs())
     }
-    queues.get<number>(QUEUE).work(write, { concurrency: 4, leaseMs: LEASE_MS, onError: () => {} })
+    queues.get<number>(QUEUE).work(write, { concurrency: CONCURRENCY, leaseMs: LEASE_MS, onError: () => {} })
     await startTaskWorker(this.#tenants, LEASE_MS)
   }
 

@@ -162,6 +162,8 @@ async function checkSnapshot(run: Run, hasFault: boolean): Promise<void> {
   const snapshot = await duringBurst(run, hasFault, () => db.snapshots.create(TABLE, name))
   if (snapshot === null || snapshot.result.warning !== undefined)
     return assert(hasFault, 'a snapshot of a healthy cluster got no cut')
+  // The client does not retry a restore, so a read must first replace a connection that the fault broke.
+  await settle('the snapshot is found', db.snapshots.describe(TABLE, name), SETTLE_MS)
   await settle('a restore', db.snapshots.restore({ collection: TABLE, snapshot: name }, name), SETTLE_MS)
   await settle('a read', jobs.checkTable('a snapshot', db, name, snapshot.beganMs))
   run.counts.snapshots += 1
