@@ -9,7 +9,7 @@ test('the examples for Redis and Milvus clients in docs/clients print what they 
   const data = await temporaryDirectory(t)
   await startNodeProcess(t, data)
   const { host, port } = (await readEndpointsJson(data)).redis
-  for (const name of ['redis', 'pubsub', 'scripts', 'client-caching', 'vectors', 'full-text']) {
+  for (const name of ['redis', 'pubsub', 'scripts', 'client-caching', 'milvus']) {
     const page = readFileSync(new URL(`../../../docs/clients/${name}.md`, import.meta.url), 'utf8')
     const code = [...page.matchAll(/^```js\n(.*?)^```$/gms)].map(([, block]) => block).join('\n')
     const addressed = code
