@@ -8,7 +8,16 @@ import { PROJECT_ROOT } from './source-files.ts'
 const PRINTED = {
   '.': ['concepts', 'disk-space', 'failover', 'security', 'write-retries'],
   guide: ['concepts', 'write-retries'],
-  operations: ['disk-space', 'failover', 'first-cluster', 'monitoring', 'restarts', 'scaling', 'security'],
+  operations: [
+    'balancing',
+    'disk-space',
+    'failover',
+    'first-cluster',
+    'monitoring',
+    'restarts',
+    'scaling',
+    'security',
+  ],
   reference: ['errors', 'milvus', 'monitoring', 'options', 'privileges', 'rest'],
 }
 

@@ -1,6 +1,6 @@
 /**
  * Real nodes rebalance and replace lost replicas automatically while clients increment counters:
- * docs/operations/balancing.md.
+ * docs/operations/scaling.md#balancing.
  */
 import assert from 'node:assert/strict'
 import { readdir } from 'node:fs/promises'
