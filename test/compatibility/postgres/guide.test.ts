@@ -1,4 +1,7 @@
-/** Runs the commands of docs/guide/sql-databases.md. Needs `bash tools/setup-conda.sh pgvector`. */
+/**
+ * Runs the commands of docs/guide/sql-databases.md and docs/guide/export.md#export-all-tables.
+ * Needs `bash tools/setup-conda.sh pgvector`.
+ */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -11,13 +14,15 @@ import { postgresServer } from '../../../bench/application/servers.ts'
 import { temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { MAIN } from '../../support/cli-main.ts'
 
-const PAGE = readFileSync(new URL('../../../docs/guide/sql-databases.md', import.meta.url), 'utf8')
+const PAGES = ['sql-databases', 'export']
+  .map((name) => readFileSync(new URL(`../../../docs/guide/${name}.md`, import.meta.url), 'utf8'))
+  .join('\n')
 const BLOG = `
   CREATE TABLE users (user_id serial PRIMARY KEY, email text NOT NULL UNIQUE, role text NOT NULL DEFAULT 'member'
     CHECK (role IN ('member', 'admin')), credit numeric(10,2),    joined timestamptz NOT NULL DEFAULT now());
   INSERT INTO users (email, joined) VALUES ('a@example.com', '2025-01-01 12:00Z'), ('b@example.com', '2025-02-01 12:00Z')`
 
-const shown = (pattern: RegExp) => pattern.exec(PAGE)?.[1] ?? assert.fail(`the page has no ${pattern}`)
+const shown = (pattern: RegExp) => pattern.exec(PAGES)?.[1] ?? assert.fail(`the pages have no ${pattern}`)
 
 test('the commands of the guide give the output that it shows', async (t) => {
   const server = await postgresServer(128)
@@ -37,7 +42,7 @@ test('the commands of the guide give the output that it shows', async (t) => {
   for (const line of shown(/```text\n(.*?)\n```/s).split('\n')) assert(stderr.includes(line), stderr)
   const { stdout } = await run(/^holdfast (.*) > tables\.ts$/m)
   assert.equal(stdout, shown(/```typescript\n(.*?)```/s))
-  await run(/^holdfast (export .*)$/m)
+  await run(/^holdfast (export sqlite .*)$/m)
   using exported = new DatabaseSync(join(cwd, 'all.db'))
   assert.deepEqual(
     exported
