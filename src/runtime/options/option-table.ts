@@ -518,7 +518,7 @@ export const OPTIONS = {
     default: null,
     summary: 'URL to notify when an alert on this node fires or resolves',
     detail:
-      'The payload uses the Alertmanager webhook format, version 4. Delivery is retried until it succeeds. ' +
+      'The payload uses the Alertmanager webhook format, version 4. Delivery is retried for up to 24 hours. ' +
       'Alerts also appear in the log and in `holdfast status`.',
     section: 'Process',
     secret: true,
