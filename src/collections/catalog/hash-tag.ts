@@ -19,7 +19,8 @@ export const HASH_TAG_PROPERTY = 'hash_tag'
 const PLACED_ID_MAX = 2 ** 31
 const BLOCK_IDS = 256
 const LOW_BYTES = Array.from({ length: BLOCK_IDS }, (_, byte) => byte)
-const LOW_BYTES_BY_SLOT = Map.groupBy(LOW_BYTES, (byte): number => slotOf(firstShardOf(byte)))
+/** Built on first use: this module must load without `Map.groupBy`, so that `open()` can reject an old Node.js. */
+let lowBytesBySlot: ReadonlyMap<number, readonly number[]> | undefined
 
 export function isHashTag(text: string): boolean {
   return /^[^{}]+$/.test(text)
@@ -35,10 +36,11 @@ export function placementOf(properties: Properties, shardCount: number): { reado
 export function allocateCollectionId({ nextId }: Collections, slot: number | undefined): number | Refusal {
   if (slot === undefined) return nextId
   if (slot === FIRST_BUCKET_SLOT) return BUCKETED_ID_OFFSET + nextId
+  lowBytesBySlot ??= Map.groupBy(LOW_BYTES, (byte): number => slotOf(firstShardOf(byte)))
   for (let block = nextId - (nextId % BLOCK_IDS); block < PLACED_ID_MAX; block += BLOCK_IDS) {
     const shard = firstShardOf(block)
     // A CRC is linear, so the slot of `block + byte` is the XOR of the two slots, unless a brace starts a hash tag within the ID.
-    const candidates = shard.includes('{') ? LOW_BYTES : LOW_BYTES_BY_SLOT.get(slot ^ slotOf(shard))
+    const candidates = shard.includes('{') ? LOW_BYTES : lowBytesBySlot.get(slot ^ slotOf(shard))
     const low = candidates?.find(
       (byte) => block + byte >= nextId && slotOf(firstShardOf(block + byte)) === slot,
     )
