@@ -39,7 +39,7 @@ const vectors = Object.fromEntries(
   DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(values.results, `vectors-${name}`)]),
 ) as VectorResults
 
-/** Omits the build, which the page's summary gives for each workload. */
+/** Omits the build, which the page names. */
 function describeHosts(runs: readonly RunRecord[]): string {
   const hosts = [...new Set(runs.map(({ environment }) => environment.replace(/^Holdfast.*?, /, '')))].join(
     '; ',
