@@ -51,6 +51,12 @@ export const RELEASE_0_7: PreviousRelease = {
   clusterVersion: 7,
   extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
+export const RELEASE_0_8: PreviousRelease = {
+  name: '0.8.0',
+  commit: '29ba87c53ed821a8c379c5e2cf06d4eb789f804e',
+  clusterVersion: 8,
+  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+}
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
   RELEASE_0_3,
@@ -58,6 +64,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_5,
   RELEASE_0_6,
   RELEASE_0_7,
+  RELEASE_0_8,
 ]
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
