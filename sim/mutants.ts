@@ -45,6 +45,7 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   commits: { seedsMax: 100, cpuSeconds: 90 },
   cuts: { seedsMax: 60, cpuSeconds: 200 },
   interference: { seedsMax: 200, cpuSeconds: 90 },
+  availability: { seedsMax: 90, cpuSeconds: 300 },
   rows: { seedsMax: 200, cpuSeconds: 200 },
   fields: { seedsMax: 200, cpuSeconds: 200 },
   migrations: { seedsMax: 60, cpuSeconds: 200 },

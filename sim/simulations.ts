@@ -4,6 +4,7 @@
  * clusters, whose transports and nodes also mask some of those bugs.
  */
 
+import { runAvailability } from './availability/run-availability.ts'
 import { runCuts } from './backup/run-cuts.ts'
 import { runCommits } from './commits/run-commits.ts'
 import { runInterference } from './library/run-interference.ts'
@@ -26,6 +27,7 @@ export const SIMULATION_NAMES = [
   'commits',
   'cuts',
   'interference',
+  'availability',
   'ingestion',
   'migrations',
   'buckets',
@@ -85,6 +87,8 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return
     case 'interference':
       return runInterference(seed)
+    case 'availability':
+      return runAvailability(seed)
     case 'ingestion':
     case 'migrations':
     case 'buckets':

@@ -123,6 +123,8 @@ export class SimNode {
   readonly frames: FrameFaultInjector
   /** The maximum extra latency of each engine call. */
   engineDelayMsMax = 0
+  /** No engine call completes before this time of the scheduler. */
+  engineHangsUntilMs = 0
   /** Option overrides for this host, read at the next start. */
   changes: Partial<NodeOptions> = {}
   /** The release to run at the next start (releases.ts). Null runs the unmodified product. */
@@ -364,7 +366,8 @@ export class SimNode {
   }
 
   #engineLatencyMs(random: SimRandom): number {
-    const usualMs = this.#world.engineLatencyMs(random)
+    const hangMs = this.engineHangsUntilMs - this.#world.scheduler.nowMs
+    const usualMs = Math.max(hangMs, this.#world.engineLatencyMs(random))
     return this.engineDelayMsMax === 0 ? usualMs : usualMs + random.next() * this.engineDelayMsMax
   }
 

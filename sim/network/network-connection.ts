@@ -88,6 +88,7 @@ export class SimConnection implements Connection {
   /** The number of packets at the head of `#inTransit` that are due but held by a blocked link. */
   #dueCount = 0
   #isStalled = false
+  #isSilenced = false
   #isRetrying = false
   #lastArrivalMs = 0
   #inbox: Buffer[] = []
@@ -299,9 +300,15 @@ export class SimConnection implements Connection {
     })
   }
 
+  /** Drops every further packet in both directions, without notifying either end. */
+  silence(): void {
+    this.#isSilenced = true
+    if (this.peer !== null) this.peer.#isSilenced = true
+  }
+
   #arrive(): void {
     const { scheduler, random, out } = this.#world
-    if (this.#isStalled) return
+    if (this.#isStalled || this.#isSilenced) return
     if (out.isBlocked) {
       this.#isStalled = true
       out.whenUnblocked(() =>

@@ -62,6 +62,11 @@ export interface SimNetwork {
   reset(left: string, right: string): void
   /** Resets the ends on `forgetful`. The ends on `other` notice only when they send. */
   halfOpen(forgetful: string, other: string): void
+  /**
+   * Makes open connections between the two hosts drop all packets for good, as when a NAT forgets them. New connections
+   * work. `share` is the probability that a connection is affected.
+   */
+  silence(left: string, right: string, share: number): void
   /** The number of open connections with an end on this host. */
   connectionCount(host: string): number
 }
@@ -172,6 +177,11 @@ class Fabric implements SimNetwork {
 
   halfOpen(forgetful: string, other: string): void {
     for (const connection of this.#connectionsBetween(forgetful, other)) connection.fail('ECONNRESET')
+  }
+
+  silence(left: string, right: string, share: number): void {
+    for (const connection of this.#connectionsBetween(left, right))
+      if (this.#random.next() < share) connection.silence()
   }
 
   connectionCount(host: string): number {
