@@ -163,6 +163,13 @@ scenario(
   },
 )
 
+scenario('a burst of batched reads outlasts the deadline', { deadlineMs: 1_000 }, async (rig) => {
+  const { cluster, rows, outcome } = rig
+  cluster.network.setLink('n1', 'application', { bytesPerMs: 30 })
+  const outcomes = await distinct(times(2_000, () => outcome(rows.get([0]))))
+  assert.ok(outcomes.includes('ok 2') && outcomes.every((one) => one.startsWith('ok')), outcomes.join())
+})
+
 scenario('the views can tell connections apart', {}, async ({ connect, rows, scans }) => {
   const other = (await connect()).collections.get('rows')
   await Promise.all([rows, other].flatMap((one) => [one.count(SLOW), one.aggregate(SLOW)]))

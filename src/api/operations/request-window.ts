@@ -12,7 +12,8 @@ const SMALL_BYTES = 64 * 1024
 
 /**
  * A request of any size is admitted while the window is not full. If `signal` aborts while the request waits, it rejects with the
- * reason. A read passes its operation as `read`, and its collection.
+ * reason. A read passes its operation as `read`, and its collection. A batch passes the `count` of its reads, and takes
+ * as much of the window as they would.
  */
 export type RequestWindow = <Result>(
   bytes: number,
@@ -20,6 +21,7 @@ export type RequestWindow = <Result>(
   signal?: AbortSignal,
   read?: string,
   collection?: unknown,
+  count?: number,
 ) => Promise<Result>
 
 type Waiting = {
@@ -33,8 +35,7 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
   /** In the order of their next turns. Empty unless the window has been full. */
   const lanes = new Map<string, Lane>()
   let used = 0
-  const run = async <Result>(bytes: number, start: () => Promise<Result>, lane?: Lane): Promise<Result> => {
-    const cost = bytes + WINDOW_BYTES / requestsMax
+  const run = async <Result>(cost: number, start: () => Promise<Result>, lane?: Lane): Promise<Result> => {
     used += cost
     if (lane !== undefined) lane.running += 1
     try {
@@ -66,9 +67,11 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
     signal?: AbortSignal,
     read?: string,
     collection?: unknown,
+    count = 1,
   ): Promise<Result> => {
+    const cost = bytes + (count * WINDOW_BYTES) / requestsMax
     // No request waits while the window has space.
-    if (used < WINDOW_BYTES) return run(bytes, start)
+    if (used < WINDOW_BYTES) return run(cost, start)
     const name = read === undefined ? '' : `${read} ${typeof collection === 'string' ? collection : ''}`
     const lane = lanes.get(name) ?? { waiting: new Backlog<Waiting>(), running: 0 }
     lanes.set(name, lane)
@@ -83,7 +86,7 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
       const send = async (): Promise<Result> =>
         signal === undefined ? start() : start().finally(() => signal.removeEventListener('abort', abandon))
       const begin = (): void => {
-        if (signal?.aborted !== true) resolve(run(bytes, send, lane))
+        if (signal?.aborted !== true) resolve(run(cost, send, lane))
       }
       lane.waiting.push({ bytes, signal, begin })
       if (lane.running < RESERVED_REQUESTS) advance()
