@@ -228,6 +228,16 @@ groups:
           description: The other node may be down, paused or partitioned. Any group in which it votes
             tolerates one failure fewer.
           action: Start it if it is down. Otherwise check connectivity between the peer ports.
+      - alert: HoldfastSlowDisk
+        expr: holdfast_storage_slow_disk > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of this node is hung or much slower than those of its peers
+          description: The node gives up all leadership until its disk recovers. It still votes, so writes
+            will wait for this disk if another node fails.
+          action: Check for I/O contention, an IOPS limit or a failing disk. Replace the node if the disk does
+            not recover.
       - alert: HoldfastLogStalled
         expr: holdfast_waiting_seconds{operation="log-append"} > 5 or
           (holdfast_waiting_seconds{operation="log-append"} > 1 and ignoring (alertname, alertstate,

@@ -37,6 +37,7 @@ const BACKUP = {
   key: null,
   archive: { intervalMs: 1_000 },
 } as const
+export const ARCHIVED_GROUPS = { dataGroups: 2, backup: BACKUP }
 
 const INJECTORS = { ...FAULTS, ...CONTROLS }
 export const FAULT_NAMES = Object.keys(INJECTORS) as readonly FaultName[]
@@ -83,7 +84,7 @@ export async function measureAvailability(
   onLine: (line: string) => void = () => {},
 ): Promise<Experience> {
   const { seed, fault, hasArchive } = plan
-  const layout = hasArchive && { bucket: createSimObjectStore(), node: { dataGroups: 2, backup: BACKUP } }
+  const layout = hasArchive && { bucket: createSimObjectStore(), node: ARCHIVED_GROUPS }
   const scenario = await startScenario({ seed, nodes: 3, remembersFrames: false, onLine, ...layout })
   const { cluster, settle } = scenario
   return failOnUnhandledRejection(cluster.scheduler, async () => {

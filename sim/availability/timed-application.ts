@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
+import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import { increment } from '../../src/api/increment.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -83,7 +84,11 @@ export class TimedApplication {
       })
     this.#loops.push(
       this.#repeat('transaction', transact),
-      this.#repeat('publish', () => db.publish('news', name), PUBLISH_PAUSE_MS_MAX),
+      this.#repeat(
+        'publish',
+        () => db.publish('news', name).catch(allowUnknownOutcome),
+        PUBLISH_PAUSE_MS_MAX,
+      ),
     )
   }
 
@@ -152,4 +157,9 @@ export class TimedApplication {
   #fail(kind: string, error: unknown): void {
     this.#world.experience.failures.push(`${this.#name} ${kind}: ${String(error)}`)
   }
+}
+
+/** A message is delivered at most once, so the client cannot repeat a publish that was in flight on a lost connection. */
+function allowUnknownOutcome(error: unknown): void {
+  if (!(error instanceof HoldfastError && error.code === 'outcomeUnknown')) throw error
 }

@@ -12,6 +12,7 @@ import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
 import type { EventListener } from './apply/applier.ts'
+import type { SlowDisks } from './health/disk-watch.ts'
 import type { ReplicaFault } from './health/replica-fault.ts'
 import type { LogRetention } from './log-compactor.ts'
 import type { Preparer } from './preparation.ts'
@@ -31,6 +32,7 @@ export type GroupWorld = {
   readonly nextStream: () => number
   /** Why writes that add data are rejected at present, or null if they are accepted. */
   readonly shortage: () => StorageError | null
+  readonly disks?: SlowDisks
   readonly space?: SpaceGate
   readonly retention?: LogRetention
   /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */

@@ -15,6 +15,7 @@ import { Group } from './group.ts'
 import type { GroupCallbacks } from './group-contract.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
+import type { SlowDisks } from './health/disk-watch.ts'
 import type { ReplicaFault } from './health/replica-fault.ts'
 import type { LogRetention } from './log-compactor.ts'
 import { groupEngineName, type OpenedState } from './open-group.ts'
@@ -51,6 +52,7 @@ export type GroupFactoryCallbacks = {
   /** The state machine of the control group or of a data group. */
   readonly machineOf: (group: GroupId) => GroupMachine
   readonly callbacksOf: (group: GroupId) => GroupCallbacks
+  readonly disks: SlowDisks
   readonly shortage: () => StorageError | null
   /** The number of data groups that this node hosts or is about to host. */
   readonly dataGroups: () => number
@@ -106,6 +108,7 @@ export class GroupFactory {
     const groupOptions = shareOf(this.#options, this.#callbacks.dataGroups())
     const options: RaftOptions = { id: this.#self, ...groupOptions, random: () => this.#world.random.next() }
     const raft = (this.#world.makeRaft ?? makeRaft)(id, options, state.raft)
+    const { shortage, disks } = this.#callbacks
     return new Group(
       {
         id,
@@ -120,7 +123,7 @@ export class GroupFactory {
         makeStore: (callbacks) =>
           new StateStore(engine, state, groupOptions.store, callbacks, machine.filterPrefixOf),
       },
-      { ...this.#world, nextStream: () => ++this.#lastStream, shortage: this.#callbacks.shortage },
+      { ...this.#world, nextStream: () => ++this.#lastStream, shortage, disks },
       groupOptions,
       this.#callbacks.callbacksOf(id),
     )

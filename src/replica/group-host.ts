@@ -22,8 +22,9 @@ import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
+import { DiskWatch } from './health/disk-watch.ts'
 import { toReplicaFault } from './health/replica-fault.ts'
-import { bestSuccessor } from './leadership.ts'
+import { bestSuccessor, otherVoters } from './leadership.ts'
 import {
   createGroupState,
   createUnverifiedState,
@@ -86,6 +87,7 @@ export class GroupHost {
   /** Snapshot transfers into new engines, for replicas whose engine is corrupt. */
   readonly #refills = new Map<GroupId, StateTransfer>()
   readonly #factory: GroupFactory
+  readonly #disks: DiskWatch
   readonly #reopener: LogReopener
   readonly #conflicts: LogConflicts
   readonly #recoveryScheduler: RecoveryScheduler
@@ -103,7 +105,11 @@ export class GroupHost {
     this.#world = world
     this.#options = options
     this.#callbacks = callbacks
+    this.#disks = new DiskWatch(world, options.tickMs, () =>
+      [...this.#groups.values()].map(({ raft }) => otherVoters(raft)),
+    )
     this.#factory = new GroupFactory(self, world, options, {
+      disks: this.#disks,
       machineOf: callbacks.machineOf,
       callbacksOf: (id) => this.#callbacksOf(id),
       shortage: () => this.#shortage,
@@ -155,6 +161,11 @@ export class GroupHost {
 
   get groups(): ReadonlyMap<GroupId, AnyGroup> {
     return this.#groups
+  }
+
+  /** This node's disk is slow or hung, and those of its peers are not: see health/disk-watch.ts. */
+  get isDiskSlow(): boolean {
+    return this.#disks.isSlow
   }
 
   /** Sets how many data groups share this node's memory. Affects only groups that are opened later. */
@@ -547,6 +558,7 @@ export class GroupHost {
     // Check the WAL status here, because idle replicas append nothing and so do not notice a WAL failure.
     const { status } = this.#world.log
     if (status.kind === 'failed') this.#reopener.onFailure(status.error)
+    this.#disks.tick(nowMs)
     const { tickMs, checkIntervalMs } = this.#options
     const due = Math.floor((nowMs - this.#lastTickMs) / tickMs)
     for (let count = 0; count < Math.min(due, TICKS_CAUGHT_UP_MAX); count++) {

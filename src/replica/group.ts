@@ -4,8 +4,8 @@
  * `#pump` runs once per event loop iteration. It feeds the core that iteration's messages, proposals, reads
  * and completed syncs, then performs the core's output (ready-runner.ts).
  *
- * Failure model: see failure-handler.ts. A leader also transfers leadership when its WAL stalls while others
- * progress, when apply stalls, or when a full log is waiting for a stalled engine.
+ * Failure model: see failure-handler.ts. A leader also transfers leadership when its disk is slow (disk-watch.ts), when
+ * its WAL stalls while others progress, when apply stalls, or when a full log is waiting for a stalled engine.
  */
 
 import assert from 'node:assert/strict'
@@ -56,8 +56,10 @@ import type { StateStore } from './state/state-store.ts'
 
 const COPY_PAGE = { limit: 256, bytesMax: 1024 * 1024 }
 
-/** Once its leader is silent, an unfit follower ticks slower by this factor, so that others campaign first. */
+/** Once its leader is silent, a follower that is unfit or has a slow disk ticks slower by this factor, so that others campaign first. */
 const DEGRADED_TICKS = 4
+/** A leader with a slow disk repeats a failed transfer after this many election timeouts. Each attempt holds its writes for one. */
+const TRANSFER_RETRY_TIMEOUTS = 4
 /**
  * A log above this size is compacted before it is rewritten, if possible, because the rewrite delays the writes of all
  * groups.
@@ -104,6 +106,7 @@ export class Group<Command, Reply> {
   #tickedIndex: LogIndex | null = null
   /** The tick of the last message from the leader. */
   #leaderTick = 0
+  #nextTransferTick = 0
 
   constructor(
     opened: OpenedGroup<Command, Reply>,
@@ -242,6 +245,15 @@ export class Group<Command, Reply> {
     return !this.#isStopped && this.#replicaHealth.isWhole
   }
 
+  get #isDiskSlow(): boolean {
+    return this.#world.disks?.isSlow === true
+  }
+
+  /** Whether the peer has reported a slow or hung disk, and so should not lead. */
+  isDiskSlowOn(peer: ReplicaId): boolean {
+    return this.#world.disks?.isSlowOn(peer) === true
+  }
+
   /** See `Stalls.onCopied`. */
   onCopied(bytes: number): void {
     this.#stalls.onCopied(bytes)
@@ -289,6 +301,7 @@ export class Group<Command, Reply> {
 
   /** Whether this follower expects to reach a read index soon. */
   get readsPromptly(): boolean {
+    if (this.#isDiskSlow) return false
     return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue && !this.#isPaused
   }
 
@@ -341,11 +354,13 @@ export class Group<Command, Reply> {
     if (!this.isRunning || (this.#persister.hasFailed && !this.isLeader)) return
     this.#ticks += 1
     // Slow down only after the election timeout: until then, this follower refuses to vote for others.
-    const isSlow = !this.#isFit && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
+    const isImpaired = !this.#isFit || this.#isDiskSlow
+    const isSlow = isImpaired && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
     if (!isSlow || this.#ticks % DEGRADED_TICKS === 0) this.raft.tick()
     if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
     this.#stalls.tick(this.isLeader)
     this.pace.tick()
+    if (this.#isDiskSlow) this.#avoidSlowDisk()
     this.logRepair.tick()
     const hasWork = this.#hasWork()
     if (!this.#isPumpScheduled && hasWork) this.schedule()
@@ -353,6 +368,13 @@ export class Group<Command, Reply> {
     const isAlone = this.isLeader && this.#isFit && this.isSoleVoter && isOnlyMember(this.raft)
     this.#isQuiescent = isAlone && !hasWork && lastIndex === this.#tickedIndex
     this.#tickedIndex = lastIndex
+  }
+
+  /** Takes the local disk out of the path of calls: the gateway stops waiting for this replica, and a leader hands over. */
+  #avoidSlowDisk(): void {
+    this.pace.fellBehind()
+    if (this.#ticks >= this.#nextTransferTick && this.handOver())
+      this.#nextTransferTick = this.#ticks + TRANSFER_RETRY_TIMEOUTS * this.#electionTicks
   }
 
   /** The group needs no ticks: it has no other member, and nothing was written since the last tick. */
@@ -373,7 +395,8 @@ export class Group<Command, Reply> {
   }
 
   peerClosed(peer: ReplicaId): void {
-    if (!this.isRunning) return
+    // A replica with a slow disk ignores the hint, which could make it the first to campaign.
+    if (!this.isRunning || this.#isDiskSlow) return
     this.raft.peerClosed(peer)
     this.schedule()
   }
@@ -434,7 +457,7 @@ export class Group<Command, Reply> {
   /** Offers leadership to the best successor. Returns false if there is none, or no quorum to elect it. */
   handOver(): boolean {
     if (!this.isLeader || this.#isIrreplaceable) return false
-    const successor = this.#leadershipTransfer.next(this.#ticks)
+    const successor = this.#leadershipTransfer.next(this.#ticks, (voter) => this.isDiskSlowOn(voter))
     const isOffered = successor !== null && this.raft.transferLeadership(successor)
     this.schedule()
     return isOffered

@@ -4,6 +4,9 @@ import { allMembers, type Membership } from '../raft/membership.ts'
 import { quorumValue } from '../raft/quorum.ts'
 import type { Raft } from '../raft/raft.ts'
 
+/** Whether a voter's disk is slow or hung. */
+type IsSlow = (voter: ReplicaId) => boolean
+
 /** Reports a change of role, term or leader once, however many steps it took. */
 export class LeadershipWatch {
   readonly #raft: Raft
@@ -48,12 +51,12 @@ export class LeadershipTransfer {
   }
 
   /** May be called at any rate. Returns null if there is no candidate. */
-  next(tick: number): ReplicaId | null {
+  next(tick: number, isSlow: IsSlow): ReplicaId | null {
     if (this.#asked !== null && tick - this.#asked.sinceTick >= this.#timeoutTicks) {
       this.#refused = this.#asked.id
       this.#asked = null
     }
-    const id = bestSuccessor(this.#raft, this.#refused ?? this.#raft.id)
+    const id = bestSuccessor(this.#raft, this.#refused ?? this.#raft.id, isSlow)
     if (id !== null && id !== this.#asked?.id) this.#asked = { id, sinceTick: tick }
     return id
   }
@@ -61,16 +64,22 @@ export class LeadershipTransfer {
 
 /**
  * Leader only. Among the active voters, returns the next in ring order after `behind` that has all committed entries,
- * so that repeated transfers try each in turn. Falls back to the one with the longest log.
+ * so that repeated transfers try each in turn. Falls back to the one with the longest log. A voter with a slow disk is
+ * chosen only if no other is active.
  */
-export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaId | null {
+export function bestSuccessor(
+  raft: Raft,
+  behind: ReplicaId = raft.id,
+  isSlow: IsSlow = () => false,
+): ReplicaId | null {
   const { progress, membership, commit } = raft.status()
   const matchOf = (voter: ReplicaId): number => progress?.get(voter)?.match ?? 0
   const ring = membership.voters.toSorted((left, right) => left - right)
   const at = ring.indexOf(behind) + 1
-  const others = [...ring.slice(at), ...ring.slice(0, at)].filter(
+  const active = [...ring.slice(at), ...ring.slice(0, at)].filter(
     (voter) => voter !== raft.id && progress?.get(voter)?.recentlyActive === true,
   )
+  const others = active.every(isSlow) ? active : active.filter((voter) => !isSlow(voter))
   const whole = others.find((voter) => matchOf(voter) >= commit)
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
 }
@@ -108,6 +117,10 @@ export function quorumNeedsSnapshot(raft: Raft): boolean {
 export function isStaying(raft: Raft): boolean {
   const { voters, learners, learnersNext } = raft.membershipAt(raft.lastIndex)
   return voters.includes(raft.id) || learners.includes(raft.id) || learnersNext.includes(raft.id)
+}
+
+export function otherVoters(raft: Raft): readonly ReplicaId[] {
+  return raft.membershipAt(raft.lastIndex).voters.filter((voter) => voter !== raft.id)
 }
 
 export function isOnlyMember(raft: Raft): boolean {

@@ -18,6 +18,8 @@ export const RequestKind = {
   archive: 19,
   pause: 22,
   diskSpace: 24,
+  diskLatency: 25,
+  silence: 26,
   balance: 30,
   discover: 20,
   processes: 21,

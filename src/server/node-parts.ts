@@ -324,6 +324,7 @@ export class NodeParts implements RunningNode {
       recoveryOf: (group) => this.#node.host?.recoveryOf(group) ?? null,
       transport: this.transport,
       log: this.#node.log.metrics(),
+      isDiskSlow: this.#node.host?.isDiskSlow === true,
       syncLatency: this.#node.world.measurements.openCalls.recent('log-append'),
       engines: this.#space.monitor.budget.latest?.engines,
       commits: this.#commits,

@@ -74,6 +74,7 @@ export class PeerConnection {
   /** The peer violated the protocol, so the rest of its input is ignored. */
   #isRefused = false
   #receivedChunks = 0
+  #receivedMs = 0
   #neverUp: (() => void) | null = null
 
   constructor(
@@ -109,6 +110,11 @@ export class PeerConnection {
   /** The number of chunks received. If it stops increasing despite pings, the peer is gone. */
   get receivedChunks(): number {
     return this.#receivedChunks
+  }
+
+  /** The time since the last input. Valid once the connection is up. */
+  get silentMs(): number {
+    return this.#localEnd.clock.monotonicMs() - this.#receivedMs
   }
 
   get bufferedBytes(): number {
@@ -174,6 +180,7 @@ export class PeerConnection {
   #onData(chunk: Buffer): void {
     if (this.#isClosed || this.#isRefused) return
     this.#receivedChunks += 1
+    this.#receivedMs = this.#localEnd.clock.monotonicMs()
     try {
       this.#splitter.feed(chunk, (frame) => this.#onFrame(frame.type, frame.body))
       if (this.#splitter.heldBytes >= LARGE_PART_BYTES) this.#callbacks.onLargePart?.()

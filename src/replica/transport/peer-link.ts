@@ -37,6 +37,8 @@ const ROUND_TRIP_SAMPLES = 16
 const SILENT_PINGS_MAX = 6
 /** Replaces `SILENT_PINGS_MAX` while the peer sends keepalives, which show that it is alive but has not read the pings yet. */
 const BUSY_PINGS_MAX = 20
+/** A connection with an unanswered ping is replaced if the peer has received nothing on it for this long. */
+const LOST_MS = 400
 /** Above this many unsent bytes, messages are dropped and requests fail: the peer is reading too slowly. */
 const BUFFERED_BYTES_MAX = 128 * 1024 * 1024
 /** Bulk transfers wait while more than this many bytes are unsent. */
@@ -47,6 +49,8 @@ export type PeerLinkCallbacks = {
     address: Address,
     callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClosed' | 'onProblem'>,
   ) => PeerConnection
+  /** Asks the peer, over a new connection, how long it has received nothing from this node. Returns a cancel function. */
+  readonly askSilence: (address: Address, onAnswer: (silentMs: number) => void) => () => void
   readonly onClosed: () => void
 }
 
@@ -76,6 +80,7 @@ export class PeerLink {
   #chunksAtPing = 0
   #isPeerBusy = false
   #stopKeepalives: (() => void) | undefined
+  #cancelCheck: (() => void) | undefined
   #isStopped = false
 
   constructor(peer: ReplicaId, address: Address, world: TransportWorld, callbacks: PeerLinkCallbacks) {
@@ -197,11 +202,27 @@ export class PeerLink {
       connection.close()
       return
     }
+    this.#cancelCheck?.()
     if (connection.isUp) {
+      if (this.#silentPings > 0 && this.#pingedMs !== null) this.#closeIfLost(connection)
       this.#pingedMs = this.#world.clock.monotonicMs()
       connection.ping()
     }
     this.#schedulePing()
+  }
+
+  /**
+   * A firewall or NAT that forgets a connection drops its packets, while a new connection works. An unanswered ping does not prove
+   * that, because it may be queued behind other frames or the peer may be busy. In those cases the peer is still receiving data or
+   * does not answer, and the connection stays open.
+   */
+  #closeIfLost(connection: PeerConnection): void {
+    const { receivedChunks } = connection
+    this.#cancelCheck = this.#callbacks.askSilence(this.#address, (silentMs) => {
+      if (silentMs < LOST_MS || connection.receivedChunks !== receivedChunks) return
+      this.#world.logger.warning('a peer connection drops all data; reconnecting', { peer: this.#peer })
+      connection.close()
+    })
   }
 
   #onHello(hello: Hello): void {
@@ -232,6 +253,7 @@ export class PeerLink {
     this.#pingedMs = null
     if (wasUp) this.#roundTrips = new RecentDurations(ROUND_TRIP_SAMPLES)
     this.#stopKeepalives?.()
+    this.#cancelCheck?.()
     this.#pingTimer?.cancel()
     if (this.#isStopped) return
     const ceilingMs = backoff(RECONNECT_MS_MIN, RECONNECT_MS_MAX, this.#failures)

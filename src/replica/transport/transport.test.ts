@@ -171,6 +171,32 @@ test('a silent peer is disconnected after a few seconds and reconnected when it 
   })
 })
 
+test('a connection that drops all data is replaced in about a second', () => {
+  const wire = createTestNetwork(6)
+  return wire.run(async () => {
+    const [one, two] = await pair(wire)
+    echo(two)
+    wire.network.silence('n1', 'n2', 1)
+    await wire.wait(1_100)
+    assert.equal(await ask(one, 2, 'back'), 'back!')
+  })
+})
+
+test('a connection stays open while its peer is paused', () => {
+  const wire = createTestNetwork(6)
+  return wire.run(async () => {
+    const [one, two] = await pair(wire)
+    echo(two)
+    two.ownClock.freeze()
+    const asked = ask(one, 2, 'late')
+    await wire.wait(2_200)
+    two.ownClock.thaw()
+    assert.equal(await asked, 'late!')
+    await wire.wait(500)
+    assert.deepEqual(withEvents('closed', one), [])
+  })
+})
+
 test('a node of another cluster is rejected in both directions', () => {
   const wire = createTestNetwork(7)
   return wire.run(async () => {

@@ -13,7 +13,7 @@ import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
-import { NoticeKind } from '../request-kinds.ts'
+import { NoticeKind, RequestKind } from '../request-kinds.ts'
 import { type ForeignPeer, ForeignPeers } from './foreign-peers.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations, type PeerProcess } from './incarnations.ts'
@@ -79,6 +79,10 @@ export class Transport {
       clock: world.clock,
       onAllocated: callbacks.onAllocated,
     }
+    this.handle(RequestKind.silence, (_from, body, respond) => {
+      const silentMs = this.#silentMsOf(body.varint())
+      respond((writer) => writer.varint(silentMs))
+    })
   }
 
   get foreignPeers(): readonly ForeignPeer[] {
@@ -236,8 +240,21 @@ export class Transport {
     }
     return new PeerLink(peer, address, this.#world, {
       connect: (to, callbacks) => this.#connect(to, this.#localEnd, { ...callbacks, onClock }),
+      askSilence: (to, onAnswer) =>
+        this.requestAt(
+          RequestKind.silence,
+          to,
+          (writer) => writer.varint(this.#identity.replicaId ?? 0),
+          (body) => body !== null && onAnswer(body.varint()),
+        ),
       onClosed: () => this.#callbacks.onPeerClosed(peer),
     })
+  }
+
+  /** The time since any connection from the peer last received data. */
+  #silentMsOf(peer: number): number {
+    const connections = [...this.#incoming].filter(({ hello }) => hello?.from === peer)
+    return Math.floor(Math.min(SILENT_MS_MAX, ...connections.map(({ silentMs }) => silentMs)))
   }
 
   #connect(
@@ -365,6 +382,8 @@ export class Transport {
 }
 
 const CONNECT_TIMEOUT_MS = 2_000
+/** The silence that is reported for a peer without a connection. */
+const SILENT_MS_MAX = 60_000
 /** The interval of `onReceiving`: a fraction of the shortest election timeout. */
 const RECEIVING_MS = 20
 /** An incoming connection is closed if it sends no hello within this time. */

@@ -343,6 +343,20 @@ const RULE_TABLE: readonly AlertRule[] = [
     action: 'Start it if it is down. Otherwise check connectivity between the peer ports.',
   },
   {
+    name: 'HoldfastSlowDisk',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_storage_slow_disk' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'The disk of this node is hung or much slower than those of its peers',
+    meaning:
+      'The node gives up all leadership until its disk recovers. It still votes, so writes will wait for this disk if another node fails.',
+    action:
+      'Check for I/O contention, an IOPS limit or a failing disk. Replace the node if the disk does not recover.',
+  },
+  {
     name: 'HoldfastLogStalled',
     severity: 'critical',
     value: { kind: 'metric', metric: 'holdfast_waiting_seconds', where: { operation: 'log-append' } },

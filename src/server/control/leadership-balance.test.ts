@@ -25,7 +25,9 @@ function groupsLedBy(
       return leaders[at] === self
     },
     schedule: () => {},
+    isDiskSlowOn: () => false,
     raft: {
+      id: self,
       get leader() {
         return leaders[at]
       },

@@ -8,7 +8,7 @@
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
-import { isCaughtUp } from './membership-reconciler.ts'
+import { successorsOf } from './membership-reconciler.ts'
 
 /**
  * The delay before a node's first transfer and between transfers, which lets the cluster stabilize after a start or a
@@ -68,12 +68,9 @@ export class LeadershipBalance {
   ): { readonly group: AnyGroup; readonly to: ReplicaId } | null {
     for (const group of groups) {
       if (!group.isLeader) continue
-      const status = group.raft.status()
-      const to = status.membership.voters
-        .filter(
-          (voter) => voter !== this.#self && mayLead(voter, group.id) && this.#excess(groups, voter) >= 2,
-        )
-        .filter((voter) => (this.#refusals.get(voter)?.untilMs ?? 0) <= nowMs && isCaughtUp(status, voter))
+      const to = successorsOf(group)
+        .filter((voter) => mayLead(voter, group.id) && this.#excess(groups, voter) >= 2)
+        .filter((voter) => (this.#refusals.get(voter)?.untilMs ?? 0) <= nowMs)
         .toSorted((left, right) => this.#excess(groups, right) - this.#excess(groups, left))[0]
       if (to !== undefined) return { group, to }
     }

@@ -157,10 +157,14 @@ function isSame(left: readonly ReplicaId[], right: readonly ReplicaId[]): boolea
 }
 
 /** The voters that could take over from this leader at once. */
-export function successorsOf({ raft }: AnyGroup): readonly ReplicaId[] {
+export function successorsOf(group: AnyGroup): readonly ReplicaId[] {
+  const { raft } = group
   const status = raft.status()
   return status.membership.voters.filter(
     (voter) =>
-      voter !== raft.id && isCaughtUp(status, voter) && status.progress?.get(voter)?.isRepairing !== true,
+      voter !== raft.id &&
+      !group.isDiskSlowOn(voter) &&
+      isCaughtUp(status, voter) &&
+      status.progress?.get(voter)?.isRepairing !== true,
   )
 }

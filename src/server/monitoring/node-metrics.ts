@@ -324,6 +324,12 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       '1 for the current storage state',
       STORAGE_STATES.map((state) => ({ labels: { state }, value: bit(state === storage.state) })),
     ),
+    single(
+      'gauge',
+      'holdfast_storage_slow_disk',
+      '1 while the disk is hung or much slower than those of the peers',
+      bit(storage.slowDisk === true),
+    ),
     ...memoryMetrics(storage),
     single('gauge', 'holdfast_storage_log_bytes', 'Size of the write-ahead log', storage.logBytes),
     single('gauge', 'holdfast_storage_free_bytes', 'Free space of the data directory', storage.freeBytes),

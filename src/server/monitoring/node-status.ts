@@ -254,6 +254,8 @@ export type StorageStatus = {
   readonly syncs: number
   /** Recent WAL syncs. Null before the first; absent before release 0.3.0. */
   readonly syncLatency?: DurationSummary | null
+  /** The disk is hung, or much slower than those of the peers. Absent before release 0.9.0. */
+  readonly slowDisk?: boolean
   readonly scrub: ScrubStatus
 }
 

@@ -18,6 +18,7 @@ export type StorageSources = {
   readonly recoveryOf: (group: GroupId) => RecoveryStatus | null
   readonly log: LogMetrics
   readonly syncLatency: DurationSummary | null
+  readonly isDiskSlow: boolean
   readonly logFailure: Error | null
   /** The attempts to reopen the WAL; absent before the replicas start. */
   readonly logRecovery?: Pick<RecoveryStatus, 'attempts' | 'needsOperator'> | undefined
@@ -49,6 +50,7 @@ export function storageStatus(sources: StorageSources): StorageStatus {
     ...(workingMemory && { workingMemory }),
     syncs: log.syncs,
     syncLatency: sources.syncLatency,
+    slowDisk: sources.isDiskSlow,
     scrub: sources.scrub,
   }
 }

@@ -20,6 +20,8 @@ const TIMEOUT_MS = 1_000
 /** Part of the wire format. */
 type Method =
   | 'publish'
+  | 'relay'
+  | 'relayed'
   | 'names'
   | 'counts'
   | 'subscribers'
@@ -35,7 +37,7 @@ type Handler = (args: readonly Reply[], from: ReplicaId) => Reply | Promise<Repl
 
 export type GatewayPeersOptions = {
   readonly clock: Clock
-  readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
+  readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected' | 'isResponsive'>
   /** Null until the node is a member. */
   readonly self: () => ReplicaId | null
   readonly members: () => readonly ReplicaId[]
@@ -66,6 +68,16 @@ export class GatewayPeers {
 
   isReachable(node: ReplicaId): boolean {
     return node === this.#options.self() || this.#options.transport.isConnected(node)
+  }
+
+  /** Whether the peer is connected and answers pings. */
+  isResponsive(peer: ReplicaId): boolean {
+    return this.#options.transport.isResponsive(peer)
+  }
+
+  /** The other members, connected or not. */
+  members(): readonly ReplicaId[] {
+    return this.#options.members().filter((member) => member !== this.#options.self())
   }
 
   /** The other members that are connected. */

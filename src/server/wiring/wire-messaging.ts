@@ -43,7 +43,13 @@ export function wireMessaging(
     self: () => node.self,
     members: () => node.cluster.members,
   })
-  const bus = new MessageBus({ clock, peers, subscriptions, configuration })
+  const bus = new MessageBus({
+    clock,
+    peers,
+    incarnation: () => node.identity.incarnation,
+    subscriptions,
+    configuration,
+  })
   const receivers = new ReceiverCounts(clock, peers, subscriptions)
   if (node.scripts !== null) node.scripts.receivers = receivers
   const feed = new EventFeed({

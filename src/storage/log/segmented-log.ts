@@ -116,6 +116,10 @@ export class SegmentedLog implements SharedLog {
     return bytes
   }
 
+  get pendingWrite(): SharedLog['pendingWrite'] {
+    return { number: this.#counts.syncs, bytes: this.#queue[0]?.writer.recordBytes ?? null }
+  }
+
   async open(): Promise<void> {
     assert(this.#status.kind === 'closed' && this.#active === null, 'the WAL is already open')
     const { disk, directory, logger } = this.#options

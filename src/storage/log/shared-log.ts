@@ -139,6 +139,8 @@ export interface SharedLog {
   readonly status: LogStatus
   /** Bytes appended but not yet durable. Callers stop accepting work above `LOG_QUEUE_BYTES_MAX`. */
   readonly queuedBytes: number
+  /** The write in progress. Its number rises with every completed sync, and `bytes` is null while the WAL is idle. */
+  readonly pendingWrite: { readonly number: number; readonly bytes: number | null }
   /**
    * After a failure, abandons the failed segment and starts the next. Unacknowledged appends are discarded
    * permanently. Callers resume from `takeRecovered` and append again what they still need.

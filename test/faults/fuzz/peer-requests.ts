@@ -43,6 +43,8 @@ const CASES_PER_NODE = 500
 const ROUND_TRIPS_MS = 10
 const GATEWAY_CALLS: readonly (readonly Reply[])[] = [
   ['publish', ['channel', 'payload', 0]],
+  ['relay', 1, [['channel', 'payload', 0, [1, 1]]]],
+  ['relayed', 2, [['channel', 'payload', 0, [1, 1]]]],
   ['names', 'channel', '*'],
   ['counts', 'channel', ['channel']],
   ['flags', 'KEA'],
@@ -122,6 +124,8 @@ function requestBodies(
     pause: varints(random.below(3), GROUP, 1, 1, 0),
     cancelShardRead: varints(1),
     viewWarmth: varints(GROUP, random.below(2), SHARD_ID_BYTES, ...new Array<number>(SHARD_ID_BYTES).fill(0)),
+    diskLatency: (writer) => writer.u8(1),
+    silence: (writer) => writer.varint(1),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
     balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
     discover: varints(),

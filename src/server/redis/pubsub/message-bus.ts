@@ -1,12 +1,11 @@
 /**
- * Pub/sub across nodes. A published message goes straight to every connected member, in one batch per event loop
+ * Pub/sub across nodes. A published message goes to every member (broadcast.ts), in one batch per event loop
  * iteration, and is never stored.
  *
  * Failure model: at most once, in each publisher's order. A member that is unreachable misses the message.
  */
 import { MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Clock } from '../../../env/clock.ts'
 import { matchesGlob } from '../../../kv/keyspace/glob.ts'
 import type { ErrorReply, Reply } from '../../../kv/reply.ts'
 import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
@@ -16,13 +15,12 @@ import {
   type SubscriptionKind,
   type Subscriptions,
 } from '../../../redis/subscriptions.ts'
-import { asList, asText, type GatewayPeers } from '../gateway-peers.ts'
+import { asList, asText } from '../gateway-peers.ts'
+import { Broadcast, type BroadcastOptions } from './broadcast.ts'
 
 const BATCH_BYTES_MAX = 1024 * 1024
 
-export type MessageBusOptions = {
-  readonly clock: Clock
-  readonly peers: GatewayPeers
+export type MessageBusOptions = BroadcastOptions & {
   readonly subscriptions: Subscriptions
   readonly configuration: RedisConfiguration
 }
@@ -31,15 +29,14 @@ type Publication = { readonly message: Message; readonly onDone: (remoteReceiver
 
 export class MessageBus {
   readonly #options: MessageBusOptions
+  readonly #broadcast: Broadcast
   #batch: Publication[] = []
   #batchBytes = 0
 
   constructor(options: MessageBusOptions) {
     this.#options = options
     const { peers, subscriptions, configuration } = options
-    peers.handle('publish', (messages) =>
-      messages.map((message) => subscriptions.deliver(decodeMessage(message))),
-    )
+    this.#broadcast = new Broadcast(options, (message) => subscriptions.deliver(decodeMessage(message)))
     peers.handle('names', ([kind, glob]) => this.#localNames(asKind(kind), asText(glob)))
     peers.handle('counts', ([kind, names]) =>
       asList(names).map((name) => subscriptions.count(asKind(kind), asText(name))),
@@ -96,7 +93,7 @@ export class MessageBus {
     this.#batch = []
     this.#batchBytes = 0
     const messages = batch.map(({ message }) => encodeMessage(message))
-    void this.#options.peers.callOthers('publish', messages).then((counts) => {
+    void this.#broadcast.send(messages).then((counts) => {
       for (const [at, { onDone }] of batch.entries()) onDone(sumAt(counts, at))
     })
   }

@@ -45,6 +45,29 @@ test('a message reaches plain, pattern and shard subscribers on other nodes, in 
   assert.equal(await publisher.call('PUBLISH news 4'), 1)
 })
 
+test('messages bypass a broken link, and arrive once and in order when it heals', async () => {
+  const { scenario, outsider, follower, connect } = await begin()
+  const { cluster } = scenario
+  const [subscriber, publisher] = [await connect(outsider), await connect(follower)]
+  await subscriber.call('SUBSCRIBE news')
+  const sent: string[][] = []
+  // The connection survives the first fault and delivers its copies late. The second fault closes it.
+  for (const forMs of [600, 4_500]) {
+    cluster.network.partition([[outsider.host], [follower.host]])
+    for (
+      const endMs = cluster.scheduler.nowMs + forMs;
+      cluster.scheduler.nowMs < endMs;
+      await cluster.run(100)
+    ) {
+      assert.equal(await publisher.call(`PUBLISH news ${sent.length}`), 1)
+      sent.push(['message', 'news', String(sent.length)])
+    }
+    cluster.network.heal()
+    await cluster.run(500)
+  }
+  assert.deepEqual(subscriber.messages, sent)
+})
+
 test('committed events arrive once on every node, also across a leader crash', async () => {
   const { scenario, outsider, follower, connect } = await begin()
   const writer = await connect(follower)

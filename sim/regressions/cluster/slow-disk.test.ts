@@ -1,0 +1,110 @@
+/** A node whose disk is slow or hung leads nothing until the disk recovers, unless the other disks are no better. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { POLL_MS } from '../../../src/server/monitoring/node-monitor.ts'
+import { CONTROLS, FAULTS } from '../../availability/partial-faults.ts'
+import { ARCHIVED_GROUPS, moveLeader } from '../../availability/run-availability.ts'
+import { startScenario } from '../../cluster/scenario.ts'
+import { connectScenarioClient } from '../../cluster/scenario-client.ts'
+import type { SimNode } from '../../cluster/sim-node.ts'
+import { createSimObjectStore } from '../../object-store/object-store.ts'
+
+const WRITE_PAUSE_MS = 30
+
+/** The victim leads the control group and one of two data groups. It has the lowest ID, so it would campaign first. */
+async function begin() {
+  const lines: string[] = []
+  const scenario = await startScenario({
+    seed: 'slow disk',
+    nodes: 3,
+    bucket: createSimObjectStore(),
+    node: ARCHIVED_GROUPS,
+    onLine: (line) => lines.push(line),
+  })
+  const { cluster } = scenario
+  const [victim, peer, third] = cluster.nodes as [SimNode, SimNode, SimNode]
+  for (const [group, node] of [victim, victim, peer].entries()) await moveLeader(scenario, group, node)
+  const client = await connectScenarioClient(scenario, third)
+  /** Writes to both data groups, and returns the longest wait. */
+  const write = async (forMs: number, through = client): Promise<number> => {
+    const { scheduler } = cluster
+    let longestMs = 0
+    for (const endMs = scheduler.nowMs + forMs; scheduler.nowMs < endMs; await cluster.run(WRITE_PAUSE_MS)) {
+      const startedMs = scheduler.nowMs
+      assert.equal(await through.call('SET a 1', 'SET b 1', 'GET a'), '1')
+      longestMs = Math.max(longestMs, scheduler.nowMs - startedMs)
+    }
+    return longestMs
+  }
+  await write(300)
+  return { scenario, cluster, victim, peer, third, forMs: 60_000, write, lines }
+}
+
+const leads = ({ replicas }: SimNode): boolean => replicas.some(({ raft }) => raft.role === 'leader')
+const termsOn = ({ replicas }: SimNode): number[] => replicas.map(({ raft }) => raft.term)
+const isSlow = ({ running }: SimNode): boolean => running?.status().storage.slowDisk === true
+const hasAlert = ({ running }: SimNode): boolean =>
+  running?.status().alerts.some(({ name }) => name === 'HoldfastSlowDisk') === true
+
+for (const fault of ['slowSyncs', 'hungDisk'] as const)
+  test(`a node hands over all leadership within a second, and delays no more writes: ${fault}`, async () => {
+    const run = await begin()
+    const { scenario, cluster, victim, peer, write, lines } = run
+    FAULTS[fault](run)
+    await write(1_000)
+    assert(!leads(victim), 'the node with the faulty disk still leads')
+    // The balancer would now move a group to the victim, which leads the fewest.
+    await moveLeader(scenario, 1, peer)
+    await write(1_000)
+    const before = termsOn(peer)[1] as number
+    assert((await write(POLL_MS)) < 100, 'a write through a healthy node waited')
+    assert(
+      (await write(300, await connectScenarioClient(scenario, victim))) < 100,
+      'a call waited for the faulty disk',
+    )
+    assert(
+      (termsOn(peer)[1] as number) <= before + 1 && !leads(victim),
+      'leadership returned to the faulty node',
+    )
+    assert.deepEqual(cluster.nodes.map(hasAlert), [true, false, false])
+    assert.equal(lines.filter((line) => line.includes('the disk is slow or hung')).length, 1)
+  })
+
+test('a node with a slow disk lets another win the election, and recovers while idle', async () => {
+  const run = await begin()
+  const { cluster, victim, peer, third, write } = run
+  const repair = FAULTS.slowSyncs(run)
+  await write(1_500)
+  await cluster.run(1_000)
+  peer.crash('reset', false)
+  const isElected = (): boolean => leads(victim) || third.replicas.every(({ raft }) => raft.role === 'leader')
+  await cluster.runUntil('the groups elect leaders', isElected, 5_000)
+  assert(!leads(victim), 'the node with the slow disk won an election')
+  repair()
+  await cluster.runUntil('the disk counts as healthy', () => !isSlow(victim), 8_000)
+  await cluster.runUntil('the balancer returns a group', () => leads(victim), 20_000)
+})
+
+test('leadership stays put if all disks are slow', async () => {
+  const run = await begin()
+  const before = termsOn(run.peer)
+  const repair = CONTROLS.allDisksSlow(run)
+  await run.write(10_000)
+  repair()
+  await run.write(1_000)
+  assert.deepEqual(termsOn(run.peer), before)
+  assert(!run.cluster.nodes.some(isSlow))
+})
+
+test('a process that pauses during a sync does not blame its disk', async () => {
+  const run = await begin()
+  const repair = FAULTS.hungSyncs(run)
+  await run.write(200)
+  const thaw = FAULTS.frozenProcess(run)
+  await run.write(2_000)
+  thaw()
+  await run.cluster.run(50)
+  repair()
+  await run.write(500)
+  assert(!isSlow(run.victim))
+})

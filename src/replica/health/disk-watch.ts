@@ -1,0 +1,167 @@
+/**
+ * Detects that this node's disk is slow or hung. A replica applies only the entries that it has synced, so a leader with such a
+ * disk delays every call of its group, although its followers could commit without it.
+ *
+ * A disk is slow only by comparison: if all disks are slow, another leader would not help. So a node whose WAL writes keep taking
+ * long asks the other voters how long theirs take, and counts as slow if most of them are much faster. The request also tells them
+ * the result, so that they offer this node no leadership.
+ *
+ * Failure model: a peer that does not answer is left out of the comparison. Safety never depends on the result.
+ */
+import type { ReplicaId } from '../../base/ids.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { SharedLog } from '../../storage/log/shared-log.ts'
+import { RequestKind } from '../request-kinds.ts'
+import { timedRequest } from '../transport/timed-request.ts'
+import type { Transport } from '../transport/transport.ts'
+
+/** A WAL write is slow if it takes this long, after an allowance for its size. */
+const SLOW_WRITE_MS = 100
+const ALLOWANCE_MS_PER_BYTE = 100 / (1024 * 1024)
+/** The node compares its disk once consecutive slow writes have taken this long in total. Healthy disks have shorter spikes. */
+const SUSPECT_MS = 700
+/** A peer is faster if this node's write takes this many times as long as the peer's longest recent write. */
+const FASTER_FACTOR = 4
+const RECENT_MS = 1_000
+/** The interval between comparisons, and the timeout of their requests. */
+const COMPARE_MS = 250
+/** A peer's report of its slow disk expires after this time, unless the peer repeats it. */
+const REPORT_MS = 4 * COMPARE_MS
+/** A slow disk counts as recovered once no comparison has found it slow for this long. The delay prevents flapping. */
+const RECOVERY_MS = 5_000
+
+export type DiskWatchWorld = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly log: Pick<SharedLog, 'append' | 'pendingWrite'>
+  readonly transport: Pick<Transport, 'handle' | 'request'>
+}
+
+export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn'>
+
+type Write = {
+  readonly number: number
+  readonly seenMs: number
+  /**
+   * The time that the write has taken beyond its allowance. It is counted in ticks, so that a paused process or a busy event loop
+   * is not mistaken for a slow disk.
+   */
+  excessMs: number
+}
+
+export class DiskWatch {
+  readonly #world: DiskWatchWorld
+  readonly #tickMs: number
+  readonly #otherVoters: () => readonly (readonly ReplicaId[])[]
+  /** When each peer last reported that its disk is slow. */
+  readonly #reportedMs = new Map<ReplicaId, number>()
+  #pending: Write | null = null
+  #lastNumber = 0
+  /** The excess of the last completed write, and the sum over the consecutive slow writes that end with it. */
+  #lastExcessMs = 0
+  #streakMs = 0
+  /** The writes that completed within `RECENT_MS` of the last one. */
+  #recent: { readonly endedMs: number; readonly tookMs: number }[] = []
+  #comparedMs = Number.NEGATIVE_INFINITY
+  /** When a comparison last found the disk slow. Null while the disk is healthy. */
+  #foundSlowMs: number | null = null
+
+  /** `otherVoters` returns one list for each group that has a replica on this node. */
+  constructor(world: DiskWatchWorld, tickMs: number, otherVoters: () => readonly (readonly ReplicaId[])[]) {
+    this.#world = world
+    this.#tickMs = tickMs
+    this.#otherVoters = otherVoters
+    world.transport.handle(RequestKind.diskLatency, (from, body, respond) => {
+      if (from !== null && body.u8() === 1) this.#reportedMs.set(from, world.clock.monotonicMs())
+      respond((writer) => writer.varint(Math.ceil(this.#longestRecentMs())))
+    })
+  }
+
+  get isSlow(): boolean {
+    return this.#foundSlowMs !== null
+  }
+
+  isSlowOn(peer: ReplicaId): boolean {
+    const reportedMs = this.#reportedMs.get(peer)
+    return reportedMs !== undefined && this.#world.clock.monotonicMs() - reportedMs < REPORT_MS
+  }
+
+  /** Call once per timer, without catching up on missed ticks. */
+  tick(nowMs: number): void {
+    this.#sample(nowMs)
+    const pendingMs = this.#pending?.excessMs ?? 0
+    const isSuspect = pendingMs >= SLOW_WRITE_MS && this.#streakMs + pendingMs >= SUSPECT_MS
+    if (!(isSuspect || this.isSlow) || nowMs - this.#comparedMs < COMPARE_MS) return
+    this.#comparedMs = nowMs
+    void this.#compare(Math.max(pendingMs, this.#lastExcessMs))
+    // An idle node needs a write to notice that its disk has recovered. The WAL itself reports a failed write.
+    if (this.#pending === null) this.#world.log.append([], () => {})
+  }
+
+  #sample(nowMs: number): void {
+    const { number, bytes } = this.#world.log.pendingWrite
+    if (bytes !== null && this.#pending?.number === number) {
+      this.#pending.excessMs += this.#tickMs
+      return
+    }
+    if (number !== this.#lastNumber) {
+      // A write that no tick saw was fast.
+      const { excessMs = 0, seenMs = nowMs } = this.#pending ?? {}
+      this.#lastExcessMs = excessMs
+      this.#streakMs = excessMs >= SLOW_WRITE_MS ? this.#streakMs + excessMs : 0
+      this.#recent = this.#recent.filter(({ endedMs }) => nowMs - endedMs < RECENT_MS)
+      this.#recent.push({ endedMs: nowMs, tookMs: nowMs - seenMs })
+    }
+    this.#lastNumber = number
+    this.#pending =
+      bytes === null ? null : { number, seenMs: nowMs, excessMs: -bytes * ALLOWANCE_MS_PER_BYTE }
+  }
+
+  /** Uses elapsed time instead of ticks, because a node with a busy event loop is no better as a leader. */
+  #longestRecentMs(): number {
+    const pendingMs = this.#pending === null ? 0 : this.#world.clock.monotonicMs() - this.#pending.seenMs
+    return Math.max(pendingMs, ...this.#recent.map(({ tookMs }) => tookMs))
+  }
+
+  async #compare(writeMs: number): Promise<void> {
+    const { clock, logger } = this.#world
+    const groups = await this.#askVoters()
+    const areMostFaster = (peersMs: readonly number[]): boolean =>
+      peersMs.filter((peerMs) => peerMs * FASTER_FACTOR <= writeMs).length > peersMs.length / 2
+    // Every group must agree, because the voters of an idle group have no recent writes to compare with.
+    if (writeMs >= SLOW_WRITE_MS && groups.length > 0 && groups.every(areMostFaster)) {
+      if (!this.isSlow) {
+        logger.warning('the disk is slow or hung, unlike those of the peers; giving up all leadership', {
+          walWriteMs: Math.round(writeMs),
+        })
+        // Tell the peers at the next tick.
+        this.#comparedMs = Number.NEGATIVE_INFINITY
+      }
+      this.#foundSlowMs = clock.monotonicMs()
+    } else if (this.#foundSlowMs !== null && clock.monotonicMs() - this.#foundSlowMs >= RECOVERY_MS) {
+      this.#foundSlowMs = null
+      logger.warning('the disk is no longer slower than those of the peers; accepting leadership again')
+    }
+  }
+
+  /** Returns the write latencies of the other voters, for each group in which any of them answered. */
+  async #askVoters(): Promise<number[][]> {
+    const groups = this.#otherVoters()
+    const peers = [...new Set(groups.flat())]
+    const answers = await Promise.all(
+      peers.map((peer) =>
+        timedRequest(this.#world, peer, {
+          kind: RequestKind.diskLatency,
+          write: (writer) => writer.u8(Number(this.isSlow)),
+          read: (body) => body?.varint() ?? null,
+          timeoutMs: COMPARE_MS,
+          timeoutResult: null,
+        }),
+      ),
+    )
+    return groups
+      .map((voters) => voters.flatMap((voter) => answers[peers.indexOf(voter)] ?? []))
+      .filter((peersMs) => peersMs.length > 0)
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * Sends a batch of published messages to every other member. If the link between two followers breaks, both still reach their
+ * leaders and stay ready, so their subscribers would miss each other's messages for as long as the fault lasts.
+ *
+ * A batch that a member does not acknowledge promptly is therefore also sent through a third node. The two copies may both arrive,
+ * and in any order, so each batch has a sequence number and a member delivers only those that are newer than the last one.
+ *
+ * Failure model: at most once, in each publisher's order. A member that neither path reaches misses the batch.
+ */
+import type { ReplicaId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Reply } from '../../../kv/reply.ts'
+import { asList, asNumber, type GatewayPeers } from '../gateway-peers.ts'
+
+const RELAY_AFTER_MS = 250
+/** The first message of a batch carries the batch's ID in this field, which releases before 0.9 ignore. */
+const ID_FIELD = 3
+
+export type BroadcastOptions = {
+  readonly clock: Clock
+  readonly peers: GatewayPeers
+  readonly incarnation: () => number
+}
+
+/** The number of receivers of each message on one member. */
+type Counts = readonly Reply[]
+
+export class Broadcast {
+  readonly #options: BroadcastOptions
+  /** The ID of the last delivered batch, by the node that published it. */
+  readonly #delivered = new Map<number, readonly [incarnation: number, sequence: number]>()
+  #lastSequence = 0
+
+  /** `deliver` passes an encoded message to the local subscribers, and returns their number. */
+  constructor(options: BroadcastOptions, deliver: (message: Reply) => number) {
+    this.#options = options
+    const { peers } = options
+    const receive = (messages: readonly Reply[], origin: number): Counts | null =>
+      this.#admit(origin, asList(messages[0])[ID_FIELD]) ? messages.map(deliver) : null
+    peers.handle('publish', receive)
+    peers.handle('relayed', ([origin, messages]) => receive(asList(messages), asNumber(origin)))
+    peers.handle('relay', ([target, messages], origin) => {
+      const to = peers.members().find((member) => member === target)
+      if (to === undefined || !peers.isResponsive(to)) return null
+      return peers.call(to, 'relayed', [origin, asList(messages)]).then((counts) => counts ?? null)
+    })
+  }
+
+  /** Resolves with the counts of each other member. They are empty for a member that did not answer. */
+  send(messages: readonly (readonly Reply[])[]): Promise<Counts[]> {
+    const { peers, incarnation } = this.#options
+    const id = [incarnation(), ++this.#lastSequence]
+    const batch = messages.map((message, at) => (at === 0 ? [...message, id] : message))
+    return Promise.all(peers.members().map((member) => this.#sendTo(member, batch)))
+  }
+
+  #sendTo(member: ReplicaId, batch: readonly Reply[]): Promise<Counts> {
+    const { clock, peers } = this.#options
+    return new Promise((resolve) => {
+      let relayed: Promise<Counts> | null = null
+      const timer = clock.setTimer(RELAY_AFTER_MS, () => {
+        relayed = this.#relay(member, batch)
+        // If the relay fails, keep waiting for the direct answer, unless the member has stopped answering pings too.
+        void relayed.then((counts) => (counts.length > 0 || !peers.isResponsive(member)) && resolve(counts))
+      })
+      void peers.call(member, 'publish', batch).then((counts) => {
+        timer.cancel()
+        resolve(Array.isArray(counts) ? counts : (relayed ?? this.#relay(member, batch)))
+      })
+    })
+  }
+
+  /** Always takes the first responsive node, so that consecutive batches follow one path and stay in order. */
+  async #relay(member: ReplicaId, batch: readonly Reply[]): Promise<Counts> {
+    const { peers } = this.#options
+    const via = peers.others().find((other) => other !== member && peers.isResponsive(other))
+    const counts = via === undefined ? null : await peers.call(via, 'relay', [member, batch])
+    return Array.isArray(counts) ? counts : []
+  }
+
+  /** Returns whether the batch is new. A batch without an ID comes from an earlier release, which sends only one copy. */
+  #admit(origin: number, id: Reply | undefined): boolean {
+    if (id === undefined) return true
+    const [incarnation, sequence] = [asNumber(asList(id)[0]), asNumber(asList(id)[1])]
+    const [lastIncarnation, lastSequence] = this.#delivered.get(origin) ?? [0, 0]
+    if ((incarnation - lastIncarnation || sequence - lastSequence) <= 0) return false
+    this.#delivered.set(origin, [incarnation, sequence])
+    return true
+  }
+}
