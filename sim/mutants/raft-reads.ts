@@ -21,9 +21,13 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'read-without-asking-a-quorum',
     source: 'etcd#20418: a leader serves reads without confirming its leadership',
-    edits: [
-      edit('src/raft/read-index.ts', 'if (isSoleVoter(core.memberships.current, core.id)) {', 'if (true) {'),
-    ],
+    edits: [edit('src/raft/read-index.ts', 'if (formsQuorumWith(core, read.from)) {', 'if (true) {')],
+  },
+  {
+    name: 'read-confirmed-by-repairing-follower',
+    source: 'a replica that may have lost a vote counts towards no quorum',
+    edits: [edit('src/raft/read-index.ts', ' && core.matchOf(id) > 0', '')],
+    isDirectedOnly: true,
   },
   {
     name: 'immediate-read-where-others-vote',

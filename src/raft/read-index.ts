@@ -6,9 +6,13 @@
  * proves that. A new leader's commit index may be stale until it commits an entry of its own term, so earlier
  * reads wait for that first.
  *
+ * A follower's request is itself such an answer: the follower sent it in this term, after its reads began. If
+ * the follower and the leader form a quorum, as two of three voters do, the leader needs no round.
+ *
  * Rounds are numbered within a term, so delayed and duplicate replies have no effect.
  */
 import assert from 'node:assert/strict'
+import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 import type { Core } from './core.ts'
 import { send } from './core.ts'
@@ -88,12 +92,21 @@ function queueOnLeader(core: Core, read: Read): boolean {
 
 function startRead(core: Core, read: Read): void {
   assert(core.role === 'leader' && hasCommittedInTerm(core))
-  if (isSoleVoter(core.memberships.current, core.id)) {
+  if (formsQuorumWith(core, read.from)) {
     grant(core, read, core.commit)
     return
   }
   core.readQueue.push(read, core.commit, core.round + 1)
   core.roundNeeded = true
+}
+
+/**
+ * Whether the leader and the sender of a read are a quorum. The sender counts only once it has acknowledged entries with an
+ * intact log, because a replica with a corrupt log may have forgotten its vote in a later term.
+ */
+function formsQuorumWith(core: Core, sender: ReplicaId): boolean {
+  const confirms = (id: ReplicaId): boolean => id === core.id || (id === sender && core.matchOf(id) > 0)
+  return quorumValue(core.memberships.current, (id) => Number(confirms(id))) > 0
 }
 
 function grant(core: Core, read: Read, index: LogIndex): void {
