@@ -173,7 +173,7 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/commits/write-once.ts',
-        '= await call.catalog.read()',
+        '= await readCatalogForWrite(call, [target])',
         '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
     ],

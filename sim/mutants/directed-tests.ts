@@ -268,6 +268,14 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/cluster/warm-views.test.ts',
     title: 'a slot move waits',
   },
+  'executor-leader-round-skipped': {
+    file: 'sim/regressions/library/round-trips.test.ts',
+    title: 'a deposed leader',
+  },
+  'read-confirmed-by-repairing-follower': {
+    file: 'sim/regressions/raft-scripts.test.ts',
+    title: 'raft script',
+  },
   'executor-lookup-unwatched': { file: PROGRAMS, title: 'a lookup watches' },
   'executor-unique-reads-dead-row': { file: PROGRAMS, title: 'a lookup of a unique value' },
   'executor-unique-ignores-visibility': { file: PROGRAMS, title: 'a lookup of a unique value' },

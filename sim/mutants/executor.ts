@@ -16,6 +16,13 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     'void keys',
   ),
   bug(
+    'executor-leader-round-skipped',
+    'a leader confirms its term before a write reads its replica',
+    `${SERVER}/statements/leader-reads.ts`,
+    ' || (await round.reply) === null',
+    '',
+  ),
+  bug(
     'executor-unique-reads-dead-row',
     'a unique lookup skips replaced rows',
     UNIQUE_LOOKUP,

@@ -216,6 +216,8 @@ function write(writer: CollectionWriter, target: Collection, planner: Planner, s
     writer,
     reader,
     clock: createSimClock(createScheduler()),
+    router: { hasPeers: false },
+    leaderRounds: new Map(),
     earlySequences: new EarlySequences(),
     catalog: { known, read: async () => known },
     metadata: () => undefined,

@@ -57,6 +57,46 @@ export class ShardRouter {
     return catalog === null ? null : groupOfSlot(catalog, slotOfShard(shard))
   }
 
+  /** False on a single node, where a linearizable read costs no round trip. */
+  get hasPeers(): boolean {
+    return (this.#world.catalog()?.nodes.length ?? 1) > 1
+  }
+
+  /** The term in which this node leads the group. Null if it does not lead it. */
+  leaderTerm(group: GroupId): number | null {
+    return this.#world.router()?.leaderTerm(group) ?? null
+  }
+
+  /**
+   * Runs a read step on this node's replica: after a ReadIndex round, or at once if the read is `local`. Resolves to null unless
+   * that replica leads the group and serves the shard. The caller then uses `ask`, which retries and reports errors.
+   */
+  readAsLeader(
+    group: GroupId,
+    shard: ByteString,
+    args: readonly ByteString[],
+    consistency: 'linearizable' | 'local',
+  ): Promise<ByteString | null> {
+    const router = this.#world.router()
+    if (router === null) return Promise.resolve(null)
+    const command: KvCommand = { kind: 'shard', shard, args, session: null }
+    const mayBeStale = consistency === 'local'
+    return new Promise((resolve) => {
+      router.submit(
+        {
+          group,
+          isWrite: false,
+          command,
+          bytes: OVERHEAD_BYTES,
+          lane: null,
+          mayBeStale,
+          needsLocalLeader: true,
+        },
+        { reply: (reply) => resolve(typeof reply === 'string' ? reply : null), fail: () => resolve(null) },
+      )
+    })
+  }
+
   /** Whether an ordered session orders its writes across these slots, because one watermark covers them (kv/sessions/session.ts). */
   ordersAllSlots(slots: ReadonlySet<number>): boolean {
     const catalog = this.#world.catalog()

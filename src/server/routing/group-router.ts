@@ -194,6 +194,12 @@ export class GroupRouter<Command, Reply> {
     return this.#knownLeader(group)
   }
 
+  /** The term in which this node leads the group, as far as it knows. Null if it does not lead it. */
+  leaderTerm(group: GroupId): number | null {
+    const known = this.#knownLeader(group)
+    return known?.leader === this.#options.self ? known.term : null
+  }
+
   /** Records another node's report that `leader` leads the group in `term`. */
   hear(group: GroupId, term: number, leader: ReplicaId | null): void {
     const known = this.#leaderHint.get(group)
@@ -312,6 +318,10 @@ export class GroupRouter<Command, Reply> {
     }
     const isHealthy = group?.servesReads === true
     const isFirstTry = operation.attempt === 0
+    if (operation.needsLocalLeader && !(isFirstTry && isHealthy && group.isLeader)) {
+      operation.giveUp({ kind: 'noLeader' })
+      return
+    }
     if (operation.mayBeStale && group?.isRecent === true && this.#options.mayBeStale(group)) {
       operation.begin('local')
       group.peek(operation.command, operation)

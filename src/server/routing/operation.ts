@@ -54,6 +54,8 @@ export type OperationRequest<Command> = {
   readonly lane: WriteLane | null
   /** Reads only. Allows a read of the local replica's state, however stale, if there is a local replica. */
   readonly mayBeStale?: boolean
+  /** Reads only. The read fails unless the local replica leads the group and serves it. It is never forwarded. */
+  readonly needsLocalLeader?: boolean
   /** `command` already has a session tag, under which another group may have executed it. */
   readonly isTagged?: boolean
   /** An at-most-once write, which no tag makes idempotent. It is not retried after an unknown outcome. */
@@ -66,6 +68,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   readonly bytes: number
   readonly lane: WriteLane | null
   readonly mayBeStale: boolean
+  readonly needsLocalLeader: boolean
   readonly isOnce: boolean
   readonly deadlineMs: number
   /** Increases in submission order. */
@@ -116,6 +119,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     this.bytes = request.bytes
     this.lane = request.lane
     this.mayBeStale = request.mayBeStale === true
+    this.needsLocalLeader = request.needsLocalLeader === true
     this.isOnce = request.isOnce === true
     this.isTagged = request.isTagged === true
     this.mayHaveHappened = this.isTagged

@@ -95,6 +95,7 @@ async function planTogether(
   group: readonly SingleWrite[],
 ): Promise<{ readonly write: ShardWrite; readonly effects: readonly Effect[] } | null> {
   const [first] = group as [SingleWrite]
+  // The first call's ReadIndex round may have preceded the other calls. That is safe, because the shard checks all reads of the group.
   const attempt = attemptOn(first.call, first.collection, first.plan.shards[0] as number)
   const statements = group.map(({ call, plan }) => {
     call.signal?.throwIfAborted()

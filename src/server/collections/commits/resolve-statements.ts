@@ -10,6 +10,7 @@ import type { StatementOutcome } from '../../../collections/executor/digest.ts'
 import type { Compared } from '../../../collections/executor/program.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
+import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planStatement } from '../statements/replanning.ts'
 import type { Planner, RowPlan, StatementResult } from '../statements/row-plan.ts'
 import type { Route } from '../statements/shard-routing.ts'
@@ -74,8 +75,8 @@ export async function resolveStatements(
   receipt: string | null,
 ): Promise<Resolved | null> {
   if (requests.length === 0) return { statements: [], catalogVersion: 0, applied: undefined }
-  await outer.catalog.read()
   const { distinct, positions } = distinctPrivileges(requests)
+  await readCatalogForWrite(outer, distinct)
   const grant: Action<RowRequest, Granted> = async (call, request) => ({
     request,
     call,

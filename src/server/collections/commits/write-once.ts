@@ -20,6 +20,7 @@ import { type Call, findCollection, newestVersion, type OfCollection } from '../
 import { isSchemaChange } from '../service/read-rows.ts'
 import type { ShardResult } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
+import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planIfValid, planStatement, taggedContent } from '../statements/replanning.ts'
 import type { Planner, StatementResult } from '../statements/row-plan.ts'
 import { programOf, runStatements, soleEffect } from '../statements/run-statements.ts'
@@ -42,7 +43,7 @@ export async function writeOnce(
   planner: Planner,
   accept: (current: Collection) => Collection = (current) => current,
 ): Promise<Written> {
-  const catalog = await call.catalog.read()
+  const catalog = await readCatalogForWrite(call, [target])
   const fenced = await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
   const collection = fenced?.applied?.collection ?? accept(findCollection(catalog, call, target))
   const plan = planStatement(call, collection, planner)
@@ -80,7 +81,7 @@ async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffe
         operationIn: (attempt: ShardAttempt) => request.plan.operationIn(attempt, first),
       }
       return async (number, isRetry) => {
-        if (isRetry) await call.catalog.read()
+        if (isRetry) await prepareRetry(request)
         return (await planShard({ ...request, plan }, number)).write
       }
     }
@@ -101,7 +102,7 @@ async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffe
       (result, at) => Object.assign(some[at] as Part, settle(some[at] as Part, result)),
       async (at, isSlow) => {
         if (call.tracked) call.tracked.conflicts += 1
-        await call.catalog.read()
+        await prepareRetry(request)
         const { temporary } = newestVersion(call, collection)
         // The shard of a replaced collection would refuse every further plan.
         if (temporary !== undefined && temporary.source === undefined)
@@ -120,6 +121,11 @@ async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffe
   return parts.map(({ time, effect }) => ({ time, ...(effect as Effect) }))
 }
 
+/** Makes the next plan see the catalog and the rows that caused the failure of the last one. */
+function prepareRetry({ call, collection: { database, name } }: SingleWrite): Promise<unknown> {
+  return readCatalogForWrite(call, [{ db_name: database, collection_name: name }])
+}
+
 async function planShard(request: SingleWrite, number: number, isSlow = false): Promise<Planned> {
   const { call, collection, plan, tag } = request
   const isSerializable =
@@ -135,7 +141,7 @@ async function planShard(request: SingleWrite, number: number, isSlow = false): 
   const execution = await run().catch((error: unknown) =>
     isSchemaChange(error) ? null : Promise.reject(error as Error),
   )
-  if (execution === null) return call.catalog.read().then(() => planShard(request, number, isSlow))
+  if (execution === null) return prepareRetry(request).then(() => planShard(request, number, isSlow))
   const { conclusion, shards } = execution
   const write = conclusion.kind === 'keyTaken' ? null : await attempt.toWrite(shards[0] as ShardOutput)
   if (write === null) return planShard(request, number, isSlow)

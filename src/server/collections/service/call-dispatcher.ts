@@ -196,6 +196,7 @@ function createCall(
     requestId,
     stream,
     earlySequences: new EarlySequences(),
+    leaderRounds: new Map(),
     detectsNewFields: false,
     tracked: undefined,
   }

@@ -1,6 +1,8 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import {
   type Collection,
@@ -72,6 +74,9 @@ export type PortContext = {
     | undefined
 }
 
+/** A round that began while this node led the group in `term`. `reply` resolves to null if the round fails. */
+type LeaderRound = { readonly term: number; readonly reply: Promise<ByteString | null> }
+
 export type Call = Omit<CollectionParts, 'catalog'> &
   PortContext & {
     /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
@@ -84,6 +89,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
+    /** The ReadIndex rounds that a write has started in the groups that this node leads (leader-reads.ts). */
+    readonly leaderRounds: Map<GroupId, LeaderRound>
     /** Restricts the reads of a scan to one bucket. */
     readonly shards?: readonly number[]
     /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */

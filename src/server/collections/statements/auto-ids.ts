@@ -20,6 +20,7 @@ import { type Call, newestVersion, requireVersion3 } from '../service/call.ts'
 import { constrain } from '../service/define-constraints.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import { GatewayStore } from './gateway-store.ts'
+import { readAfterRound } from './leader-reads.ts'
 import type { RowPlan } from './row-plan.ts'
 import { attemptOn, ShardAttempt } from './shard-attempt.ts'
 import { shardNumbers } from './shard-routing.ts'
@@ -138,7 +139,10 @@ async function givenRanges({
   givenKeys,
 }: ShardAttempt): Promise<readonly KeyRange[]> {
   if (constraintsOf(collection).givenKeysEnd === undefined) return []
-  return [...parseRanges(await call.router.ask(shard, [ShardStep.givenKeys], false)), ...givenKeys]
+  const stored =
+    (await readAfterRound(call, shard, ShardStep.givenKeys)) ??
+    (await call.router.ask(shard, [ShardStep.givenKeys], false))
+  return [...parseRanges(stored), ...givenKeys]
 }
 
 /** Records in the catalog that a client is about to write a key that could also be generated. */

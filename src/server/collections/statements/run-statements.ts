@@ -40,7 +40,8 @@ export async function runStatements(
     for (const { operations } of statements)
       for (const operation of operations) {
         const attempt = attempts[operation.draft] as ShardAttempt
-        if (readsRows(operation, attempt.table, program.goal)) sequences.add(attempt.begin())
+        if (readsRows(operation, attempt.table, program.goal) || needsSchemaCheck(attempt, program))
+          sequences.add(attempt.begin())
         if ('rows' in operation) givenBytes += blockBytes(operation.rows)
         else if (operation.kind === 'update') givenBytes += valuesBytes(operation.changes as Cell[])
       }
@@ -70,6 +71,14 @@ export async function runStatements(
   const checks = attempts.map((one) => program.goal !== 'read' && one.sequence !== null && one.isOutdated())
   const run = prefetch(program, stores).then(execute)
   return (await Promise.all([run, ...checks]))[0]
+}
+
+/**
+ * Whether a write that reads no rows still gains from running beside the views. A write with a sequence must confirm that no
+ * stored row has a newer schema. The views do that locally, whereas the gateway needs a peer round trip for the catalog.
+ */
+function needsSchemaCheck({ sequence, call }: ShardAttempt, { goal }: Program): boolean {
+  return sequence !== null && goal !== 'read' && call.router.hasPeers
 }
 
 /** If a lookup fails, the operation that needs its rows meets the error. */

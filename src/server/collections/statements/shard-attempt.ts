@@ -7,10 +7,12 @@ import { type Collection, collectionWithId } from '../../../collections/catalog/
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { ShardOutput } from '../../../collections/executor/program.ts'
 import { type Table, tableOf } from '../../../collections/executor/table.ts'
+import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { coverRanges, type KeyRange } from '../../../collections/shard/given-keys.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { type Call, newestVersion } from '../service/call.ts'
 import type { ShardWrite } from '../write-batcher.ts'
+import { readAfterRound } from './leader-reads.ts'
 
 export class ShardAttempt {
   readonly call: Call
@@ -47,11 +49,19 @@ export class ShardAttempt {
 
   /** Obtains `sequence` through ReadIndex. The shard checks the attempt's watches from there. */
   begin(): Promise<number> {
-    const { reader, earlySequences } = this.call
-    this.#begun ??= (earlySequences.of(this.table.id, this.number) ?? reader.nextSequence(this.shard)).then(
-      (sequence) => (this.sequence = sequence),
-    )
+    this.#begun ??= this.#readSequence().then((sequence) => (this.sequence = sequence))
     return this.#begun
+  }
+
+  /** Uses the ReadIndex round that the call has started together with its catalog read, if there is one. */
+  #readSequence(): Promise<number> {
+    const { call, shard } = this
+    const { reader, earlySequences, leaderRounds } = call
+    if (leaderRounds.size === 0)
+      return earlySequences.of(this.table.id, this.number) ?? reader.nextSequence(shard)
+    return readAfterRound(call, shard, ShardStep.head).then((head) =>
+      head === null ? reader.nextSequence(shard) : (parseHeadReply(head)?.next ?? 1),
+    )
   }
 
   /** Whether a field was added or changed. A catalog that is read after the sequence has every field of the earlier batches. */
