@@ -5,6 +5,7 @@
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
 import {
+  COMBINATIONS,
   FAULT_NAMES,
   measureAvailability,
   planAvailability,
@@ -14,7 +15,7 @@ import {
 
 const { values } = parseArgs({
   options: {
-    seeds: { type: 'string', default: `1..${2 * ROLES.length * FAULT_NAMES.length}` },
+    seeds: { type: 'string', default: `1..${COMBINATIONS}` },
     fault: { type: 'string', default: '' },
     role: { type: 'string' },
     'fault-ms': { type: 'string' },
@@ -35,7 +36,7 @@ if (plans.length === 0) {
 for (const plan of plans) {
   const experience = await measureAvailability(plan, values.log ? console.log : undefined)
   const violations = violationsOf(plan, experience)
-  const name = `seed ${plan.seed}: ${plan.fault}, ${plan.role}${plan.hasArchive ? ', archive' : ''}`
+  const name = `seed ${plan.seed}: ${plan.fault}, ${plan.role}${plan.hasArchive ? ', archive' : ''}${plan.hasGateway ? ', gateway' : ''}`
   const [call, waitMs] = [...experience.waitsMs].reduce((left, right) => (right[1] > left[1] ? right : left))
   console.log(`${name}: longest wait ${waitMs} ms (${call}), ${experience.failures.length} failures`)
   if (violations.length === 0) continue

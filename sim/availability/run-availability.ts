@@ -2,14 +2,14 @@
  * Bounds what a `connect()` client experiences during a partial failure. The other simulations accept failed calls, and
  * require progress only after their faults have ended, so a client that stalls beside two healthy nodes passes them.
  *
- * A run injects one fault (partial-faults.ts) into three nodes, with the default timeouts on the nodes and the clients. No call
+ * A run injects one fault (partial-faults.ts) into a cluster of three data nodes, with the default timeouts on the nodes and the clients. No call
  * may fail or wait longer than `WAIT_MS_MAX`, during the fault or after its repair. In a control run, no leader may change and no
  * node may become unready.
  */
 import assert from 'node:assert/strict'
-import { type Scenario, startScenario } from '../cluster/scenario.ts'
+import { type Scenario, startScenarioOn } from '../cluster/scenario.ts'
 import { leaderOf } from '../cluster/scenario-client.ts'
-import type { SimCluster } from '../cluster/sim-cluster.ts'
+import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
 import { attachApplication } from '../regressions/library/connect-scenario.ts'
@@ -27,6 +27,7 @@ const FAULT_MS = 5_000
 const RECOVERY_MS = 1_500
 const FINISH_MS = 120_000
 const SAMPLE_MS = 100
+const DATA_NODES = 3
 const BUSY_CALLERS = 6
 const HOUR_MS = 3_600_000
 const BACKUP = {
@@ -43,6 +44,8 @@ const INJECTORS = { ...FAULTS, ...CONTROLS }
 export const FAULT_NAMES = Object.keys(INJECTORS) as readonly FaultName[]
 /** What the faulty node leads: the first data group, the control group, or nothing. */
 export const ROLES = ['leader', 'control', 'follower'] as const
+const LAYOUTS = 4
+export const COMBINATIONS = FAULT_NAMES.length * ROLES.length * LAYOUTS
 
 export type AvailabilityPlan = {
   readonly seed: number
@@ -50,10 +53,12 @@ export type AvailabilityPlan = {
   readonly role: (typeof ROLES)[number]
   /** Whether the cluster has a log archive and a second data group. */
   readonly hasArchive: boolean
+  /** Whether a fourth node without data replicas serves the application that has one address. */
+  readonly hasGateway: boolean
   readonly faultMs: number
 }
 
-/** Consecutive seeds go through all faults, then all roles, then both layouts. */
+/** Consecutive seeds go through all faults. Each fault meets every role and layout within `COMBINATIONS` seeds. */
 export function planAvailability(seed: number): AvailabilityPlan {
   const at = seed % FAULT_NAMES.length
   const variant = Math.floor(seed / FAULT_NAMES.length) + at
@@ -62,6 +67,7 @@ export function planAvailability(seed: number): AvailabilityPlan {
     fault: FAULT_NAMES[at] as FaultName,
     role: ROLES[variant % ROLES.length] as AvailabilityPlan['role'],
     hasArchive: variant % 2 === 1,
+    hasGateway: variant % LAYOUTS >= 2,
     faultMs: FAULT_MS,
   }
 }
@@ -85,8 +91,11 @@ export async function measureAvailability(
 ): Promise<Experience> {
   const { seed, fault, hasArchive } = plan
   const layout = hasArchive && { bucket: createSimObjectStore(), node: ARCHIVED_GROUPS }
-  const scenario = await startScenario({ seed, nodes: 3, remembersFrames: false, onLine, ...layout })
-  const { cluster, settle } = scenario
+  const nodes = DATA_NODES + Number(plan.hasGateway)
+  const cluster = createSimCluster({ seed, nodes, remembersFrames: false, onLine, ...layout })
+  for (const gateway of cluster.nodes.slice(DATA_NODES)) gateway.changes = { isGatewayOnly: true }
+  const scenario = await startScenarioOn(cluster)
+  const { settle } = scenario
   return failOnUnhandledRejection(cluster.scheduler, async () => {
     const experience: Experience = { waitsMs: new Map(), failures: [] }
     const site = await chooseSite(scenario, plan)
@@ -110,12 +119,16 @@ export async function measureAvailability(
 async function chooseSite(scenario: Scenario, plan: AvailabilityPlan): Promise<FaultSite> {
   const { cluster } = scenario
   const random = createSimRandom(plan.seed).fork('site')
-  const [leader, control, follower] = random.shuffle([...cluster.nodes]) as [SimNode, SimNode, SimNode]
+  const [leader, control, follower] = random.shuffle(cluster.nodes.slice(0, DATA_NODES)) as [
+    SimNode,
+    SimNode,
+    SimNode,
+  ]
   await moveLeader(scenario, 0, plan.role === 'leader' && random.chance(0.5) ? leader : control)
   await moveLeader(scenario, 1, leader)
   if (plan.hasArchive) await moveLeader(scenario, 2, control)
   const victim = { leader, control, follower }[plan.role]
-  const peer = random.pick(cluster.nodes.filter((node) => node !== victim))
+  const peer = random.pick(cluster.nodes.slice(0, DATA_NODES).filter((node) => node !== victim))
   return { cluster, victim, peer, forMs: plan.faultMs }
 }
 
@@ -140,7 +153,11 @@ async function connectAll(
   const lists = {
     victimFirst: [victim, peer, healthy],
     victimLast: [peer, healthy, victim],
-    oneAddress: [fault === 'silentClientConnections' || fault === 'silentPeerConnections' ? victim : healthy],
+    oneAddress: [
+      fault === 'silentClientConnections' || fault === 'silentPeerConnections'
+        ? victim
+        : (cluster.nodes[DATA_NODES] ?? healthy),
+    ],
   }
   const connect = attachApplication(cluster, () => false)
   const world = { clock: createSimClock(cluster.scheduler), random: cluster.random.fork('calls'), experience }

@@ -28,6 +28,7 @@ import { LIBRARY_MUTANTS } from './library.ts'
 import { MOVE_MUTANTS } from './moves.ts'
 import type { Mutant } from './mutant.ts'
 import { OUTBOX_MUTANTS } from './outbox.ts'
+import { PARTIAL_FAILURE_MUTANTS } from './partial-failures.ts'
 import { ELECTION_MUTANTS } from './raft-election.ts'
 import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
 import { READ_MUTANTS } from './raft-reads.ts'
@@ -57,6 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FORWARDING_MUTANTS,
   ...GROWING_MUTANTS,
   ...READINESS_MUTANTS,
+  ...PARTIAL_FAILURE_MUTANTS,
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...COLLECTION_SNAPSHOT_MUTANTS,

@@ -245,7 +245,7 @@ export class Group<Command, Reply> {
     return !this.#isStopped && this.#replicaHealth.isWhole
   }
 
-  get #isDiskSlow(): boolean {
+  get isDiskSlow(): boolean {
     return this.#world.disks?.isSlow === true
   }
 
@@ -301,7 +301,7 @@ export class Group<Command, Reply> {
 
   /** Whether this follower expects to reach a read index soon. */
   get readsPromptly(): boolean {
-    if (this.#isDiskSlow) return false
+    if (this.isDiskSlow) return false
     return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue && !this.#isPaused
   }
 
@@ -354,13 +354,13 @@ export class Group<Command, Reply> {
     if (!this.isRunning || (this.#persister.hasFailed && !this.isLeader)) return
     this.#ticks += 1
     // Slow down only after the election timeout: until then, this follower refuses to vote for others.
-    const isImpaired = !this.#isFit || this.#isDiskSlow
+    const isImpaired = !this.#isFit || this.isDiskSlow
     const isSlow = isImpaired && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
     if (!isSlow || this.#ticks % DEGRADED_TICKS === 0) this.raft.tick()
     if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
     this.#stalls.tick(this.isLeader)
     this.pace.tick()
-    if (this.#isDiskSlow) this.#avoidSlowDisk()
+    if (this.isDiskSlow) this.#avoidSlowDisk()
     this.logRepair.tick()
     const hasWork = this.#hasWork()
     if (!this.#isPumpScheduled && hasWork) this.schedule()
@@ -396,7 +396,7 @@ export class Group<Command, Reply> {
 
   peerClosed(peer: ReplicaId): void {
     // A replica with a slow disk ignores the hint, which could make it the first to campaign.
-    if (!this.isRunning || this.#isDiskSlow) return
+    if (!this.isRunning || this.isDiskSlow) return
     this.raft.peerClosed(peer)
     this.schedule()
   }

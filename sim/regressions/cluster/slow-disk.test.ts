@@ -41,7 +41,7 @@ async function begin() {
 }
 
 const leads = ({ replicas }: SimNode): boolean => replicas.some(({ raft }) => raft.role === 'leader')
-const termsOn = ({ replicas }: SimNode): number[] => replicas.map(({ raft }) => raft.term)
+const electionsOn = ({ replicas }: SimNode): number => replicas.reduce((sum, { raft }) => sum + raft.term, 0)
 const isSlow = ({ running }: SimNode): boolean => running?.status().storage.slowDisk === true
 const hasAlert = ({ running }: SimNode): boolean =>
   running?.status().alerts.some(({ name }) => name === 'HoldfastSlowDisk') === true
@@ -53,19 +53,16 @@ for (const fault of ['slowSyncs', 'hungDisk'] as const)
     FAULTS[fault](run)
     await write(1_000)
     assert(!leads(victim), 'the node with the faulty disk still leads')
-    // The balancer would now move a group to the victim, which leads the fewest.
+    // The balancer must now move one group, and the victim leads the fewest.
     await moveLeader(scenario, 1, peer)
+    const before = electionsOn(peer)
     await write(1_000)
-    const before = termsOn(peer)[1] as number
     assert((await write(POLL_MS)) < 100, 'a write through a healthy node waited')
     assert(
       (await write(300, await connectScenarioClient(scenario, victim))) < 100,
       'a call waited for the faulty disk',
     )
-    assert(
-      (termsOn(peer)[1] as number) <= before + 1 && !leads(victim),
-      'leadership returned to the faulty node',
-    )
+    assert(electionsOn(peer) <= before + 1 && !leads(victim), 'leadership returned to the faulty node')
     assert.deepEqual(cluster.nodes.map(hasAlert), [true, false, false])
     assert.equal(lines.filter((line) => line.includes('the disk is slow or hung')).length, 1)
   })
@@ -87,12 +84,12 @@ test('a node with a slow disk lets another win the election, and recovers while 
 
 test('leadership stays put if all disks are slow', async () => {
   const run = await begin()
-  const before = termsOn(run.peer)
+  const before = electionsOn(run.peer)
   const repair = CONTROLS.allDisksSlow(run)
   await run.write(10_000)
   repair()
   await run.write(1_000)
-  assert.deepEqual(termsOn(run.peer), before)
+  assert.equal(electionsOn(run.peer), before)
   assert(!run.cluster.nodes.some(isSlow))
 })
 

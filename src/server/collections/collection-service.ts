@@ -158,6 +158,12 @@ export class CollectionService {
 
   #createReader(sources: CollectionServiceSources, supportsCancellation: () => boolean): ShardReader {
     const { clock, logger, transport, views } = sources
+    const isResponsive = (holder: ReplicaId): boolean => transport.isResponsive(holder)
+    const holdersOf = (shard: ByteString): readonly ReplicaId[] => {
+      const group = this.router.groupOf(shard)
+      const holders = group === null ? [] : sources.othersWith(group)
+      return holders.toSorted((left, right) => Number(isResponsive(right)) - Number(isResponsive(left)))
+    }
     return new ShardReader({
       clock,
       logger,
@@ -176,10 +182,8 @@ export class CollectionService {
       },
       collectionNameOf: (shard) =>
         collectionWithId(this.catalog.known, parseShardId(shard).collection)?.name ?? '',
-      holdersOf: (shard: ByteString) => {
-        const group = this.router.groupOf(shard)
-        return group === null ? [] : sources.othersWith(group)
-      },
+      holdersOf,
+      shouldAbandon: (holder, shard) => !isResponsive(holder) && holdersOf(shard).some(isResponsive),
     })
   }
 

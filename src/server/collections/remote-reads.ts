@@ -18,6 +18,7 @@ import { readReply, readRequest, writeReply, writeRequest } from './view-codec.t
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 const GATEWAY_CHECK_MS = 1_000
+const HOLDER_CHECK_MS = 100
 
 export type RemoteReadSources = {
   readonly clock: Clock
@@ -27,6 +28,8 @@ export type RemoteReadSources = {
   /** Whether the cluster version allows read ids and cancellations. */
   readonly supportsCancellation: () => boolean
   readonly supportsWarmReads?: () => boolean
+  /** Whether the holder has stopped answering pings, while another replica of the shard still does. */
+  readonly shouldAbandon?: (holder: ReplicaId, shard: ByteString) => boolean
 }
 
 export type ShardRead = {
@@ -60,7 +63,7 @@ export class RemoteReads {
 
   async ask(holder: ReplicaId, read: ShardRead): Promise<ViewReply | null> {
     const { shard, request, next, signal, needsWarmView } = read
-    const { transport, supportsCancellation } = this.#sources
+    const { clock, transport, supportsCancellation, shouldAbandon } = this.#sources
     signal?.throwIfAborted()
     const id = supportsCancellation() ? ++this.#lastId : null
     const { promise, resolve } = Promise.withResolvers<ViewReply | null>()
@@ -87,7 +90,14 @@ export class RemoteReads {
       },
       (body) => resolve(body === null ? null : readReply(body)),
     )
+    // A read has no timeout, because it may be long. A read of a snapshot stays with the only node that holds it.
+    const check = (): void => {
+      if (request.snapshot?.step !== 'read' && shouldAbandon?.(holder, shard) === true) cancel()
+      else timer = clock.setTimer(HOLDER_CHECK_MS, check)
+    }
+    let timer = clock.setTimer(HOLDER_CHECK_MS, check)
     const reply = await promise
+    timer.cancel()
     signal?.removeEventListener('abort', cancel)
     signal?.throwIfAborted()
     if (reply?.kind === 'failed') throw new Error(`the read failed on another node: ${reply.message}`)

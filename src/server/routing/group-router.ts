@@ -112,6 +112,8 @@ export class GroupRouter<Command, Reply> {
   #sent: Sent<Command, Reply>[] = []
   /** The leaders that other nodes last reported. Used unless the local replica has newer information. */
   readonly #leaderHint = new Map<GroupId, LeaderHint>()
+  /** The node on which an attempt last timed out. Its connection may stay open for seconds after it has failed. */
+  #silentPeer: ReplicaId | null = null
   #retryTimer: Timer | null = null
   #sweepTimer: Timer | null = null
   #isStopped = false
@@ -203,7 +205,11 @@ export class GroupRouter<Command, Reply> {
   /** Records another node's report that `leader` leads the group in `term`. */
   hear(group: GroupId, term: number, leader: ReplicaId | null): void {
     const known = this.#leaderHint.get(group)
-    if (leader !== null && term >= (known?.term ?? 0)) this.#leaderHint.set(group, { term, leader })
+    if (leader === null || term < (known?.term ?? 0)) return
+    this.#leaderHint.set(group, { term, leader })
+    // Without a replica, this is the only news of an election. Wait until the response that carried it has been processed.
+    if (leader !== known?.leader && this.#options.localGroup(group) === null)
+      this.#options.clock.endOfTurn(() => this.leaderChanged(group))
   }
 
   stop(): void {
@@ -421,9 +427,11 @@ export class GroupRouter<Command, Reply> {
     const { self, clock, random, transport, operationTimeoutMs } = this.#options
     const searchedMs = clock.monotonicMs() - (deadlineMs - operationTimeoutMs)
     if (isHealthy && searchedMs < ASK_OTHERS_AFTER_MS) return null
-    const others = this.#options
+    const connected = this.#options
       .candidates(group)
       .filter((replica) => replica !== self && transport.isConnected(replica))
+    const others =
+      connected.length > 1 ? connected.filter((replica) => replica !== this.#silentPeer) : connected
     const chosen = others[Math.floor(random.next() * others.length)]
     return chosen === undefined ? null : { leader: chosen, term: NO_TERM }
   }
@@ -527,7 +535,9 @@ export class GroupRouter<Command, Reply> {
       untilMs <= nowMs && !isLong && !(state === 'sent' && nowMs - queueAdvancedMs < attemptTimeoutMs)
     this.#sent = sent.filter((entry) => !isOver(entry))
     for (const entry of sent) {
-      if (isOver(entry) && isPresent(entry)) this.#onUnknown(entry.operation)
+      if (!isOver(entry) || !isPresent(entry)) continue
+      this.#silentPeer = entry.operation.sentTo ?? this.#silentPeer
+      this.#onUnknown(entry.operation)
     }
     const due = this.#openUntil(({ deadlineMs }) => deadlineMs <= nowMs)
     extendCompactionWaits(due, nowMs, this.#options.operationTimeoutMs)

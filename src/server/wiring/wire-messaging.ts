@@ -43,13 +43,8 @@ export function wireMessaging(
     self: () => node.self,
     members: () => node.cluster.members,
   })
-  const bus = new MessageBus({
-    clock,
-    peers,
-    incarnation: () => node.identity.incarnation,
-    subscriptions,
-    configuration,
-  })
+  const incarnation = (): number => node.identity.incarnation
+  const bus = new MessageBus({ clock, peers, incarnation, subscriptions, configuration })
   const receivers = new ReceiverCounts(clock, peers, subscriptions)
   if (node.scripts !== null) node.scripts.receivers = receivers
   const feed = new EventFeed({

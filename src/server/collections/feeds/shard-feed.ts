@@ -229,6 +229,7 @@ export class ShardFeed {
 
   /** Whether the view has every batch below `next`, or can be expected to have them shortly. */
   isCloseTo(next: number): boolean {
+    if (this.group.isDiskSlow) return this.hasReached(next)
     return this.#isLoaded && this.#next >= Math.min(next, this.#waiters.missed)
   }
 

@@ -1,0 +1,24 @@
+/** A node without replicas sees no elections and reads views on other nodes, so it must notice a silent replica by itself. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { FAULTS } from '../../availability/partial-faults.ts'
+import type { SimNode } from '../../cluster/sim-node.ts'
+import { runConnected } from '../library/connect-scenario.ts'
+
+test('a gateway without replicas leaves a frozen replica within two seconds', () =>
+  runConnected({ seed: 'silent replica', nodes: 4 }, async ({ cluster, connect, wait }) => {
+    const holders = cluster.nodes.filter(({ replicas }) => replicas.some(({ group }) => group === 1))
+    const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
+    // The client must not hide the wait by repeating its call.
+    const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
+    const table = await db.collections.create('notes', { dimension: 2 })
+    await table.insert([{ id: 1, vector: [1, 0] }])
+    for (const victim of holders) {
+      const thaw = FAULTS.frozenProcess({ cluster, victim, peer: gateway, forMs: 0 })
+      const startedMs = cluster.scheduler.nowMs
+      assert.equal((await table.search([1, 0])).length, 1)
+      assert(cluster.scheduler.nowMs - startedMs < 2_000, `a search waited for ${victim.host}`)
+      thaw()
+      await wait(1_000)
+    }
+  }))
