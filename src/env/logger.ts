@@ -9,7 +9,7 @@ export interface Logger {
   warning(message: string, fields?: LogFields): void
   error(message: string, fields?: LogFields): void
   /** A logger that adds `fields` to each of its lines. `level` replaces the configured minimum level. */
-  with(fields: LogFields, level?: 'info'): Logger
+  with(fields: LogFields, level?: 'debug' | 'info'): Logger
 }
 
 /** The field for text that may contain user data, such as a script's output. Support bundles omit it. */

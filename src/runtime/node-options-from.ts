@@ -55,7 +55,6 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     cpuMicroseconds: () => process.cpuUsage(),
     processMetrics: bound.processMetrics,
     alertWebhook: values['alert-webhook'],
-    logsDebug: values['log-level'] === 'debug',
     alertThresholds: values['alert-thresholds'] ?? new Map(),
     join: values.join ?? [],
     members,

@@ -146,7 +146,7 @@ async function start(
   const node = await startNode(restrict(composed.world, listeners), {
     ...options,
     ...hostOptions(host, listeners),
-    diagnose: (request) => diagnostics.run(request),
+    ...diagnostics.nodeOptions,
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))

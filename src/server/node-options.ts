@@ -111,8 +111,8 @@ export type NodeOptions = {
   readonly alertWebhook?: string | null
   /** Profiles the process or reports on it; the result is plain data. Absent in the simulator. */
   readonly diagnose?: (request: DiagnosticsRequest) => Promise<unknown>
-  /** Reported in the status, so that `doctor` can warn about it. */
-  readonly logsDebug?: boolean
+  /** Whether the log level is now `debug`. The status reports it, so that `doctor` can warn about it. */
+  readonly logsDebug?: () => boolean
   /** Overrides of the alert rules' default thresholds. */
   readonly alertThresholds?: AlertThresholds
   /** Peer addresses of the cluster to join at the first start. Empty: bootstrap a cluster, or resume the one on disk. */

@@ -316,7 +316,7 @@ export class NodeParts implements RunningNode {
       facts: this.#peerAddress === null ? null : this.facts,
       roles: this.#node.options.roles,
       uptimeMs: this.#node.world.clock.monotonicMs() - this.#node.startedMs,
-      logsDebug: this.#node.options.logsDebug === true,
+      logsDebug: this.#node.options.logsDebug?.() === true,
       state: this.#state,
       unreadyReplicas: this.#readiness.unreadyReplicas(),
       catalog: this.#node.cluster.catalog,

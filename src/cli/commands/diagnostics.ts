@@ -1,12 +1,15 @@
-/** `holdfast profile` and `holdfast support-bundle`: collect diagnostic data from running nodes into a file. */
+/** `holdfast log-level`, `profile` and `support-bundle`: collect diagnostic data from running nodes. */
 import { Argument, type Command, Option } from 'commander'
+import { LOG_LEVELS, type LogLevel } from '../../base/log-levels.ts'
 import {
+  LOG_OVERRIDE_MS_MAX,
   PROFILE_KINDS,
   PROFILE_MS_MAX,
   PROFILE_THREADS,
   type ProfileRequest,
 } from '../../redis/monitoring/diagnostics-request.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import type { LogLevelFlags } from '../diagnostics/log-level.ts'
 import { durationFlag } from './duration-flag.ts'
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
@@ -33,6 +36,23 @@ export function addDiagnosticsCommands(
       finish(EXIT_FAILED)
     }
   }
+  withNodeFlags(program.command('log-level'))
+    .summary("change a node's log level for a limited time")
+    .description('Changes the log level of one running node until the duration ends or the node restarts.')
+    .addArgument(new Argument('[level]', 'new level; omit it to show the current one').choices(LOG_LEVELS))
+    .addOption(
+      durationFlag('--duration', 'how long it applies', 600_000, {
+        minMs: 1_000,
+        maxMs: LOG_OVERRIDE_MS_MAX,
+      }),
+    )
+    .option('--json', 'print JSON')
+    .action((level: LogLevel | undefined, flags: LogLevelFlags) =>
+      run(`cannot ${level === undefined ? 'show' : 'change'} the log level`, async () => {
+        const { runLogLevel } = await import('../diagnostics/log-level.ts')
+        await runLogLevel(level, flags, context)
+      }),
+    )
   withNodeFlags(program.command('profile'))
     .summary('take a CPU or heap profile of a node')
     .description(

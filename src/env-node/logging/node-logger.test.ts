@@ -4,8 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
+import type { LogLevel } from '../../base/log-levels.ts'
 import { createNodeRandom } from '../node-random.ts'
-import { createNodeLogger, type LogLevel, type NodeLogger } from './node-logger.ts'
+import { createNodeLogger, type NodeLogger } from './node-logger.ts'
 import { formatPrettyLine } from './pretty-line.ts'
 
 const WAIT_MS_MAX = 20_000

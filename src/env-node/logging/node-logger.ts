@@ -6,11 +6,10 @@
 
 import { type DestinationStream, type LoggerOptions, type Logger as Pino, pino, stdSerializers } from 'pino'
 import { StorageError } from '../../base/errors/errors.ts'
+import type { LogLevel } from '../../base/log-levels.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
 import { LogSink } from './log-sink.ts'
 import { formatPrettyLine } from './pretty-line.ts'
-
-export type LogLevel = 'debug' | 'info' | 'warning' | 'error'
 
 export type NodeLoggerOptions = {
   readonly level: LogLevel

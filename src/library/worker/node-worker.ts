@@ -13,6 +13,7 @@ import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import { redact } from '../../base/display/redaction.ts'
+import { LOG_LEVELS } from '../../base/log-levels.ts'
 import {
   COPY_COSTS,
   holdRequest,
@@ -41,7 +42,6 @@ import { isUnordered, messageOf } from '../transport.ts'
 import { ApplicationMemory } from './application-memory.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
 
-const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
 exitWithAncestors()
@@ -222,7 +222,7 @@ function createLogger(lowest: LogEntry['level'], bound: LogFields): Logger {
   const at =
     (level: LogEntry['level']) =>
     (message: string, given: LogFields = {}): void => {
-      if (LEVELS.indexOf(level) < LEVELS.indexOf(lowest)) return
+      if (LOG_LEVELS.indexOf(level) < LOG_LEVELS.indexOf(lowest)) return
       const error = given['error'] === undefined ? {} : { error: fieldsOf(given['error']) }
       post({ kind: 'log', entry: { level, message, fields: redact({ ...bound, ...given, ...error }) } })
     }

@@ -65,7 +65,7 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     'resume scrub',
     subcommands('acl', 'deluser setuser'),
     subcommands('holdfast.backup', 'create status'),
-    subcommands('holdfast.diagnostics', 'profile report'),
+    subcommands('holdfast.diagnostics', 'loglevel profile report'),
     subcommands('holdfast.placement', 'addgroup balancing cancel move rebalance removegroup removenode'),
     subcommands('holdfast.placement', 'movebuckets show transferleader unpin'),
     subcommands('holdfast.snapshot', 'cancel create describe drop gc job jobs list pin restore'),

@@ -1,4 +1,5 @@
 /** The requests that HOLDFAST.DIAGNOSTICS can make to the process. */
+import type { LogLevel } from '../../base/log-levels.ts'
 
 export const PROFILE_KINDS = ['cpu', 'heap'] as const
 /** `main` runs the node's event loop; `search` holds the loaded collections and runs searches on them. */
@@ -12,4 +13,20 @@ export type ProfileRequest = {
   readonly durationMs: number
 }
 
-export type DiagnosticsRequest = ProfileRequest | { readonly kind: 'report' }
+/** The maximum duration of a log level override: one day. */
+export const LOG_OVERRIDE_MS_MAX = 86_400_000
+
+export type LogLevelOverride = { readonly level: LogLevel; readonly durationMs: number }
+
+export type LogLevelState = {
+  readonly level: LogLevel
+  /** The `log-level` option, which applies again when the override expires. */
+  readonly configured: LogLevel
+  /** The time until the override expires, or null if there is none. */
+  readonly remainingMs: number | null
+}
+
+export type DiagnosticsRequest =
+  | ProfileRequest
+  | { readonly kind: 'report' }
+  | { readonly kind: 'logLevel'; readonly override?: LogLevelOverride }

@@ -7,27 +7,40 @@ import { storageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import { lazyImport } from '../../env-node/lazy-import.ts'
 import type { DiagnosticsRequest } from '../../redis/monitoring/diagnostics-request.ts'
+import type { NodeOptions } from '../../server/node-options.ts'
 import { OPTION_NAMES, specOf } from '../options/option-table.ts'
 import type { ResolvedOptions } from '../options/resolved-options.ts'
+import { LogFilter } from './log-filter.ts'
 import { RecentLog } from './recent-log.ts'
 
 const loadProfiler = lazyImport(() => import('./take-profile.ts'))
 
 export class Diagnostics {
-  /** The node must use this logger, or its log lines do not appear in reports. */
+  /** The node must use this logger, or its log lines neither appear in reports nor follow a change of the log level. */
   readonly logger: Logger
   readonly #resolved: ResolvedOptions
   readonly #log = new RecentLog()
+  readonly #filter: LogFilter
   readonly #stopping = new AbortController()
   #isProfiling = false
 
   constructor(resolved: ResolvedOptions, logger: Logger) {
     this.#resolved = resolved
-    this.logger = this.#log.wrap(logger)
+    this.#filter = new LogFilter(logger, resolved.values['log-level'])
+    this.logger = this.#log.wrap(this.#filter.logger)
   }
 
-  async run(request: DiagnosticsRequest): Promise<unknown> {
+  /** The options through which the node reaches this object. */
+  get nodeOptions(): Pick<NodeOptions, 'diagnose' | 'logsDebug'> {
+    return { diagnose: (request) => this.#run(request), logsDebug: () => this.#filter.level === 'debug' }
+  }
+
+  async #run(request: DiagnosticsRequest): Promise<unknown> {
     if (request.kind === 'report') return processReport(this.#resolved, this.#log.lines)
+    if (request.kind === 'logLevel') {
+      if (request.override !== undefined) this.#filter.set(request.override)
+      return this.#filter.state
+    }
     if (this.#isProfiling)
       throw storageError('requestRefused', {
         message: 'another profile is being taken on this node',
@@ -45,6 +58,7 @@ export class Diagnostics {
   }
 
   stop(): void {
+    this.#filter.stop()
     this.#stopping.abort(storageError('nodeDraining'))
   }
 }

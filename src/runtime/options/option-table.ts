@@ -5,6 +5,7 @@
  */
 
 import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
+import { LOG_LEVELS } from '../../base/log-levels.ts'
 import { BALANCING_MODES } from '../../cluster/balance-plan.ts'
 import { DATA_GROUPS_MAX } from '../../cluster/groups.ts'
 import { BALANCE_DEFAULTS } from '../../server/balance/balance-options.ts'
@@ -56,7 +57,6 @@ export type OptionSpec<Value> = {
 export const SECTIONS = ['Node', 'Cluster', 'Security', 'Timing', 'Limits', 'Backups', 'Process'] as const
 export type Section = (typeof SECTIONS)[number]
 
-export const LOG_LEVELS = ['debug', 'info', 'warning', 'error'] as const
 export const LOG_FORMATS = ['auto', 'text', 'json'] as const
 
 const MIB = 1_048_576

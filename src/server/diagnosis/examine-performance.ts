@@ -85,7 +85,7 @@ function slowPeers({ nodeId, nodes }: NodeStatus, { roundTripMs }: PerformanceLi
 function debugLogging({ nodeId, logsDebug }: NodeStatus): readonly Finding[] {
   if (logsDebug !== true) return []
   const action =
-    'It costs CPU time and disk space. Restart the node with log-level info when you no longer need it.'
+    'It costs CPU time and disk space. holdfast log-level shows whether it expires; if not, set the log-level option to info and restart the node.'
   return [{ severity: 'warning', about: `node ${nodeId}`, what: 'debug logging is enabled', action }]
 }
 

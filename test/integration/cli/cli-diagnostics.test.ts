@@ -1,4 +1,4 @@
-/** `holdfast profile`, `holdfast support-bundle` and the latency checks of `holdfast doctor`, on real nodes. */
+/** `holdfast profile`, `log-level`, `support-bundle` and the latency checks of `holdfast doctor`, on real nodes. */
 import assert from 'node:assert/strict'
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -83,6 +83,32 @@ test('a profile requires the password, overwrites no file, excludes concurrent p
   node.process.kill('SIGTERM')
   await interrupted
   assert.equal((await node.process.exited).code, 0)
+})
+
+test('log-level enables debug lines without a restart, until its duration ends', async (t) => {
+  const { node, redis, cli } = await setUp(t, ['--log-level', 'warning'])
+  const log = (level: string, text: string) => redis.eval(`redis.log(redis.LOG_${level}, '${text}')`, 0)
+  await log('DEBUG', 'probe-before')
+  assert.match((await cli('log-level debug')).out, /^node n1 logs at level debug for .*, then at warning\n$/)
+  await log('DEBUG', 'probe-during')
+  assert.match((await cli('doctor')).out, /debug logging is enabled/)
+  await cli('log-level debug --duration 1s')
+  await node.process.waitForOutput(/log level restored/, 'err')
+  await log('DEBUG', 'probe-after')
+  await log('WARNING', 'probe-end')
+  const output = await node.process.waitForOutput(/probe-end/, 'err')
+  assert.deepEqual(output.match(/probe-\w+/g), ['probe-during', 'probe-end'])
+  for (const words of ['loud 5', 'debug', 'debug 0', 'debug 86400001', 'debug 5 5'])
+    await assert.rejects(
+      redis.call('HOLDFAST.DIAGNOSTICS', 'LOGLEVEL', ...words.split(' ')),
+      /usage: LOGLEVEL/,
+    )
+  assert.deepEqual(JSON.parse((await cli('log-level --json')).out), {
+    nodeId: 'n1',
+    level: 'warning',
+    configured: 'warning',
+    remainingMs: null,
+  })
 })
 
 test('a support bundle contains no secrets or user data, and is written even if a node is down', async (t) => {

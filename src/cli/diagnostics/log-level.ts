@@ -1,0 +1,40 @@
+/** Shows the log level of one node, or overrides it for a limited time. */
+import { showDuration } from '../../base/display/show-quantity.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { LogLevel } from '../../base/log-levels.ts'
+import type { LogLevelState } from '../../redis/monitoring/diagnostics-request.ts'
+import { askNode } from '../ask-node.ts'
+import type { CommandContext } from '../command-context.ts'
+import type { NodeFlags } from '../commands/node-flags.ts'
+import { findNode } from '../find-node.ts'
+
+export type LogLevelFlags = NodeFlags & { readonly duration: number; readonly json?: true }
+
+export async function runLogLevel(
+  wanted: LogLevel | undefined,
+  flags: LogLevelFlags,
+  context: CommandContext,
+): Promise<void> {
+  const target = await findNode(flags, context)
+  const override = wanted === undefined ? [] : [wanted, String(flags.duration)]
+  const reply = await askNode(target, ['HOLDFAST.DIAGNOSTICS', 'LOGLEVEL', ...override]).catch(
+    (error: Error) => {
+      if (!error.message.includes('ERR unknown')) throw error
+      throw storageError('requestRefused', {
+        message: 'the node is too old for this command',
+        hint: 'Upgrade the node, or restart it with --log-level.',
+      })
+    },
+  )
+  const { level, configured, remainingMs } = JSON.parse(reply) as LogLevelState
+  const nodeId = /^holdfast_node_id:(.*)$/m.exec(await askNode(target, ['INFO']))?.[1]
+  const expiry =
+    remainingMs === null
+      ? ''
+      : ` for ${showDuration(Math.ceil(remainingMs / 1_000) * 1_000)}, then at ${configured}`
+  context.write(
+    flags.json
+      ? `${JSON.stringify({ nodeId, level, configured, remainingMs }, null, 2)}\n`
+      : `node ${nodeId} logs at level ${level}${expiry}\n`,
+  )
+}
