@@ -1,4 +1,4 @@
-/** The reads behind `holdfast keys`, `holdfast collections` and the dashboard's data browser. */
+/** The reads behind `holdfast keys`, `holdfast tables` and the dashboard's data browser. */
 import type { ByteString } from '../../base/bytes.ts'
 import { mayReadKey } from '../../redis/acl/authorization.ts'
 import { visibleDatabases } from '../../server/collections/service/define-collections.ts'

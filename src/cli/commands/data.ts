@@ -1,4 +1,4 @@
-/** `holdfast collections`, `keys`, `queues` and `top`: the data and the queries of a running cluster. */
+/** `holdfast tables`, `keys`, `queues` and `top`: the stored data and the running queries. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
@@ -10,9 +10,10 @@ export function addDataCommands(
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  const collections = program
-    .command('collections')
-    .summary('inspect and search collections, and change their rows')
+  const tables = program
+    .command('tables')
+    .alias('collections')
+    .summary('inspect and search tables, and change their rows')
   const keys = program.command('keys').summary('list keys and show their values')
   const queues = program.command('queues').summary('inspect, pause and resume queues, and retry failed jobs')
   const add = (parent: Command, name: string, usage: string, summary: string): Command => {
@@ -21,8 +22,8 @@ export function addDataCommands(
       .summary(summary)
       .description(`${summary[0]?.toUpperCase()}${summary.slice(1)}.`)
     withNodeFlags(command).option('--json', 'print JSON, without shortening any value')
-    if (parent !== collections) command.option('--db <N>', 'numbered database, as in SELECT', '0')
-    else command.option('--database <NAME>', 'database of the collections', 'default')
+    if (parent !== tables) command.option('--db <N>', 'numbered database, as in SELECT', '0')
+    else command.option('--database <NAME>', 'database of the tables', 'default')
     return command.action(async () => {
       const { runDataCommand } = await import('../data/run-data-command.ts')
       const action = `${parent.name()} ${name}` as DataAction
@@ -36,21 +37,21 @@ export function addDataCommands(
       )
     })
   }
-  add(collections, 'list', '', 'list the collections of a database')
-  add(collections, 'describe', '<collection>', 'show the fields, constraints and indexes of a collection')
-  withRowFlags(add(collections, 'query', '<collection>', 'show rows in primary key order'), '20').option(
+  add(tables, 'list', '', 'list the tables of a database')
+  add(tables, 'describe', '<table>', 'show the fields, constraints and indexes of a table')
+  withRowFlags(add(tables, 'query', '<table>', 'show rows in primary key order'), '20').option(
     '--after <KEY>',
     'start after this primary key',
   )
-  withRowFlags(add(collections, 'search', '<collection>', 'find the best matches, with their scores'), '10')
+  withRowFlags(add(tables, 'search', '<table>', 'find the best matches, with their scores'), '10')
     .option('--text <TEXT>', 'full-text (BM25) search for these words')
     .option('--vector <JSON>', 'search near this vector, such as [0.1,0.2] or {"7":0.5}')
     .option('--like <KEY>', 'search near the row with this primary key')
     .option('--field <NAME>', 'field to search (default: the first that fits)')
-  withChangeFlags(add(collections, 'update', '<collection> [id...]', 'set fields of rows'))
+  withChangeFlags(add(tables, 'update', '<table> [id...]', 'set fields of rows'))
     .addOption(repeatable('--set <FIELD=VALUE>', 'text for a string or date, else JSON; repeatable'))
     .addOption(repeatable('--null <FIELD>', 'set a field to null; repeatable'))
-  withChangeFlags(add(collections, 'delete', '<collection> [id...]', 'delete rows'))
+  withChangeFlags(add(tables, 'delete', '<table> [id...]', 'delete rows'))
   add(keys, 'scan', '[pattern]', 'list the keys that match a glob pattern')
     .option('--type <TYPE>', 'list only keys of this type: string, hash, list, set, zset, stream or queue')
     .option('--limit <N>', 'maximum number of keys', '50')

@@ -1,5 +1,5 @@
 /**
- * `holdfast collections update` and `delete`.
+ * `holdfast tables update` and `delete`.
  *
  * Failure model: the change is one call, which is not retried. It is not sent if the number of matching rows changed during the prompt.
  */

@@ -1,4 +1,4 @@
-/** `holdfast collections list`, `describe`, `query` and `search`. */
+/** `holdfast tables list`, `describe`, `query` and `search`. */
 import { invalidArgument } from '../../api/arguments.ts'
 import type { CollectionDescription } from '../../api/browse/describe-collection.ts'
 import { showCell } from '../../api/browse/display.ts'
@@ -32,7 +32,7 @@ export async function listCollections(call: CallOperation): Promise<View> {
       showText(described?.description ?? ''),
     ])
   }
-  if (rows.length === 0) return { json, text: '', note: 'no collections' }
+  if (rows.length === 0) return { json, text: '', note: 'no tables' }
   return { json, text: renderTable(['NAME', 'ROWS', 'VECTOR FIELDS', 'DESCRIPTION'], rows) }
 }
 
@@ -46,7 +46,7 @@ function renderDescription(collection: CollectionDescription, rows: number | nul
   const facts = {
     name: collection.name,
     description: collection.description,
-    rows: String(rows ?? 'unknown: the collection is not loaded, or the user may not query it'),
+    rows: String(rows ?? 'unknown: the table is not loaded, or the user may not query it'),
     shards: String(collection.shards),
     aliases: collection.aliases.join(', '),
     unique: collection.unique?.join(', ') ?? '',

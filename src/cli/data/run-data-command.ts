@@ -5,7 +5,9 @@ import { showText } from '../../base/display/show-bytes.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
+import type { OpenedNode } from '../import/open-node.ts'
 import { reportError } from '../report-error.ts'
+import { openForReading } from '../target/open-for-reading.ts'
 import { cancelRead, showActivity } from './activity-views.ts'
 import { type ChangeFlags, changeRows } from './change-rows.ts'
 import { openSession } from './cli-session.ts'
@@ -15,12 +17,12 @@ import { listJobs, listQueues, retryJobs, setPaused, showQueue } from './queue-v
 import type { ViewFlags } from './view.ts'
 
 const VIEWS = {
-  'collections list': { what: 'cannot list the collections', view: listCollections },
-  'collections describe': { what: 'cannot describe the collection', view: describeCollection },
-  'collections query': { what: 'cannot query the collection', view: queryRows },
-  'collections search': { what: 'cannot search the collection', view: searchRows },
-  'collections update': { what: 'cannot update the rows', view: 'update' as const },
-  'collections delete': { what: 'cannot delete the rows', view: 'delete' as const },
+  'tables list': { what: 'cannot list the tables', view: listCollections },
+  'tables describe': { what: 'cannot describe the table', view: describeCollection },
+  'tables query': { what: 'cannot query the table', view: queryRows },
+  'tables search': { what: 'cannot search the table', view: searchRows },
+  'tables update': { what: 'cannot update the rows', view: 'update' as const },
+  'tables delete': { what: 'cannot delete the rows', view: 'delete' as const },
   'keys scan': { what: 'cannot scan the keys', view: scanKeys },
   'keys show': { what: 'cannot show the key', view: showKey },
   'queues list': { what: 'cannot list the queues', view: listQueues },
@@ -35,6 +37,19 @@ const VIEWS = {
 
 export type DataAction = keyof typeof VIEWS
 
+/** The commands that only read stored data. If `--data-dir` names a closed directory, they open it in this process. */
+const READS: ReadonlySet<DataAction> = new Set([
+  'tables list',
+  'tables describe',
+  'tables query',
+  'tables search',
+  'keys scan',
+  'keys show',
+  'queues list',
+  'queues show',
+  'queues jobs',
+])
+
 export type DataFlags = NodeFlags &
   ChangeFlags &
   ViewFlags & { readonly json?: true; readonly database?: string; readonly db?: string }
@@ -46,8 +61,10 @@ export async function runDataCommand(
   context: CommandContext,
 ): Promise<number> {
   const { what, view } = VIEWS[action]
+  let node: OpenedNode | undefined
   try {
-    const session = await openSession(await findNode(flags, context), flags)
+    if (READS.has(action)) node = await openForReading(flags, context)
+    const session = await openSession(node?.target ?? (await findNode(flags, context)), flags)
     const running =
       typeof view === 'string'
         ? changeRows(view, session.call, argument ?? '', flags, context)
@@ -62,5 +79,7 @@ export async function runDataCommand(
       context.writeError(`holdfast: ${what}: ${error.code}: ${showText(error.message)}\n${hint}`)
     } else reportError(context, what, error)
     return EXIT_FAILED
+  } finally {
+    await node?.close()
   }
 }

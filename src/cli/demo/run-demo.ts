@@ -206,7 +206,7 @@ class Demo {
     const seeds = all.map(({ redis }) => redis.port)
     const target = `--data-dir ${quoteForShell(this.#options.directory)}`
     const samples = this.#options.hasSampleData
-      ? `Search: holdfast collections search products --text "warm jacket" ${target}\n`
+      ? `Search: holdfast tables search products --text "warm jacket" ${target}\n`
       : 'Data:   start the demo with --sample-data for keys and rows to explore\n'
     return (
       `\n${renderColumns(['NODE', 'REDIS', 'MILVUS', 'HTTP', 'PEERS', 'PID'], rows)}\n` +

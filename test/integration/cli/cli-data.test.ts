@@ -1,4 +1,4 @@
-/** `holdfast keys` and `holdfast collections` on a demo with sample data, and the data browser's defence against other sites. */
+/** `holdfast keys` and `holdfast tables` on a demo with sample data, and the data browser's defence against other sites. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'

@@ -1,6 +1,7 @@
-/** `holdfast import` and `holdfast export` on a closed data directory, run in this process. */
+/** `holdfast import`, `export` and the reading commands on a closed data directory, run in this process. */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
@@ -8,6 +9,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runProgram } from '../../../src/cli/program.ts'
+import { open } from '../../../src/index.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
 type Run = (words: readonly string[], code?: number) => Promise<string>
@@ -32,6 +34,46 @@ async function setUp(t: TestContext): Promise<{ run: Run; at: (name: string) => 
   }
   return { run, at }
 }
+
+test('the reading commands open the directory that an open() program has closed', async (t) => {
+  const { run, at } = await setUp(t)
+  assert.match(await run(['tables', 'list'], 1), /no node is running/)
+  assert.equal(existsSync(at('data')), false)
+  await using db = await open({ dataDir: at('data') })
+  const posts = await db.collections.create('posts', { analyzer: 'english' })
+  await posts.insert([{ id: 1, text: 'Growing basil' }])
+  await db.keys.set('greeting', 'hello')
+  await db.queues.get('mail').add({ to: 'ada' })
+  assert.match(await run(['tables', 'list'], 1), /uses the data directory.*shared: true/s)
+  await db.close()
+  assert.match(await run(['tables', 'delete', 'posts', '1', '--yes'], 1), /no node is running/)
+  // A failed command must release the directory for the next one.
+  assert.match(await run(['tables', 'query', 'nope'], 1), /collectionNotFound/)
+  for (const [words, expected] of Object.entries({
+    'tables list': /^posts +1 /m,
+    'tables describe posts': /^rows: +1$/m,
+    'tables query posts': /Growing basil/,
+    'collections search posts --text grow': /Growing basil/,
+    'keys scan': /^greeting/m,
+    'keys show greeting': /hello/,
+    'queues list': /^mail +1 /m,
+    'queues show mail --json': /"waiting": ?1/,
+    'queues jobs mail': /"ada"/,
+  }))
+    assert.match(await run(words.split(' ')), expected)
+})
+
+test('a reading command ignores the addresses that a killed program left in the directory', async (t) => {
+  const { run, at } = await setUp(t)
+  const program = `
+    const { open } = await import('${import.meta.resolve('../../../src/index.ts')}')
+    const db = await open({ dataDir: process.argv[1], listen: { redis: 0, http: 0 } })
+    await db.keys.set('greeting', 'hello')
+    process.kill(process.pid, 'SIGKILL')`
+  spawnSync(process.execPath, ['--input-type=module', '-e', program, at('data')])
+  assert(existsSync(at('data/endpoints.json')))
+  assert.match(await run(['keys', 'show', 'greeting']), /hello/)
+})
 
 test('rows are imported into a closed data directory and exported with a filter', async (t) => {
   const { run, at } = await setUp(t)

@@ -1,4 +1,4 @@
-/** `holdfast collections describe`, `update` and `delete` on a table, and the commands that page through large rows. */
+/** `holdfast tables describe`, `update` and `delete` on a table, and the commands that page through large rows. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
