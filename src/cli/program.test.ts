@@ -43,6 +43,20 @@ test('--version and --help print to standard output and succeed', async () => {
     assert.match(help.out, new RegExp(`\\n {2}${command} `))
 })
 
+test('--help lists every command under a task', async () => {
+  const { out } = await run('--help')
+  assert.match(out, /^Work with data:\n {2}tables\b/m)
+  assert.match(out, /^Back up and restore:\n {2}backup /m)
+  assert.doesNotMatch(out, /^Commands:/m)
+})
+
+test('collections is another name for tables', async () => {
+  const help = await run('tables', 'query', '--help')
+  assert.match(help.out, /^Usage: holdfast tables query/)
+  assert.deepEqual(await run('collections', 'query', '--help'), help)
+  assert.deepEqual(await run('help', 'collections', 'query'), help)
+})
+
 test('a repeated flag warns only if it loses a value', async (t) => {
   const missing = `${await temporaryFile(t, '')}.missing`
   const warned = async (flags: string) =>

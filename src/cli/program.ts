@@ -29,6 +29,18 @@ import { addStartCommand } from './commands/start.ts'
 import { addStatusCommand } from './commands/status.ts'
 import { addStoreCommand } from './commands/store-check.ts'
 import { addUpgradeCommand } from './commands/upgrade.ts'
+import { addUserCommand } from './commands/user.ts'
+
+/** The sections of `--help`, in order. */
+const COMMANDS_BY_TASK = {
+  'Run a server': [addStartCommand, addDemoCommand, addConfigCommand],
+  'Work with data': [addDataCommands, addImportCommand, addExportCommand],
+  'Back up and restore': [addBackupCommand, addSnapshotCommand, addStoreCommand],
+  'Manage a cluster': [addStatusCommand, addClusterCommand, addUpgradeCommand, addUserCommand],
+  'Diagnose a problem': [addDoctorCommand, addExplainCommand, addTopCommand, addDiagnosticsCommands],
+  'Recover from a disk fault': [addResumeCommand, addQuarantineCommand, addLogDumpCommand],
+  'Rehearse and measure': [addDrillCommand, addBenchCommand],
+}
 
 /** Resolves with the exit code. `words` are the arguments after the program's name. */
 export async function runProgram(words: readonly string[], context: CommandContext): Promise<number> {
@@ -58,13 +70,15 @@ function withFileImport(words: readonly string[]): readonly string[] {
 /** Commander's help command takes one name; this makes `help backup restore` work too. */
 function withHelpAsFlag(words: readonly string[], program: Command): string[] {
   const [first, ...rest] = words
-  const isCommand = program.commands.some((command) => command.name() === rest[0])
+  const isCommand = program.commands.some((command) =>
+    [command.name(), ...command.aliases()].includes(rest[0] ?? ''),
+  )
   return first === 'help' && isCommand ? [...rest, '--help'] : [...words]
 }
 
 export function makeProgram(context: CommandContext, finish: (code: number) => void): Command {
   const program = new Command('holdfast')
-    .description('A replicated key-value and vector store for Redis and Milvus clients.')
+    .description("One durable store for a Node.js application's tables, keys, queues and embeddings.")
     .version(HOLDFAST_VERSION, '--version', 'print the version')
     .helpOption('-h, --help', 'print this help')
     .showSuggestionAfterError(true)
@@ -75,27 +89,11 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
       writeErr: (text) => context.writeError(text),
       outputError: (text, write) => write(`holdfast: ${redactText(text)}`),
     })
-  addStartCommand(program, context, finish)
-  addDemoCommand(program, context, finish)
-  addStatusCommand(program, context, finish)
-  addDoctorCommand(program, context, finish)
-  addTopCommand(program, context, finish)
-  addDiagnosticsCommands(program, context, finish)
-  addResumeCommand(program, context, finish)
-  addClusterCommand(program, context, finish)
-  addUpgradeCommand(program, context, finish)
-  addBackupCommand(program, context, finish)
-  addSnapshotCommand(program, context, finish)
-  addDataCommands(program, context, finish)
-  addImportCommand(program, context, finish)
-  addExportCommand(program, context, finish)
-  addBenchCommand(program, context, finish)
-  addDrillCommand(program, context, finish)
-  addExplainCommand(program, context, finish)
-  addConfigCommand(program, context, finish)
-  addLogDumpCommand(program, context, finish)
-  addStoreCommand(program, context, finish)
-  addQuarantineCommand(program, context, finish)
+  for (const [task, commands] of Object.entries(COMMANDS_BY_TASK)) {
+    program.commandsGroup(`${task}:`)
+    for (const addCommand of commands) addCommand(program, context, finish)
+  }
+  program.commandsGroup('Get help:').helpCommand('help [command]', 'print the help of a command')
   for (const command of program.commands)
     command.copyInheritedSettings(program).helpOption('-h, --help', 'print this help')
   // A node writes these warnings to its log, which may be JSON.

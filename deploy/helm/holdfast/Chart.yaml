@@ -1,6 +1,6 @@
 apiVersion: v2
 name: holdfast
-description: A replicated key-value and vector store for Redis and Milvus clients
+description: One durable store for a Node.js application's tables, keys, queues and embeddings
 type: application
 version: 0.9.0
 appVersion: 0.9.0
