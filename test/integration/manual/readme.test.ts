@@ -10,17 +10,12 @@ import { milvusAddress } from '../milvus-client.ts'
 const TENANT = ['acme', 'zenith', 'umbra', 'nadir'].find((name) => bucketOf(name) >= 8) ?? assert.fail()
 
 function withTenant(program: string): string {
-  const untilAnnounced = `
-    while ((await announcements.stats()).completed === 0) await new Promise((resolve) => setTimeout(resolve, 10))
-    console.log(await posts.count({ where: { announced: true } })) // 1
-    await db.close()`
   return program
     .replace(/'(posts|announcements)'/g, "'sharded_$1'")
     .replace('schema: {', "shardBy: 'tenant', schema: { tenant: 'string',")
     .replace("['slug']", "[['tenant', 'slug']]")
     .replace(/\{ (slug: 'tomatoes'|id \})/g, `{ tenant: '${TENANT}', $1`)
     .replace('[job.data.id]', '[job.data]')
-    .replace('await db.close()', untilAnnounced)
 }
 
 test('the examples of the README print what they show, the first also after its one-line change to connect(), and with shardBy on two groups', async (t) => {
