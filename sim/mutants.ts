@@ -4,7 +4,7 @@
  * mutant survives, a simulation crashes without detecting it, or an edit no longer applies.
  *
  *   --effort  multiplies each simulation's budget, after which a mutant counts as a survivor
- *   --judges  runs only these simulations: raft, log, rot (WAL corruption), scrub, moves, snapshots, commits, cuts, interference, availability, rows, fields, upserts, migrations, buckets, transactions, library, cluster;
+ *   --judges  runs only these simulations: raft, log, rot (WAL corruption), scrub, moves, snapshots, replacements, commits, cuts, interference, availability, rows, fields, upserts, migrations, buckets, transactions, library, cluster;
  *             with --quick, only the mutants that they last killed
  *   --quick   tries the mutant's directed test, then the seed in sim/mutants/kills.json, then a short search
  *   --directed  runs only the directed tests (sim/mutants/directed-tests.ts)
@@ -43,6 +43,7 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   moves: { seedsMax: 500, cpuSeconds: 60 },
   snapshots: { seedsMax: 200, cpuSeconds: 90 },
   commits: { seedsMax: 100, cpuSeconds: 90 },
+  replacements: { seedsMax: 30, cpuSeconds: 200 },
   cuts: { seedsMax: 60, cpuSeconds: 200 },
   interference: { seedsMax: 200, cpuSeconds: 90 },
   availability: { seedsMax: 90, cpuSeconds: 300 },

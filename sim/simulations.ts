@@ -15,6 +15,7 @@ import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
 import { runSeed } from './seeds/run-seed.ts'
+import { runReplacementSeed } from './snapshots/run-replacement.ts'
 import { runSnapshotSeed } from './snapshots/run-snapshots.ts'
 
 export const SIMULATION_NAMES = [
@@ -24,6 +25,7 @@ export const SIMULATION_NAMES = [
   'scrub',
   'moves',
   'snapshots',
+  'replacements',
   'commits',
   'cuts',
   'interference',
@@ -79,6 +81,8 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return
     case 'snapshots':
       return runSnapshotSeed(seed)
+    case 'replacements':
+      return runReplacementSeed(seed)
     case 'commits':
       await runCommits(seed)
       return

@@ -44,6 +44,7 @@ const SWEEPS = [
   'sim/seeds/seed-runner.test.ts',
   'sim/seeds/start-crashes.test.ts',
   'sim/snapshots/crash-sweep.test.ts',
+  'sim/snapshots/replacement-sweep.test.ts',
   'sim/snapshots/restored-cluster.test.ts',
   'sim/snapshots/snapshot-scenarios.test.ts',
   'src/cli/import/files/awkward-values.test.ts',

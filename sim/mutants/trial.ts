@@ -45,6 +45,7 @@ export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
   if (files.some((file) => file.startsWith('src/storage/'))) simulations.push('log', 'rot', 'scrub')
   if (files.some((file) => /^src\/(kv\/slots|server\/moves)\//.test(file))) simulations.push('moves')
   if (mutant.name.startsWith('collection-snapshot-')) simulations.push('snapshots')
+  if (mutant.name.startsWith('replacement-')) simulations.push('replacements')
   if (mutant.name.startsWith('cuts-')) simulations.push('cuts')
   if (mutant.name.startsWith('atomic-')) simulations.push('commits')
   if (mutant.name.startsWith('library-queue-')) simulations.push('ingestion')

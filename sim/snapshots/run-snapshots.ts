@@ -100,7 +100,8 @@ function slowDownExport({ bucket }: SnapshotWorld): void {
   })
 }
 
-async function runWithFault(
+/** False if `work` ended before the step of the fault. */
+export async function runWithFault(
   world: SnapshotWorld,
   work: Promise<void>,
   { kind, step }: StepFault,
@@ -150,7 +151,7 @@ function injectFault(world: SnapshotWorld, kind: StepFault['kind']): void {
   }
 }
 
-function untilAllServe({ cluster }: SnapshotWorld): Promise<void> {
+export function untilAllServe({ cluster }: SnapshotWorld): Promise<void> {
   const serves = ({ running, clock }: SimNode): boolean => running !== null && clock?.state === 'running'
   return cluster.runUntil('all nodes serve', () => cluster.nodes.every(serves), LIMIT_MS)
 }

@@ -14,6 +14,7 @@ import type { BackupInfo, BackupOptions } from './backup-types.ts'
 import type { Keys } from './key-types.ts'
 import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
+import type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-types.ts'
 import type {
   IfDates,
   Indexes,
@@ -59,6 +60,7 @@ import type {
 export type { BackupInfo, BackupOptions } from './backup-types.ts'
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type { ConnectOptions, LogEntry, OpenOptions, TlsOptions } from './open-types.ts'
+export type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-types.ts'
 export type {
   Argument,
   CollectionOptions,
@@ -508,14 +510,6 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
   release(): Promise<void>
 }
 
-/** A snapshot of this database, a snapshot at its `url`, or one collection of the backup `backup` in the store at `url`. */
-export type RestoreFrom =
-  | { readonly collection: string; readonly snapshot: string }
-  | { readonly url: string }
-  | { readonly url: string; readonly backup: string; readonly collection: string }
-
-export type RestoreOptions = { readonly onProgress?: (job: RestoreInfo) => void }
-
 export interface Snapshots {
   /**
    * Resolves when the snapshot is durable. Its export continues in the background.
@@ -553,11 +547,13 @@ export interface Snapshots {
   /** Resolves with false if there was no such pin. */
   unpin(pin: number): Promise<boolean>
   /**
-   * Creates the collection `target`, completely or not at all, and loads it.
+   * Creates or replaces the collection `target`, completely or not at all, and loads it.
    *
    * @example
    * const old = await db.snapshots.restore({ collection: 'books', snapshot: 'before_import' }, 'books_old')
-   * @throws `snapshotNotFound`; `collectionExists` if `target` is in use; `restoreFailed` if the job fails or is cancelled.
+   * await db.snapshots.restore({ collection: 'books', snapshot: 'before_import' }, 'books', { replace: true })
+   * @throws `snapshotNotFound`; `collectionExists` if `target` is in use without `replace`; `parameterInvalid` if its schema differs;
+   * `restoreFailed` if the job fails or is cancelled.
    */
   restore<R extends object = Row>(
     from: RestoreFrom,
@@ -565,11 +561,11 @@ export interface Snapshots {
     options?: RestoreOptions,
   ): Promise<Collection<R>>
   /**
-   * Resolves with the id of the job, which survives `close()`. It does not load the target.
+   * Resolves with the id of the job, which survives `close()`. A new target is loaded by its first read.
    *
-   * @throws `snapshotNotFound`; `collectionExists` if `target` is in use.
+   * @throws `snapshotNotFound`; `collectionExists` if `target` is in use without `replace`; `parameterInvalid` if its schema differs.
    */
-  startRestore(from: RestoreFrom, target: string): Promise<number>
+  startRestore(from: RestoreFrom, target: string, options?: ReplaceOptions): Promise<number>
   /**
    * The state and progress of a restore job.
    *

@@ -140,4 +140,9 @@ export const FEATURE_VERSIONS = {
   wideTables: 8,
   /** Aggregates that group dates by calendar period. */
   datePeriods: 8,
+
+  /** Restores that replace a live collection. */
+  replacements: 9,
+  /** A restored collection is marked `loadsOnUse`. */
+  loadsOnUse: 9,
 } as const

@@ -108,7 +108,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     jobs: [0, READ],
     drop: [2, NONE],
     unpin: [1, NONE],
-    startRestore: [2, NONE],
+    startRestore: [2, { replace: true, allowSchemaChange: true }],
     cancel: [1, NONE],
   },
 }

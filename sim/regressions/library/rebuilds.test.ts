@@ -1,7 +1,7 @@
 /** The guards of rebuilds and migrations (docs/internals/design/collections/rebuilds.md), each against the delay or death that needs it. */
 
 import assert from 'node:assert/strict'
-import { type TestContext, test } from 'node:test'
+import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { Migration } from '../../../src/api/migration-types.ts'
@@ -12,6 +12,7 @@ import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import { attachApplication, type ConnectScenario, runConnected } from './connect-scenario.ts'
+import { intercept } from './intercept.ts'
 
 const OPTIONS = { schema: { value: 'integer' } } as const
 const REFUSED = { code: 'collectionRebuilding' }
@@ -31,21 +32,6 @@ function withTable(script: (scenario: Scenario) => Promise<void>): Promise<void>
     await table.insert([1, 2].map((id) => ({ id, value: id })))
     const values = async (): Promise<number[]> => (await table.query({ limit: 9 })).map(({ value }) => value)
     await script({ ...scenario, db, other, table, values })
-  })
-}
-
-/** Runs `action` before or after the first call of a method whose arguments match. */
-function intercept(
-  { mock }: TestContext,
-  [owner, method, pattern]: readonly [object, string, RegExp?],
-  action: (proceed: () => Promise<unknown>) => Promise<unknown>,
-): void {
-  const methods = owner as Record<string, (...args: unknown[]) => Promise<unknown>>
-  const original = methods[method] ?? assert.fail(`no method ${method}`)
-  const mocked = mock.method(methods, method, function (this: unknown, ...args: unknown[]) {
-    if (pattern?.test(JSON.stringify(args)) === false) return original.apply(this, args)
-    mocked.mock.restore()
-    return action(() => original.apply(this, args))
   })
 }
 

@@ -60,7 +60,7 @@ export class ServiceClient {
   ) {
     const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
     this.#service = service
-    this.#context = { principal, origin, signal, requestId, lease, valueCount }
+    this.#context = { principal, origin, signal, requestId, lease, valueCount, loadsOnUse: true }
     this.#database = database
     this.#bytes = bytes
     this.#admit = admit

@@ -2,8 +2,8 @@
 
 import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
 import type { SnapshotRef } from '../../server/collections/snapshots/find-snapshots.ts'
-import type { RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
-import type { RestoreFrom, Snapshots } from '../api.ts'
+import type { RestoreMode, RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
+import type { ReplaceOptions, RestoreFrom, Snapshots } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { AdminContext } from './context.ts'
 
@@ -31,8 +31,8 @@ export function snapshotOperations({ node, database, toStoreUrl }: AdminContext)
       return api.pin(refOf(database, collection, name), Math.ceil((ttlMs ?? 0) / 1_000))
     },
     'snapshots.unpin': (pin) => api.unpin(idOf(pin)),
-    'snapshots.startRestore': (from, target) =>
-      api.restore(originOf(database, from, toStoreUrl), nameOf(database, target, 'target')),
+    'snapshots.startRestore': (from, target, options = {}) =>
+      api.restore(originOf(database, from, toStoreUrl), nameOf(database, target, 'target'), modeOf(options)),
     'snapshots.job': (id) => api.job(idOf(id)),
     'snapshots.jobs': async () => (await api.jobs()).filter(isInDatabase),
     'snapshots.cancel': (id) => api.cancel(idOf(id)),
@@ -54,6 +54,16 @@ function originOf(database: string, from: RestoreFrom, toStoreUrl: (url: string)
   return 'backup' in from
     ? { kind: 'backup', url, backup: text('backup', from.backup), ...nameOf(database, from.collection) }
     : { kind: 'url', url }
+}
+
+function modeOf(options: ReplaceOptions): RestoreMode {
+  checkOptions('restore()', options, ['replace', 'allowSchemaChange'])
+  const { replace = false, allowSchemaChange = false } = options
+  if (typeof replace !== 'boolean' || typeof allowSchemaChange !== 'boolean')
+    throw invalidArgument('replace and allowSchemaChange must be booleans')
+  if (replace) return allowSchemaChange ? 'replaceschema' : 'replace'
+  if (allowSchemaChange) throw invalidArgument('allowSchemaChange requires replace')
+  return 'create'
 }
 
 function nameOf(database: string, collection: unknown, what = 'collection'): QualifiedName {

@@ -80,7 +80,7 @@ export const BACKUP_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'A restore job failed, and its target was removed.',
+    what: 'A restore job failed, and the rows that it had copied were removed.',
     hint: 'Fix the cause that the message names, then start the restore again.',
   },
 } as const satisfies Record<string, ErrorRow>

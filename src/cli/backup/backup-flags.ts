@@ -31,5 +31,7 @@ export type RestoreFlags = StoreFlags &
     readonly database?: string
     readonly to?: string
     readonly toDatabase?: string
+    readonly replace?: true
+    readonly allowSchemaChange?: true
     readonly wait?: boolean
   }

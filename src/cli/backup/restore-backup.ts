@@ -1,12 +1,13 @@
 /** `holdfast backup restore`: restores into an empty data directory, or its keys or one collection into a running cluster. */
 
 import { resolve } from 'node:path'
+import { isBucketed } from '../../base/buckets.ts'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { lacksCut, type RestorePlan } from '../../server/archive/replay-plan.ts'
-import { readBackupCollections } from '../../server/backup/backup-collections.ts'
+import { OUTBOX_OMITTED, readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
 import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { readManifest } from '../../storage/backup/backup-objects.ts'
@@ -62,6 +63,8 @@ function validateOptions(flags: RestoreFlags): void {
     ((flags.database ?? flags.to ?? flags.toDatabase) !== undefined || flags.wait === false)
   )
     refuse('--database, --to, --to-database and --no-wait require --collection')
+  if (collection === undefined && (flags.replace ?? flags.allowSchemaChange))
+    refuse('--replace and --allow-schema-change require --collection')
   if (name !== undefined && at !== undefined) refuse('--name and --at are mutually exclusive')
   if (name !== undefined && flags.cluster !== undefined) refuse('--name and --cluster are mutually exclusive')
   if (flags.follow === true && (name ?? at ?? prefix ?? collection) !== undefined)
@@ -90,10 +93,8 @@ async function restoreCollection(
     refuse(`--collection ${name} and --database ${flags.database} name different databases`)
   const { database = qualifier ?? DEFAULT_DATABASE, to = collection, toDatabase = database } = flags
   const session = new SnapshotSession(flags, context)
-  const restore = async (from: string, backup: string): Promise<void> =>
-    session.followRestore(
-      await session.ask<number>('restorebackup', from, backup, database, collection, toDatabase, to),
-    )
+  const restore = (from: string, backup: string): Promise<void> =>
+    session.restore('restorebackup', from, backup, database, collection, toDatabase, to)
   if (flags.name !== undefined) {
     await restore(url, flags.name)
     // The store may be accessible only to the cluster.
@@ -145,6 +146,7 @@ async function writeKeys(
         `warning: --prefix restores keys only; ${counted(names.length, 'collection')} not restored: ${names.join(', ')}\n  Restore each with --collection NAME instead of --prefix.\n`,
       )
     }
+    if (collections.some(({ id }) => isBucketed(id))) context.writeError(`warning: ${OUTBOX_OMITTED}\n`)
     return written
   }
   const keys =

@@ -33,13 +33,12 @@ export function addSnapshotCommand(
     'lifetime of the pin, up to 30d (default: until it is removed)',
   )
   add('unpin', '<pin>', 'remove a pin')
-  withRestoreTarget(add('restore', '[collection] [name]', 'restore a snapshot as a new collection')).option(
-    '--from <URL>',
-    'restore the snapshot at this URL, which may belong to another cluster',
-  )
+  withRestoreTarget(
+    add('restore', '[collection] [name]', 'restore a snapshot as a new collection, or in place'),
+  ).option('--from <URL>', 'restore the snapshot at this URL, which may belong to another cluster')
   add('jobs', '', 'list restore jobs')
   add('wait', '<job>', 'wait for a restore job')
-  add('cancel', '<job>', 'cancel a restore job and remove its target')
+  add('cancel', '<job>', 'cancel a restore job and remove what it has copied')
   add('gc', '', 'delete unreferenced snapshot objects now').option(
     '--dry-run',
     'list the objects without deleting them',
@@ -48,7 +47,15 @@ export function addSnapshotCommand(
 
 export function withRestoreTarget(command: Command): Command {
   return command
-    .option('--to <NAME>', 'name of the new collection (default: that of the source)')
-    .option('--to-database <NAME>', 'database of the new collection (default: the value of --database)')
+    .option('--to <NAME>', 'name of the target collection (default: that of the source)')
+    .option('--to-database <NAME>', 'database of the target collection (default: the value of --database)')
+    .option(
+      '--replace',
+      'switch an existing collection to the restored rows, and keep its current rows as a snapshot',
+    )
+    .option(
+      '--allow-schema-change',
+      'with --replace: also restore a schema that differs from the current one',
+    )
     .option('--no-wait', 'return as soon as the restore job exists')
 }

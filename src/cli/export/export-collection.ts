@@ -19,8 +19,14 @@ import { decodeSchema } from '../../milvus/schema-codec.ts'
 import { shardByOf } from '../../milvus/sharded-tables.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
+import { LOADS_ON_USE_HEADER } from '../../server/collections/service/load-on-use.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { connectMilvus, type MilvusConnection } from '../import/milvus-connection.ts'
+import {
+  connectMilvus,
+  isTemporary,
+  type MilvusConnection,
+  MilvusRefusal,
+} from '../import/milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from '../import/open-node.ts'
 import { readDefinition } from '../import/read-definition.ts'
 import type { Definition } from '../import/source.ts'
@@ -42,6 +48,7 @@ export type ExportFlags = OpenNodeFlags & {
 
 const FILE_BYTES = 64 * 1024 * 1024
 const NOT_LOADED = 1
+const NOT_LOADED_ERROR = 101
 
 /** `format`: null for a directory. */
 type Output = {
@@ -69,6 +76,7 @@ export async function exportCollection(
       ...definition
     } = await readDefinition(connection, collection)
     if (partitions.length > 1) reporter.warn('the partition of each row is not exported')
+    await loadIfRestored(connection, collection)
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
     const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(
@@ -111,6 +119,18 @@ function checkOutput(to: string, { spreadsheet }: ExportFlags, warn: Output['war
   if (!isDirectory && /\.(json|tsv|xlsx?|npy|gz|zst)$/i.test(to))
     warn(`${to} will be a directory of Arrow files; for one file, use .parquet, .jsonl, .csv or .arrow`)
   return { to, format, warn }
+}
+
+/** Starts loading a restored collection that nothing has read yet. Any other collection keeps its load state. */
+export async function loadIfRestored(connection: MilvusConnection, collection_name: string): Promise<void> {
+  const count = { collection_name, output_fields: ['count(*)'] }
+  await connection
+    .call('Query', count, 'milvus', { [LOADS_ON_USE_HEADER]: 'true' })
+    .catch((error: unknown) => {
+      // The export's own calls wait for a collection that is loading, and handle one that is released.
+      const isReleased = error instanceof MilvusRefusal && error.status.code === NOT_LOADED_ERROR
+      if (!isReleased && !isTemporary(error)) throw error
+    })
 }
 
 /**

@@ -32,7 +32,7 @@ import { readDefinition } from '../import/read-definition.ts'
 import { countRows, isStagingName } from '../import/staging.ts'
 import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
-import { loadOffline } from './export-collection.ts'
+import { loadIfRestored, loadOffline } from './export-collection.ts'
 import { type Page, RemoteCollection, readPages } from './remote-collection.ts'
 import { type ExportSource, SqliteTables } from './sqlite-tables.ts'
 
@@ -68,6 +68,7 @@ export async function exportSqlite(
       () => connection.close(),
     )
     const sources = await listSources(connection, flags, reporter)
+    for (const { collection } of sources) await loadIfRestored(connection, collection)
     await writeDatabase(path, connection, reporter, async (copy) => {
       if (!node.isOffline) {
         const session = await openSession(await findNode(flags, context), flags)

@@ -80,6 +80,23 @@ export function renderJobs(jobs: readonly RestoreInfo[]): string {
   )
 }
 
+/** The result of a completed job. After a replacement, it ends with the command that reverses it. */
+export function renderRestored(job: RestoreInfo, allowsSchemaChange: boolean): string {
+  const { id, source, database, collection, replacedSnapshot } = job
+  const took = `in ${showSeconds(job.elapsedMs)} (job ${id})`
+  if (replacedSnapshot === undefined) return `restored ${source} as collection ${qualified(job)} ${took}`
+  const flags = [
+    ...(database === DEFAULT_DATABASE ? [] : ['--database', database]),
+    '--replace',
+    ...(allowsSchemaChange ? ['--allow-schema-change'] : []),
+  ]
+  return [
+    `replaced collection ${qualified(job)} with ${source} ${took}`,
+    `its previous rows are kept as snapshot ${replacedSnapshot} until you drop it; bring them back with:`,
+    `  holdfast snapshot restore ${collection} ${replacedSnapshot} ${flags.join(' ')}`,
+  ].join('\n')
+}
+
 export function renderGarbage({
   dryRun,
   location,

@@ -10,6 +10,7 @@ import type {
 } from '../../server/collections/snapshots/snapshot-info.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
+import { openForReading } from '../target/open-for-reading.ts'
 import { storeUrl } from '../target/store-location.ts'
 import {
   qualified,
@@ -44,6 +45,9 @@ export type SnapshotAction =
   | 'cancel'
   | 'gc'
 type Run = (session: SnapshotSession, args: readonly string[], flags: SnapshotFlags) => Promise<void>
+
+/** These also work on a closed data directory. The others need the store and the key that only its application configures. */
+const READING_ACTIONS: readonly SnapshotAction[] = ['list', 'describe', 'jobs']
 
 const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
   async create(session, args, { database = DEFAULT_DATABASE, description = '' }) {
@@ -114,11 +118,8 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
         'restore',
         'give either a collection and a snapshot name, or --from URL with --to NAME',
       )
-    const started =
-      from === undefined
-        ? session.ask<number>('restore', database, ...args, toDatabase, to)
-        : session.ask<number>('restoreurl', storeUrl(from, session.context), toDatabase, to)
-    await session.followRestore(await started)
+    if (from === undefined) await session.restore('restore', database, ...args, toDatabase, to)
+    else await session.restore('restoreurl', storeUrl(from, session.context), toDatabase, to)
   },
   async jobs(session) {
     const jobs = await session.ask<RestoreInfo[]>('jobs')
@@ -146,7 +147,13 @@ export async function runSnapshotCommand(
   context: CommandContext,
 ): Promise<number> {
   try {
-    await ACTIONS[action](new SnapshotSession(flags, context), args, flags)
+    const node = READING_ACTIONS.includes(action) ? await openForReading(flags, context) : null
+    const session = new SnapshotSession(flags, context, node?.target)
+    try {
+      await ACTIONS[action](session, args, flags)
+    } finally {
+      await node?.close()
+    }
     return EXIT_OK
   } catch (thrown) {
     reportError(context, `snapshot ${action}`, thrown)

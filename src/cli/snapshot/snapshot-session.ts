@@ -6,13 +6,14 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { SnapshotSubcommand } from '../../redis/server-facts.ts'
+import { type RestoreMode } from '../../server/collections/snapshots/snapshot-api.ts'
 import type { RestoreInfo } from '../../server/collections/snapshots/snapshot-info.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { createProgressBar } from '../progress-bar.ts'
-import { qualified, showSeconds } from './render-snapshots.ts'
+import { renderRestored } from './render-snapshots.ts'
 
 const POLL_MS = 100
 const OUTAGE_MS_MAX = 60_000
@@ -20,14 +21,21 @@ const OUTAGE_MS_MAX = 60_000
 const STORE_SUBCOMMANDS: readonly SnapshotSubcommand[] = ['gc', 'restoreurl', 'restorebackup']
 const STORE_TIMEOUT_MS = 600_000
 
-export type SessionFlags = NodeFlags & { readonly json?: true; readonly wait?: boolean }
+export type SessionFlags = NodeFlags & {
+  readonly json?: true
+  readonly wait?: boolean
+  readonly replace?: true
+  readonly allowSchemaChange?: true
+}
 
 export class SnapshotSession {
   readonly context: CommandContext
   readonly #flags: SessionFlags
-  #target: NodeTarget | null = null
+  #target: NodeTarget | null
 
-  constructor(flags: SessionFlags, context: CommandContext) {
+  /** Without a `target`, the first request finds the node. */
+  constructor(flags: SessionFlags, context: CommandContext, target: NodeTarget | null = null) {
+    this.#target = target
     this.#flags = flags
     this.context = context
   }
@@ -63,6 +71,26 @@ export class SnapshotSession {
     }
   }
 
+  /** Starts a restore job and follows it. `args` end with the target's database and name. */
+  async restore(subcommand: SnapshotSubcommand, ...args: readonly string[]): Promise<void> {
+    const { replace, allowSchemaChange } = this.#flags
+    if (allowSchemaChange && !replace)
+      throw refusal('--allow-schema-change requires --replace', 'Add --replace, or omit the option.')
+    const mode: RestoreMode[] = replace ? [allowSchemaChange ? 'replaceschema' : 'replace'] : []
+    const id = await this.ask<number>(subcommand, ...args, ...mode).catch((error: unknown) => {
+      const { message } = toStorageError(error)
+      if (replace && message.includes('wrong number of arguments'))
+        throw refusal(
+          '--replace requires nodes of release 0.9',
+          'Upgrade the cluster, or restore under another name with --to.',
+        )
+      if (message.includes('restore under another name'))
+        throw refusal(message, 'Name a new collection with --to, or restore in place with --replace.')
+      throw error
+    })
+    await this.followRestore(id)
+  }
+
   /** Rejects if the job fails. */
   async followRestore(id: number | string): Promise<void> {
     let reported = ''
@@ -80,16 +108,21 @@ export class SnapshotSession {
       if (this.#flags.json === true) this.print(job, '')
       throw storageError('restoreFailed', {
         message: `job ${id}: ${job.reason}`,
-        hint: 'The job did not create the target collection.',
+        hint: 'The job did not create or change the target collection.',
       })
     }
+    if (job.warning !== undefined) this.context.writeError(`warning: ${job.warning}\n`)
     this.print(
       job,
       job.state === 'Completed'
-        ? `restored ${job.source} as collection ${qualified(job)} in ${showSeconds(job.elapsedMs)} (job ${id}); load it before searching`
+        ? renderRestored(job, this.#flags.allowSchemaChange === true)
         : `started restore job ${id}; follow it with: holdfast snapshot wait ${id}`,
     )
   }
+}
+
+function refusal(message: string, hint: string): Error {
+  return storageError('invalidConfiguration', { message, hint })
 }
 
 async function retryDuringOutage<Status>(read: () => Promise<Status>): Promise<Status> {

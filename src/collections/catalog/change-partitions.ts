@@ -77,7 +77,7 @@ function dropPartition(
 
 function changeLoaded(
   collections: Collections,
-  collection: Collection,
+  { loadsOnUse: _loadsOnUse, ...collection }: Collection,
   { kind, partitions }: LoadChange,
 ): Outcome {
   const unknown = partitions?.find((name) => partitionNamed(collection, name) === null)

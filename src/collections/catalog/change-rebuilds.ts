@@ -1,6 +1,7 @@
 /**
  * The catalog's part of a rebuild, which fills a staging collection and gives it the name of its source
- * (docs/internals/design/collections/rebuilds.md). Pure. Every change is idempotent.
+ * (docs/internals/design/collections/rebuilds.md). A restore in place uses the same staging, lease and switch. Pure. Every change
+ * is idempotent.
  */
 
 import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
@@ -10,6 +11,7 @@ import { type Collection, type Collections, collectionWithId } from './collectio
 import { constraintsOf } from './constraints.ts'
 
 type ChangeOf<Kind> = Extract<CollectionsChange, { readonly kind: Kind }>
+type Changed = Exclude<Outcome, Refusal>
 
 /** A staging collection is dropped this long after its last renewal. A replaced one stays loaded for as long, for retried writes. */
 const LEASE_MS = 15_000
@@ -58,6 +60,16 @@ export function beginRebuild(created: Outcome, change: ChangeOf<'beginRebuild'>,
     (source.stagingId ?? source.temporary) !== undefined
   )
     return refuse('collectionRebuilding', 'another rebuild or change of the collection is in progress')
+  return beginStaging(collections, source, staging, timeMs)
+}
+
+/** Starts the lease of `staging`, and locks the definition of `source`. Both must be in the catalog. */
+export function beginStaging(
+  collections: Collections,
+  source: Collection,
+  staging: Collection,
+  timeMs: number,
+): Changed {
   const temporary = { source: source.id, untilMs: timeMs + LEASE_MS }
   return putAll(collections, { ...source, stagingId: staging.id }, { ...staging, temporary })
 }
@@ -104,7 +116,12 @@ export function refuseTemporary({ name, temporary }: Collection, change: Collect
   return refuse('collectionRebuilding', `collection '${name}' belongs to a rebuild, which will remove it`)
 }
 
-export function withoutRebuild({
+/** The collection as a snapshot or backup presents it to a restore: without the marks of work that is pending in its cluster. */
+export function restorableDefinition({ loadsOnUse: _loadsOnUse, ...collection }: Collection): Collection {
+  return withoutRebuild(collection)
+}
+
+function withoutRebuild({
   stagingId: _stagingId,
   temporary: _temporary,
   ...collection
@@ -121,12 +138,25 @@ function switchTo(
 ): Outcome {
   const { givenKeysEnd: _givenKeysEnd, ...constraints } = constraintsOf(staging)
   const rebuilt: Collection = {
-    ...inheritHistory(source, withoutRebuild(staging)),
+    ...inheritHistory(source, staging),
+    constraints: { ...(coversKeys ? constraints : constraintsOf(staging)), keyFloor },
+    rebuildKeys: [...(source.rebuildKeys ?? []), key].slice(-REBUILD_KEYS_MAX),
+  }
+  return switchCollections(collections, source, rebuilt, timeMs)
+}
+
+/** Gives `staging` the name and the aliases of `source`, which stays under a hidden name until its lease expires. */
+export function switchCollections(
+  collections: Collections,
+  source: Collection,
+  staging: Collection,
+  timeMs: number,
+): Changed {
+  const live = {
+    ...withoutRebuild(staging),
     name: source.name,
     createdMs: source.createdMs,
     updatedMs: timeMs,
-    constraints: { ...(coversKeys ? constraints : constraintsOf(staging)), keyFloor },
-    rebuildKeys: [...(source.rebuildKeys ?? []), key].slice(-REBUILD_KEYS_MAX),
   }
   const replaced = {
     ...withoutRebuild(source),
@@ -136,10 +166,10 @@ function switchTo(
   const aliases = collections.aliases.map((alias) =>
     alias.collection === source.id ? { ...alias, collection: staging.id } : alias,
   )
-  return putAll({ ...collections, aliases }, rebuilt, replaced)
+  return putAll({ ...collections, aliases }, live, replaced)
 }
 
-function putAll(catalog: Collections, ...changed: readonly Collection[]): Outcome {
+function putAll(catalog: Collections, ...changed: readonly Collection[]): Changed {
   const collections = catalog.collections.map((one) => changed.find(({ id }) => id === one.id) ?? one)
   return { collections: { ...catalog, collections } }
 }

@@ -82,7 +82,7 @@ export type Collection = {
   readonly indexes: readonly Index[]
   readonly constraints?: Constraints
   readonly removedIndexes?: readonly RemovedIndex[]
-  /** Set during a rebuild: the collection that will replace this one (change-rebuilds.ts). */
+  /** Set during a rebuild or a replacement: the collection that will replace this one (change-rebuilds.ts). */
   readonly stagingId?: number
   /** Marks the staging collection of `source`, or without it a replaced collection. Clients do not see either in lists. */
   readonly temporary?: { readonly source?: number; readonly untilMs: number }
@@ -101,6 +101,8 @@ export type Collection = {
    * The ids of the loaded partitions. Null if the collection is not loaded and takes no memory for searches.
    */
   readonly loaded: readonly number[] | null
+  /** Set by a restore, until the first load or release: a library call that needs the rows in memory loads the collection. */
+  readonly loadsOnUse?: true
   readonly createdMs: number
   readonly updatedMs: number
   /** The id of the request that created the collection. A retry gets the same reply as the original. */

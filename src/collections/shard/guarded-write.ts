@@ -224,6 +224,10 @@ export function bypassedReservation(reply: ByteString): boolean {
   return reply[APPLIED_REPLY_BYTES] === Reply.reserved
 }
 
+export function isFrozen(reply: ByteString): boolean {
+  return reply === Reply.frozen
+}
+
 /**
  * Throws `collectionRebuilding` for a frozen shard, and `outcomeUnknown` for a fenced attempt, because the attempt that fenced it
  * decides the outcome.

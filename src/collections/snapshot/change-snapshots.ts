@@ -4,7 +4,7 @@ import { utf8ToBytes } from '../../base/bytes.ts'
 import { toWideJson } from '../../base/json/wide-json.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
-import { withoutRebuild } from '../catalog/change-rebuilds.ts'
+import { restorableDefinition } from '../catalog/change-rebuilds.ts'
 import { type Collection, collectionWithId } from '../catalog/collections.ts'
 import { beginRestore, publishRestore, retainedJobs, updateRestore } from './change-restores.ts'
 import type {
@@ -47,7 +47,10 @@ const COLLECTION_DROPPED = refuse(
   'collection not found: it was dropped while the snapshot was being created',
 )
 
-export function changeSnapshots(context: ChangeContext, change: SnapshotChange): SnapshotOutcome {
+export function changeSnapshots(
+  context: ChangeContext,
+  change: Exclude<SnapshotChange, ChangeOf<'replace'>>,
+): SnapshotOutcome {
   const { state, timeMs } = context
   switch (change.kind) {
     case 'begin':
@@ -229,7 +232,7 @@ function capture({ state, collections }: ChangeContext, snapshot: CollectionSnap
   // The pinned rows may have nulls in a field that is now required.
   if (collection.schema.revision !== schemaRevision) return refuse('invalid', FIELDS_CHANGED)
   const descriptor: CollectionDescriptor = {
-    collection: withoutRebuild(collection),
+    collection: restorableDefinition(collection),
     nextId: collections.nextId,
     nextRowId: collections.nextRowId,
   }

@@ -18,7 +18,7 @@ export type Allocation =
   /** `slot`: the slot that the restored collection's shard must have (catalog/hash-tag.ts). */
   | ({ readonly kind: 'restore'; readonly slot?: number } & Pick<
       RestoreJob,
-      'source' | 'sourceName' | 'target' | 'shardCount'
+      'source' | 'sourceName' | 'target' | 'shardCount' | 'replaces'
     >)
 
 /** Changes of one existing snapshot. */
@@ -38,18 +38,25 @@ export type Transition = { readonly snapshot: number } & (
   | { readonly kind: 'forget' }
 )
 
+/** What a job has copied. `restoredNext` has each shard's next sequence number. */
+export type RestoredCopy = {
+  readonly descriptor: CollectionDescriptor
+  readonly restoredNext: readonly number[]
+}
+
+/** The steps that end a replacement, in order. `keyFloor` is the live collection's floor of generated keys. */
+export type ReplacementStep =
+  | ({ readonly kind: 'stage' } & RestoredCopy)
+  | { readonly kind: 'beginSnapshot' }
+  | { readonly kind: 'switch'; readonly keyFloor: number }
+
 export type SnapshotChange =
   | (Allocation & { readonly request: string })
   | Transition
   | { readonly kind: 'unpin'; readonly pin: number }
   | { readonly kind: 'updateJob'; readonly job: number; readonly update: JobUpdate }
-  | {
-      readonly kind: 'publish'
-      readonly job: number
-      readonly epoch: number
-      readonly descriptor: CollectionDescriptor
-      readonly restoredNext: readonly number[]
-    }
+  | ({ readonly kind: 'publish'; readonly job: number; readonly epoch: number } & RestoredCopy)
+  | { readonly kind: 'replace'; readonly job: number; readonly epoch: number; readonly step: ReplacementStep }
   | { readonly kind: 'expire'; readonly keepDroppedMs: number }
 
 export type ChangeOf<Kind extends SnapshotChange['kind']> = Extract<SnapshotChange, { readonly kind: Kind }>
@@ -60,6 +67,8 @@ export type ChangeContext = {
   readonly timeMs: number
   /** See `FEATURE_VERSIONS.restoredFrom`. */
   readonly recordsSource?: boolean
+  /** See `FEATURE_VERSIONS.loadsOnUse`. */
+  readonly loadsOnUse?: boolean
 }
 
 /** Everything in an outcome is written by one log entry. */

@@ -24,7 +24,7 @@ export type CollectionSnapshot = {
   readonly name: string
   readonly description: string
   readonly collectionId: number
-  /** Set by a rebuild: the collection that has replaced `collectionId`, and owns the snapshot. */
+  /** Set by a rebuild or a replacement: the collection that has replaced `collectionId`, and owns the snapshot. */
   readonly ownerId?: number
   /** Until the capture: the collection's `Schema.revision` before its shards were pinned. */
   readonly schemaRevision?: number
@@ -67,14 +67,26 @@ export type RestoreSource =
   | { readonly kind: 'url'; readonly url: string; readonly epoch: number; readonly digest: string }
   | ({ readonly kind: 'backup'; readonly url: string; readonly backup: string } & QualifiedName)
 
+/** The state of a restore that replaces a live collection (change-replacements.ts). */
+export type Replacement = {
+  /** The ID of the live collection. */
+  readonly collectionId: number
+  readonly allowsSchemaChange: boolean
+  /** The restored collection has entered the catalog as the staging collection of the live one. */
+  readonly isStaged?: true
+  /** The snapshot that keeps the replaced rows. Once it is set, the live collection may be sealed. */
+  readonly snapshot?: number
+}
+
 export type RestoreJob = Job & {
   readonly source: RestoreSource
   /** The name of the snapshot or backup. */
   readonly sourceName: string
   readonly target: QualifiedName
-  /** The target's id. It is absent from the collection catalog until the job publishes it. */
+  /** The target's id. It is absent from the collection catalog until the job publishes or stages it. */
   readonly collectionId: number
   readonly shardCount: number
+  readonly replaces?: Replacement
 }
 
 export type CollectionSnapshotState = {

@@ -13,6 +13,7 @@ const NAME = 'holdfast.snapshot'
 const SINCE = '0.2.0'
 const SNAPSHOT = '<database> <collection> <name>'
 const TARGET = '<target-database> <target-collection>'
+const MODE = 'REPLACE|REPLACESCHEMA'
 
 /** Name, required arguments, optional arguments (all or none), summary. */
 const SUBCOMMANDS: readonly (readonly [SnapshotSubcommand, string, string, string])[] = [
@@ -25,14 +26,14 @@ const SUBCOMMANDS: readonly (readonly [SnapshotSubcommand, string, string, strin
   ['jobs', '', '', 'Lists the restore jobs.'],
   ['list', '', '<database> <collection>', 'Lists snapshots, including those of dropped collections.'],
   ['pin', SNAPSHOT, '<seconds>', 'Protects a snapshot from being dropped.'],
-  ['restore', `${SNAPSHOT} ${TARGET}`, '', 'Starts restoring a snapshot.'],
+  ['restore', `${SNAPSHOT} ${TARGET}`, MODE, 'Starts restoring a snapshot.'],
   [
     'restorebackup',
     `<url> <backup> <database> <collection> ${TARGET}`,
-    '',
+    MODE,
     'Starts restoring a collection from a backup.',
   ],
-  ['restoreurl', `<url> ${TARGET}`, '', 'Starts restoring the snapshot at a store URL.'],
+  ['restoreurl', `<url> ${TARGET}`, MODE, 'Starts restoring the snapshot at a store URL.'],
   ['unpin', '<pin>', '', 'Removes a pin.'],
 ]
 

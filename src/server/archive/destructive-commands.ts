@@ -75,8 +75,10 @@ function controlCommands({ kind, payload }: Entry): readonly ControlCommand[] {
 }
 
 function describeDrop(command: ControlCommand): readonly string[] {
-  if (command.kind !== 'changeCollections') return []
+  if (command.kind !== 'changeCollections' && command.kind !== 'changeSnapshots') return []
   const { change } = command
+  if (change.kind === 'restore' && change.replaces !== undefined)
+    return [`replace collection ${change.target.database}.${change.target.collection}`]
   if (change.kind === 'dropDatabase') return [`drop database ${change.database}`]
   if (change.kind === 'dropCollection') return [`drop collection ${change.database}.${change.collection}`]
   if (change.kind === 'changeSchema' && change.change.kind === 'drop')

@@ -8,7 +8,7 @@ import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { CATALOG_RANGE, decodeCollections } from '../../collections/catalog/catalog-records.ts'
-import { withoutRebuild } from '../../collections/catalog/change-rebuilds.ts'
+import { restorableDefinition } from '../../collections/catalog/change-rebuilds.ts'
 import type { Collections } from '../../collections/catalog/collections.ts'
 import {
   batchKey,
@@ -23,6 +23,10 @@ import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { Run } from '../../storage/objects/run-records.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
+/** The outbox belongs to the buckets, so neither a restore of the keys nor that of a sharded table copies it. */
+export const OUTBOX_OMITTED =
+  'this restore omits the outbox of sharded tables: rows that were committed just before the backup may lack their queue jobs, and jobs that they completed may run again. Only the restore of the whole cluster includes the outbox.'
+
 export type BackupShard = {
   readonly head: ShardHead
   /** The row records from sequence `from` on, with keys relative to the shard. */
@@ -33,7 +37,7 @@ export async function readBackupCollections(source: RunSource, manifest: Manifes
   refuseNewerBackup(manifest)
   const catalog = await collectionsIn(readState(source, runsOf(manifest, CONTROL_GROUP), CATALOG_RANGE.from))
   const visible = catalog.collections.filter(({ temporary }) => temporary === undefined)
-  return { ...catalog, collections: visible.map(withoutRebuild) }
+  return { ...catalog, collections: visible.map(restorableDefinition) }
 }
 
 /** `pages`: the control group's records, by ascending key. */

@@ -19,6 +19,7 @@ import {
   readWorkingSet,
   writeWorkingSet,
 } from '../../collections/catalog/working-set.ts'
+import { changeReplacement } from '../../collections/snapshot/change-replacements.ts'
 import { changeSnapshots, markDropped, markRebuilt } from '../../collections/snapshot/change-snapshots.ts'
 import type { SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
 import {
@@ -98,10 +99,10 @@ function change(
   const workingSet = readWorkingSet(view, referencesOf(before, wanted), machineVersion)
   if (workingSet.kind === 'need') return workingSet
   const recordsSource = machineVersion >= FEATURE_VERSIONS.restoredFrom
-  const outcome = changeSnapshots(
-    { state: before, collections: workingSet.collections, timeMs, recordsSource },
-    wanted,
-  )
+  const loadsOnUse = machineVersion >= FEATURE_VERSIONS.loadsOnUse
+  const context = { state: before, collections: workingSet.collections, timeMs, recordsSource, loadsOnUse }
+  const outcome =
+    wanted.kind === 'replace' ? changeReplacement(context, wanted) : changeSnapshots(context, wanted)
   if ('refusal' in outcome) return done({ kind: 'refusedChange', ...outcome })
   if (outcome.state === before) return done({ kind: 'snapshots', state: before })
   const { collections, descriptor } = outcome
@@ -127,7 +128,14 @@ function referencesOf(
       return [wanted.target]
     case 'updateJob':
     case 'publish':
-      return jobs.filter(({ id }) => id === wanted.job).flatMap((job) => [job.collectionId, job.target])
+    case 'replace':
+      return jobs
+        .filter(({ id }) => id === wanted.job)
+        .flatMap(({ collectionId, target, replaces }) => [
+          collectionId,
+          target,
+          ...(replaces ? [replaces.collectionId] : []),
+        ])
     default:
       return []
   }

@@ -148,6 +148,7 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   readConfiguration: 1,
   readCollections: 1,
   changeSnapshots: ({ change }) => {
+    if (change.kind === 'replace' || 'replaces' in change) return FEATURE_VERSIONS.replacements
     if (change.kind === 'restore' && change.slot !== undefined) return FEATURE_VERSIONS.hashTags
     return change.kind === 'publish' ? Math.max(2, collectionVersion(change.descriptor.collection)) : 2
   },

@@ -1,6 +1,7 @@
 /** Connects a node's snapshot service to its collections, the control group and the object stores. */
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
+import { countRows } from '../collections/service/row-counts.ts'
 import { SNAPSHOT_DEFAULTS } from '../collections/snapshots/snapshot-options.ts'
 import { CollectionSnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
@@ -12,6 +13,7 @@ export function wireCollectionSnapshots(
   storage: StorageMonitor,
 ): CollectionSnapshotService {
   const { clock, random, logger, backups, measurements } = node.world
+  const { reader, router, clusterVersion } = collections
   return new CollectionSnapshotService({
     clock,
     random,
@@ -22,7 +24,9 @@ export function wireCollectionSnapshots(
     key: node.options.backup?.key ?? null,
     collections: collections.catalog,
     cuts: node.cuts,
-    router: collections.router,
+    router,
+    clusterVersion,
+    countRows: (collection, signal) => countRows({ reader, router, clusterVersion, signal }, collection),
     cluster: () => node.cluster.catalog,
     storage,
     controlRouter: () => node.routers?.cluster ?? null,

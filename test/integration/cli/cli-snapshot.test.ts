@@ -6,6 +6,8 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { MilvusClient } from '@zilliz/milvus2-sdk-node'
+import { connect } from '../../../src/connect.ts'
+import { readEndpoints } from '../../../src/runtime/endpoints-file.ts'
 import type { RestoreInfo, SnapshotInfo } from '../../../src/server/collections/snapshots/snapshot-info.ts'
 import { checkCollections } from '../../compatibility/fixtures/collections.ts'
 import { waitFor } from '../../compatibility/fixtures/wait-for.ts'
@@ -142,4 +144,49 @@ test('a demo cluster restores a dropped collection from an encrypted snapshot', 
   await waitFor('garbage collection', () => globSync('snapshots', { cwd: directory }).length === 0)
   demo.kill('SIGTERM')
   await demo.exited
+})
+
+test('a sharded table is replaced from a snapshot and a backup, and a restored copy needs no load', async (t) => {
+  const node = await startMilvusNode(t)
+  const [cli, client, files] = [
+    cliOf(t, node.directory),
+    await connectMilvus(t, node),
+    await temporaryDirectory(t),
+  ]
+  const { redis } = (await readEndpoints(node.directory)) ?? assert.fail()
+  const db = await connect(`holdfast://127.0.0.1:${redis?.port}`)
+  t.after(() => db.close())
+  const notes = await db.collections.create('notes', { shardBy: 'tenant', schema: { tenant: 'string' } })
+  await notes.insert([
+    { id: 1, tenant: 'acme' },
+    { id: 2, tenant: 'zeta' },
+  ])
+  await db.snapshots.create('notes', 'monday')
+  await db.backup({ to: join(files, 'backups') })
+  await notes.delete({ where: { tenant: 'acme' } })
+
+  assert.match(await cli('snapshot restore notes monday', 1), /in place with --replace/)
+  const [, undo = ''] = /holdfast (.*)/.exec(await cli('snapshot restore notes monday --replace')) ?? []
+  assert.equal(await notes.count(), 2)
+  await cli(undo)
+  assert.equal(await notes.count(), 1)
+
+  await db.collections.addField('notes', 'title', 'string?')
+  const restore = `backup restore --from ${join(files, 'backups')}`
+  assert.match(await cli(`${restore} --collection notes --replace`, 1), /removes field title/)
+  assert.match(
+    await cli(`${restore} --collection notes --replace --allow-schema-change`),
+    /--replace --allow-schema-change\n.*omits the outbox/s,
+  )
+  assert.equal(await notes.count(), 2)
+  assert.match(await cli(`${restore} --prefix old:`), /omits the outbox/)
+
+  for (const [name, line, output] of [
+    ['queried', 'collections query queried', /acme/],
+    ['exported', `export collection exported --to ${join(files, 'notes.csv')}`, /2 rows/],
+  ] as const) {
+    await cli(`snapshot restore notes monday --to ${name}`)
+    assert.equal((await client.getLoadState({ collection_name: name })).state, 'LoadStateNotLoad')
+    assert.match(await cli(line), output)
+  }
 })

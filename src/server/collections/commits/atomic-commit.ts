@@ -15,6 +15,7 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   bypassedReservation,
+  isFrozen,
   parseGuardedOutcome,
   type Refusal,
 } from '../../../collections/shard/guarded-write.ts'
@@ -33,6 +34,7 @@ import type { Call } from '../service/call.ts'
 import { guardedStep } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
 import type { ShardWrite } from '../write-batcher.ts'
+import { awaitReplacement } from './await-replacement.ts'
 import { CommitPlan, type Verdict } from './commit-plan.ts'
 import {
   type CommitRequest,
@@ -296,7 +298,9 @@ class Committer {
       'only a group of transactions has stale members',
     )
     const { commands, kept, outbox } = divideCommands(call, request, routing, staleMembers)
-    const isPipelined = deferred.length === 0 && mayPipeline(call, request, writes)
+    // A table with a staging collection is about to be frozen, and the commit may then have to be planned again.
+    const mayFreeze = resolved.statements.some(({ collection }) => collection.stagingId !== undefined)
+    const isPipelined = deferred.length === 0 && !mayFreeze && mayPipeline(call, request, writes)
     const shards = writes.map((write) => guardedStep(write, isPipelined ? PIPELINED : {}))
     // Do not send an empty commit: the group would interpret it as a fence.
     if (shards.length + (omits === 'keys' ? 0 : checks.length) + (omits ? 0 : kept.length) === 0)
@@ -323,6 +327,11 @@ class Committer {
     const outcome = await sent
     if (outcome.kind === 'split' && hasOutbox(call))
       return { result: { outcome, placement: placementOf(call, resolved) } }
+    if (outcome.kind === 'shardRefused' && isFrozen(outcome.reply)) {
+      const planned = resolved.statements.map(({ collection }) => collection)
+      if (await awaitReplacement(call, planned))
+        return isPipelined ? refusePipelined('a table was replaced') : OUTDATED
+    }
     return this.#conclude(outcome, note, isPipelined)
   }
 
@@ -348,12 +357,7 @@ class Committer {
     const { kind } = parseGuardedOutcome(outcome.reply)
     if (kind === 'dropped')
       throw new RequestError('collectionNotFound', 'a collection was dropped during the commit')
-    // The client retries in its ordered session, as after a change of leader.
-    if (isPipelined)
-      throw storageError('groupUnavailable', {
-        message: 'a constraint was added during the commit, so nothing was written',
-        hint: 'Try again.',
-      })
+    if (isPipelined) refusePipelined('a constraint was added')
     if (call.tracked) call.tracked.conflicts += 1
     if (kind === 'reserved') markContended(call, writes)
     // A commit that waits for a claim must not keep its shards reserved meanwhile.
@@ -361,6 +365,14 @@ class Committer {
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }
+}
+
+/** A pipelined commit cannot be planned again. The client retries it in its ordered session, as after a change of leader. */
+function refusePipelined(cause: string): never {
+  throw storageError('groupUnavailable', {
+    message: `${cause} during the commit, so nothing was written`,
+    hint: 'Try again.',
+  })
 }
 
 /** Separates the commands that run in the commit's entry from those of its outbox, and leaves out those of stale members. */

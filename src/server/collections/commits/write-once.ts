@@ -6,7 +6,7 @@
  */
 
 import { Buffer } from 'node:buffer'
-import { storageError } from '../../../base/errors/errors.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Effect, Execution, ShardOutput } from '../../../collections/executor/program.ts'
@@ -26,6 +26,7 @@ import type { Planner, StatementResult } from '../statements/row-plan.ts'
 import { programOf, runStatements, soleEffect } from '../statements/run-statements.ts'
 import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
+import { awaitReplacement } from './await-replacement.ts'
 import { type AppliedEffect, queueWrite, type SingleWrite } from './fold-updates.ts'
 import { fenceFormerTargets } from './former-targets.ts'
 import { formatNote, noteOf, parseNote } from './notes.ts'
@@ -53,7 +54,15 @@ export async function writeOnce(
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   call.tracked?.onWrite(collection, plan.shards)
   await declareGivenKeys(call, collection, plan)
-  const effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
+  let effects: readonly AppliedEffect[]
+  try {
+    effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
+  } catch (error) {
+    const isFrozen = error instanceof StorageError && error.name === 'collectionRebuilding'
+    if (isFrozen && (await awaitReplacement(call, [collection])))
+      return writeOnce(call, target, planner, accept)
+    throw error
+  }
   const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
   const result = { time, collection, ...plan.summarize(effects) }
   return plan.countDeleted === undefined ? result : { ...result, count: await plan.countDeleted(effects) }

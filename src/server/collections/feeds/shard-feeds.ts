@@ -325,8 +325,8 @@ export class ShardFeeds {
 }
 
 function indexSourceOf({ temporary, restoredFrom }: Collection): IndexSource | null {
-  const collection = temporary?.source ?? restoredFrom
+  const collection = restoredFrom ?? temporary?.source
   if (collection === undefined) return null
   const shards = Array.from({ length: SHARDS_MAX }, (_, number) => shardId({ collection, number }))
-  return { shards, isCopying: temporary?.source !== undefined }
+  return { shards, isCopying: restoredFrom === undefined }
 }

@@ -39,6 +39,7 @@ import {
 } from './call.ts'
 import { EarlySequences } from './early-sequences.ts'
 import { LeasedReader } from './leased-reader.ts'
+import { LOADS_ON_USE_HEADER, loadRestored } from './load-on-use.ts'
 
 export interface CallDispatcher {
   readonly workingMemory: MemoryLeases
@@ -64,6 +65,8 @@ export type BriefResult = { readonly result: unknown } | null
 export type AuthenticatedContext = PortContext & {
   readonly principal?: Principal
   readonly metadata?: Metadata | undefined
+  /** Set by the library: see load-on-use.ts. */
+  readonly loadsOnUse?: true
 }
 
 const NO_METADATA: Metadata = () => undefined
@@ -104,7 +107,9 @@ export function createCallDispatcher(
       return await enter(context, (call) => {
         if (TRACKED_METHODS.has(method))
           call.tracked = activity?.begin(method, call, namedCollection(call, request))
-        const outcome = retryIfStale(authorized(method, action), call, request)
+        const outcome = retryIfStale(authorized(method, action), call, request, context, [
+          request as OfCollection,
+        ])
         if (call.tracked) activity?.endWith(call.tracked, outcome, context.signal)
         auditCall(call, method, request, outcome)
         return outcome
@@ -124,7 +129,7 @@ export function createCallDispatcher(
     async commit(request, context = {}) {
       return enter(context, (call) => {
         call.tracked = activity?.begin('Commit', call, null)
-        const outcome = commitAtomically(call, request)
+        const outcome = retryIfStale(commitAtomically, call, request, context, request.rows)
         if (call.tracked) activity?.endWith(call.tracked, outcome, context.signal)
         return outcome
       })
@@ -138,11 +143,13 @@ function namedCollection(call: Call, request: unknown): Collection | null {
   return collectionNamed(call.catalog.known, databaseOf(call, { db_name }), collection_name)
 }
 
-/** Runs the action once more if it failed only because this node's catalog was stale. */
+/** Runs the action once more if it failed only because this node's catalog was stale, or a restored collection among `targets` had to be loaded. */
 async function retryIfStale<Request, Result>(
   action: Action<Request, Result>,
   call: Call,
   request: Request,
+  { loadsOnUse }: AuthenticatedContext,
+  targets: readonly OfCollection[],
 ): Promise<Result> {
   const { catalog } = call
   const { version } = catalog.known
@@ -150,8 +157,9 @@ async function retryIfStale<Request, Result>(
     return await action(call, request)
   } catch (error) {
     if (!(error instanceof RequestError) || !MISSED.has(error.kind)) throw error
-    const now = await catalog.read()
-    if (now.version === version) throw error
+    await catalog.read()
+    if (loadsOnUse || call.metadata(LOADS_ON_USE_HEADER) !== undefined) await loadRestored(call, targets)
+    if (catalog.known.version === version) throw error
     return action(call, request)
   }
 }

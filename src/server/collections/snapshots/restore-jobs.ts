@@ -1,9 +1,10 @@
 /**
  * Implements restores for the job runner. Each shard has an ordered list of copy tasks, one per segment, and one log entry
- * publishes the target collection.
+ * publishes the target collection, or switches a live one to it.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
+import { isReplacing } from '../../../collections/snapshot/change-replacements.ts'
 import {
   type CollectionSnapshot,
   type CollectionSnapshotState,
@@ -12,6 +13,7 @@ import {
 } from '../../../collections/snapshot/snapshot-state.ts'
 import type { JobKind, Prerequisite } from '../jobs/job-kind.ts'
 import { copySegmentTask, verifyShard } from './copy-segment.ts'
+import { replaceCollection } from './replace-collection.ts'
 import { openInput } from './restore-input.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
@@ -32,14 +34,17 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
       assert(shards.length === job.shardCount, 'the source of a restore has changed')
       const ids = shardsOf(job)
       const targets = shards.map((input, at) => ({ ...input, shard: ids[at] as ByteString }))
+      const copy = { descriptor, restoredNext: shards.map(({ cut }) => cut.next) }
+      const verify = (): Promise<unknown> =>
+        Promise.all(targets.map(({ shard, cut }) => verifyShard(router, shard, cut)))
       return {
         lanes: targets.map(({ shard, cut, segments }) =>
           segments.map((segment) => copySegmentTask(router, shard, cut, segment)),
         ),
         async publish() {
-          await Promise.all(targets.map(({ shard, cut }) => verifyShard(router, shard, cut)))
-          const restoredNext = shards.map(({ cut }) => cut.next)
-          await catalog.change({ kind: 'publish', job: job.id, epoch: job.epoch, descriptor, restoredNext })
+          if (isReplacing(job)) return replaceCollection(context, job, copy, verify, signal)
+          await verify()
+          await catalog.change({ kind: 'publish', job: job.id, epoch: job.epoch, ...copy })
         },
       }
     },

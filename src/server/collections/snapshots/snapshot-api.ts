@@ -5,10 +5,15 @@
  */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
-import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { slotOf } from '../../../base/key-slot.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
 import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
+import { replacedSnapshotName } from '../../../collections/snapshot/change-replacements.ts'
 import { FIELDS_CHANGED } from '../../../collections/snapshot/change-snapshots.ts'
 import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
 import {
@@ -22,6 +27,7 @@ import {
   type RestoreSource,
   visibleSnapshot,
 } from '../../../collections/snapshot/snapshot-state.ts'
+import { OUTBOX_OMITTED } from '../../backup/backup-collections.ts'
 import { NO_CUT } from '../../cut/cut-coordinator.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import { collectGarbage } from './collect-garbage.ts'
@@ -43,6 +49,7 @@ import {
 import { MissingSnapshots } from './missing-snapshots.ts'
 import { findInBackup } from './restore-input.ts'
 import { awaitedExport, exportProblem } from './restore-jobs.ts'
+import { schemaMismatch } from './schema-differences.ts'
 import { pinAtCut } from './shard-pins.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import type { GarbageReport, RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
@@ -63,7 +70,13 @@ export type RestoreOrigin =
   | { readonly kind: 'url'; readonly url: string }
   | Extract<RestoreSource, { readonly kind: 'backup' }>
 
-type ResolvedOrigin = Pick<RestoreJob, 'source' | 'sourceName' | 'shardCount'> & { readonly slot?: number }
+/** What a restore does if its target exists: fail, replace it if the schemas are equal, or replace it in any case. */
+export const RESTORE_MODES = ['create', 'replace', 'replaceschema'] as const
+export type RestoreMode = (typeof RESTORE_MODES)[number]
+
+type ResolvedOrigin = Pick<RestoreJob, 'source' | 'sourceName'> & {
+  readonly descriptor: CollectionDescriptor
+}
 
 export class SnapshotApi {
   readonly #context: SnapshotContext
@@ -187,9 +200,28 @@ export class SnapshotApi {
   }
 
   /** Validates source and target, and returns the id of the new job. */
-  async restore(origin: RestoreOrigin, target: QualifiedName): Promise<number> {
+  async restore(origin: RestoreOrigin, target: QualifiedName, mode: RestoreMode = 'create'): Promise<number> {
+    const { catalog, collections, stores, clusterVersion } = this.#context
     checkName('collection', target.collection)
-    return this.#context.catalog.allocate({ kind: 'restore', ...(await this.#resolve(origin)), target })
+    const { descriptor, ...source } = await this.#resolve(origin)
+    const live = mode === 'create' ? null : liveCollection(await collections.read(), target)
+    const job = { kind: 'restore', ...source, ...layoutOf(descriptor, live), target } as const
+    if (live === null) return catalog.allocate(job)
+    if (clusterVersion() < FEATURE_VERSIONS.replacements)
+      throw storageError('clusterVersionTooLow', {
+        message: `replacing a collection requires cluster version ${FEATURE_VERSIONS.replacements}`,
+      })
+    // The replaced rows become a snapshot.
+    stores.assertWritable()
+    const allowsSchemaChange = mode === 'replaceschema'
+    const mismatch = allowsSchemaChange ? null : schemaMismatch(live, descriptor.collection)
+    if (mismatch !== null) throw invalid(mismatch)
+    return catalog.allocate({
+      ...job,
+      // The caller may have named an alias.
+      target: { database: live.database, collection: live.name },
+      replaces: { collectionId: live.id, allowsSchemaChange },
+    })
   }
 
   async jobs(): Promise<readonly RestoreInfo[]> {
@@ -220,9 +252,12 @@ export class SnapshotApi {
     await this.job(id)
     await this.#context.catalog.change({ kind: 'updateJob', job: id, update: { kind: 'cancel' } })
     const job = await this.job(id)
-    if (job.state === 'Completed')
-      throw invalid(`restore job ${id} has already completed; drop collection ${job.collection} instead`)
-    return job
+    if (job.state !== 'Completed') return job
+    const remedy =
+      job.replacedSnapshot === undefined
+        ? `drop collection ${job.collection}`
+        : `restore snapshot ${job.replacedSnapshot}`
+    throw invalid(`restore job ${id} has already completed; ${remedy} instead`)
   }
 
   async collectGarbage(isDryRun: boolean): Promise<GarbageReport> {
@@ -244,7 +279,7 @@ export class SnapshotApi {
     return stores.using(origin.url, this.#stopping, async (source) => {
       if (origin.kind === 'backup') {
         const { descriptor } = await findInBackup(source, origin)
-        return { source: origin, sourceName: origin.backup, ...layoutOf(descriptor) }
+        return { source: origin, sourceName: origin.backup, descriptor }
       }
       const epoch = await latestEpoch(source.store)
       const stored = await readSnapshotManifest(source.store, epoch, null)
@@ -257,14 +292,14 @@ export class SnapshotApi {
       return {
         source: { ...origin, epoch, digest },
         sourceName: manifest.name,
-        ...layoutOf(manifest.descriptor),
+        descriptor: manifest.descriptor,
       }
     })
   }
 
   async #ownSnapshot({ id, name }: CollectionSnapshot): Promise<ResolvedOrigin> {
     const descriptor = await this.#context.catalog.descriptor(id)
-    return { source: { kind: 'snapshot', snapshot: id }, sourceName: name, ...layoutOf(descriptor) }
+    return { source: { kind: 'snapshot', snapshot: id }, sourceName: name, descriptor }
   }
 
   async #requireObjects(snapshot: CollectionSnapshot): Promise<void> {
@@ -338,11 +373,23 @@ export class SnapshotApi {
       tasks: countTasks(job),
       startedMs,
       elapsedMs,
+      ...(job.source.kind === 'backup' && isBucketed(job.collectionId) && { warning: OUTBOX_OMITTED }),
+      ...(state === 'Completed' && job.replaces && { replacedSnapshot: replacedSnapshotName(job) }),
     }
   }
 }
 
-function layoutOf({ collection }: CollectionDescriptor): Pick<ResolvedOrigin, 'shardCount' | 'slot'> {
+/** `live` is the collection that the restore replaces, if any. */
+function layoutOf(
+  { collection }: CollectionDescriptor,
+  live: Collection | null,
+): { readonly shardCount: number; readonly slot?: number } {
   if (isBucketed(collection.id)) return { shardCount: collection.shardCount, slot: FIRST_BUCKET_SLOT }
-  return { shardCount: collection.shardCount, ...placementOf(collection.properties, collection.shardCount) }
+  // The same slot keeps the collection in the group of the keys and collections that its transactions use.
+  const inherited = live?.shardCount === 1 && { slot: slotOf(shardId({ collection: live.id, number: 0 })) }
+  return {
+    shardCount: collection.shardCount,
+    ...inherited,
+    ...placementOf(collection.properties, collection.shardCount),
+  }
 }

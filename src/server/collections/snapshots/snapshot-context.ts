@@ -1,5 +1,6 @@
 /** The dependencies that the parts of the snapshot subsystem share. */
 import type { ByteString } from '../../../base/bytes.ts'
+import { type Collection } from '../../../collections/catalog/collections.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -14,7 +15,10 @@ export type SnapshotContext = {
   readonly clock: Clock
   readonly logger: Logger
   readonly options: SnapshotOptions
-  readonly collections: Pick<CollectionCatalog, 'read' | 'known'>
+  readonly collections: Pick<CollectionCatalog, 'read' | 'known' | 'change'>
+  readonly clusterVersion: () => number
+  /** A strong count, which waits for the views of a loaded collection. */
+  readonly countRows: (collection: Collection, signal: AbortSignal) => Promise<number>
   readonly catalog: SnapshotCatalog
   readonly router: Pick<ShardRouter, 'ask' | 'groupOf'>
   readonly cuts: Cuts

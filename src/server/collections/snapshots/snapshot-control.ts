@@ -7,7 +7,7 @@ import { error } from '../../../kv/reply.ts'
 import type { ServerFacts, SnapshotSubcommand } from '../../../redis/server-facts.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import { invalid, type SnapshotRef } from './find-snapshots.ts'
-import type { SnapshotApi } from './snapshot-api.ts'
+import { RESTORE_MODES, type RestoreMode, type SnapshotApi } from './snapshot-api.ts'
 
 type Handler = (api: SnapshotApi, args: readonly string[]) => Promise<unknown>
 
@@ -18,10 +18,10 @@ const HANDLERS: Readonly<Record<SnapshotSubcommand, Handler>> = {
   drop: (api, args) => api.drop(refOf(args)),
   pin: (api, args) => api.pin(refOf(args), integerOf(args[3] ?? '0')),
   unpin: (api, [pin]) => api.unpin(integerOf(pin)),
-  restore: (api, args) => api.restore({ kind: 'snapshot', ...refOf(args) }, nameOf(args.slice(3))),
-  restoreurl: (api, [url = '', ...target]) => api.restore({ kind: 'url', url }, nameOf(target)),
+  restore: (api, args) => api.restore({ kind: 'snapshot', ...refOf(args) }, ...targetOf(args.slice(3))),
+  restoreurl: (api, [url = '', ...target]) => api.restore({ kind: 'url', url }, ...targetOf(target)),
   restorebackup: (api, [url = '', backup = '', ...names]) =>
-    api.restore({ kind: 'backup', url, backup, ...nameOf(names) }, nameOf(names.slice(2))),
+    api.restore({ kind: 'backup', url, backup, ...nameOf(names) }, ...targetOf(names.slice(2))),
   jobs: (api) => api.jobs(),
   job: (api, [job]) => api.job(integerOf(job)),
   cancel: (api, [job]) => api.cancel(integerOf(job)),
@@ -46,6 +46,12 @@ export function snapshotControl(api: SnapshotApi): ServerFacts['snapshots'] {
 
 function nameOf([database = '', collection = '']: readonly string[]): QualifiedName {
   return { database, collection }
+}
+
+function targetOf(args: readonly string[]): [QualifiedName, RestoreMode] {
+  const mode = RESTORE_MODES.find((one) => one === (args[2]?.toLowerCase() ?? 'create'))
+  if (mode === undefined) throw invalid('syntax error')
+  return [nameOf(args), mode]
 }
 
 function refOf(args: readonly string[]): SnapshotRef {

@@ -47,6 +47,10 @@ export type RestoreInfo = {
   readonly tasks: Readonly<Record<RestoreState, number>>
   readonly startedMs: number
   readonly elapsedMs: number
+  /** Set once the job has replaced a collection: the snapshot of that collection which keeps the replaced rows. */
+  readonly replacedSnapshot?: string
+  /** What the restore leaves out: set for a sharded table of a backup, whose outbox it does not copy. */
+  readonly warning?: string
 }
 
 export type GarbageReport = {

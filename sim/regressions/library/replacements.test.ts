@@ -1,0 +1,236 @@
+/** Restores in place (docs/internals/design/collections/rebuilds.md#replacements), each guard against the race that needs it. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Database, RestoreOptions } from '../../../src/api/api.ts'
+import { increment } from '../../../src/api/increment.ts'
+import type { TypedCollection } from '../../../src/api/schema-types.ts'
+import { slotOf } from '../../../src/base/key-slot.ts'
+import { shardId } from '../../../src/collections/shard/shard-records.ts'
+import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
+import { describedCollection } from '../../../src/server/collections/service/call.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
+import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { SnapshotCatalog } from '../../../src/server/collections/snapshots/snapshot-catalog.ts'
+import { createSimObjectStore } from '../../object-store/object-store.ts'
+import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
+import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+import { intercept } from './intercept.ts'
+
+const OPTIONS = { id: 'auto', schema: { value: 'integer' } } as const
+const GOOD = { collection: 'rows', snapshot: 'good' }
+/** The snapshot `good` has the ID 1, so the first job has the ID 2. */
+const JOB = 2
+const REPLACED = `before_restore_${JOB}`
+const STAGE = [SnapshotCatalog.prototype, 'change', /"stage"/] as const
+const SEAL = [ShardRouter.prototype, 'ask', /"freeze"/] as const
+const SWITCH = [SnapshotCatalog.prototype, 'change', /"switch"/] as const
+
+type Scenario = ConnectScenario & {
+  readonly db: Database
+  readonly table: TypedCollection<typeof OPTIONS>
+  readonly values: (name?: string) => Promise<number[]>
+  readonly replace: (snapshot?: string, options?: RestoreOptions) => Promise<unknown>
+}
+
+/** The snapshot has the values 1 and 2, and the table has since lost the second. */
+function afterMistake(script: (scenario: Scenario) => Promise<void>, node: object = {}): Promise<void> {
+  const options = {
+    seed: 'replacements',
+    nodes: 1,
+    bucket: createSimObjectStore(),
+    node: { snapshots: SIM_SNAPSHOTS, ...node },
+  }
+  return runConnected(options, async (scenario) => {
+    const [db, operator] = [await scenario.connect(), await scenario.connect()]
+    const table = await db.collections.create('rows', OPTIONS)
+    await table.insert([{ value: 1 }, { value: 2 }])
+    await db.snapshots.create('rows', 'good')
+    await table.delete({ where: { value: 2 } })
+    await script({
+      ...scenario,
+      db,
+      table,
+      values: async (name = 'rows') =>
+        (await db.collections.get(name, OPTIONS).query({ limit: 9 })).map(({ value }) => value),
+      replace: (snapshot = 'good', more = {}) =>
+        operator.snapshots.restore({ ...GOOD, snapshot }, 'rows', { replace: true, ...more }),
+    })
+  })
+}
+
+test('a replacement keeps the aliases, the snapshots and the slot, and can be undone', () =>
+  afterMistake(async ({ cluster, db, values, replace }) => {
+    await db.collections.setAlias('current', 'rows')
+    const { collections } = cluster.nodes[0]?.running ?? assert.fail()
+    const currentSlot = async (): Promise<number> => {
+      const { id } = await collections.run(
+        'DescribeCollection',
+        { db_name: '', collection_name: 'rows' },
+        describedCollection,
+        {},
+      )
+      return slotOf(shardId({ collection: id, number: 0 }))
+    }
+    const slot = await currentSlot()
+    await db.snapshots.restore(GOOD, 'current', { replace: true })
+    assert.deepEqual(
+      [await values('current'), await db.collections.list(), await currentSlot()],
+      [[1, 2], ['rows'], slot],
+    )
+    assert.partialDeepStrictEqual(await db.snapshots.list('rows'), [{ name: 'good' }, { name: REPLACED }])
+    await replace((await db.snapshots.job(JOB)).replacedSnapshot)
+    assert.deepEqual(await values('current'), [1])
+  }))
+
+test('no ID of the replaced rows is generated again', () =>
+  afterMistake(async ({ table, replace }) => {
+    await table.upsert([{ id: 5_000_000, value: 3 }])
+    await replace()
+    const [id = 0] = await table.insert([{ value: 4 }])
+    assert(id > 5_000_000, `the ID ${id} is below one that the table has had`)
+  }))
+
+test('a write before the seal is in the replaced rows, and later writes wait for the switch', (t) =>
+  afterMistake(async ({ db, table, values, replace, wait }) => {
+    const late: Promise<unknown>[] = []
+    intercept(t, SEAL, (proceed) => table.insert([{ value: 3 }]).then(proceed))
+    intercept(t, SWITCH, (proceed) => {
+      const rows = [{ value: 4 }]
+      late.push(
+        table.insert(rows),
+        db.atomic().insertRows(table, rows).commit(),
+        db.transaction((tx) => tx.collection(table).insert(rows)),
+      )
+      return Promise.race([Promise.allSettled(late), wait(500)]).then(proceed)
+    })
+    await replace()
+    await assert.doesNotReject(Promise.all(late))
+    assert.deepEqual(await values(), [1, 2, 4, 4, 4])
+    await replace(REPLACED)
+    assert.deepEqual(await values(), [1, 3])
+  }))
+
+test('the retry of a write to the replaced rows does not reach the restored ones', () =>
+  afterMistake(async ({ cluster, table, values, replace, delayNext, wait }) => {
+    delayNext('reply', 'answered', 1_000_000)
+    const updated = table.update({ where: { value: 1 } }, { value: increment(10) })
+    await wait(300)
+    await replace()
+    for (const { host } of cluster.nodes) cluster.network.reset('application', host)
+    assert.deepEqual([await updated, await values()], [1, [1, 2]])
+  }))
+
+test('a transaction does not commit on its reads of the replaced rows', (t) =>
+  afterMistake(async ({ db, table, replace }) => {
+    intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
+      proceed().then((verdict) => replace().then(() => verdict)),
+    )
+    await db.transaction(async (tx) => tx.keys.set('count', await tx.collection(table).count()))
+    assert.equal(await db.keys.get('count'), '2')
+  }))
+
+for (const [cause, reason] of [
+  ['a cancellation', /cancelled/],
+  ['an expired lease', /abandoned/],
+] as const)
+  test(`a sealed table is writable and unchanged after ${cause}`, (t) =>
+    afterMistake(async ({ db, table, values, replace, wait }) => {
+      intercept(t, SWITCH, (proceed) =>
+        (cause === 'a cancellation' ? db.snapshots.cancel(JOB) : wait(18_000)).then(proceed),
+      )
+      await assert.rejects(replace(), { code: 'restoreFailed', message: reason })
+      await assert.doesNotReject(table.createIndex('value'))
+      await table.insert([{ value: 3 }])
+      assert.deepEqual([await values(), (await db.snapshots.list()).length], [[1, 3], 1])
+    }))
+
+test('a slow load of the restored rows keeps its lease, and writes continue meanwhile', (t) =>
+  afterMistake(async ({ table, values, replace, wait }) => {
+    intercept(t, [ShardReader.prototype, 'ask', /"count"/], async (proceed) => {
+      await wait(20_000)
+      await table.insert([{ value: 3 }])
+      return proceed()
+    })
+    await assert.doesNotReject(replace())
+    await replace(REPLACED)
+    assert.deepEqual(await values(), [1, 3])
+  }))
+
+test('a different schema is named and refused, also if it changes during the copy', (t) =>
+  afterMistake(async ({ db, table, values, replace }) => {
+    intercept(t, STAGE, (proceed) => table.createIndex('value', { unique: true }).then(proceed))
+    await assert.rejects(replace(), { code: 'restoreFailed', message: /removes unique constraint \(value\)/ })
+    await db.collections.rebuild('rows', { id: 'auto', schema: { value: 'number', note: 'string?' } })
+    await assert.rejects(replace(), {
+      code: 'parameterInvalid',
+      message: /changes type of field value from 'Double' to 'Int64'; removes field note/,
+    })
+    assert.deepEqual(await values(), [1])
+    await replace('good', { allowSchemaChange: true })
+    assert.deepEqual([await values(), await table.listIndexes()], [[1, 2], []])
+  }))
+
+test('a replacement fails if its table is rebuilt or dropped meanwhile, and creates a missing one', (t) =>
+  afterMistake(async ({ db, values, replace }) => {
+    intercept(t, STAGE, (proceed) => db.collections.rebuild('rows', OPTIONS).then(proceed))
+    await assert.rejects(replace(), /dropped, renamed or rebuilt/)
+    intercept(t, SWITCH, (proceed) => db.collections.drop('rows').then(proceed))
+    await assert.rejects(replace(), /abandoned/)
+    await replace()
+    assert.deepEqual(await values(), [1, 2])
+  }))
+
+test('a second replacement of a table, one in a migration step, and bad options are refused', () =>
+  afterMistake(async ({ db, replace }) => {
+    await assert.rejects(
+      db.migrate([{ name: 'undo', run: () => db.snapshots.restore(GOOD, 'rows', { replace: true }) }]),
+      /a migration step cannot replace/,
+    )
+    await assert.rejects(replace('good', { replace: 'no' as never }), /must be booleans/)
+    await assert.rejects(db.snapshots.restore(GOOD, 'rows', { allowSchemaChange: true }), /requires replace/)
+    await Promise.all([replace(), assert.rejects(replace(), /is replacing it/)])
+  }))
+
+test('a replacement is refused at cluster version 8', () =>
+  afterMistake(({ replace }) => assert.rejects(replace(), /requires cluster version 9/), {
+    holdClusterVersion: 8,
+  }))
+
+test('the library loads a restored table on use, unless it was released; Milvus clients do not', () =>
+  afterMistake(async ({ cluster, db, table, wait }) => {
+    await table.createIndex('value', { unique: true })
+    await db.snapshots.create('rows', 'unique')
+    const where = { value: 1 }
+    const uses: Record<string, (copy: Scenario['table']) => Promise<unknown>> = {
+      reads: (copy) => Promise.all([copy.get([1]), copy.get([2]), copy.query({ where })]),
+      insert: (copy) => copy.insert([{ value: 9 }]),
+      update: (copy) => copy.update({ where }, { value: 9 }),
+      commit: (copy) =>
+        db
+          .atomic()
+          .insertRows(copy, [{ value: 9 }])
+          .commit(),
+      transaction: (copy) => db.transaction((tx) => tx.collection(copy).query({ where })),
+      readOnly: (copy) => db.transaction((tx) => tx.collection(copy).query({ where }), { readOnly: true }),
+      released: (copy) =>
+        assert.rejects(
+          copy.release().then(() => copy.query({ where })),
+          { code: 'collectionNotLoaded' },
+        ),
+    }
+    const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
+    for (const [name, use] of Object.entries(uses)) {
+      const id = await db.snapshots.startRestore({ ...GOOD, snapshot: 'unique' }, name)
+      while ((await db.snapshots.job(id)).state !== 'Completed') await wait(20)
+      const request = {
+        db_name: '',
+        collection_name: name,
+        partition_name: '',
+        expr: 'value > 0',
+        expr_template_values: {},
+      }
+      await assert.rejects(milvus.execute('Delete', request), /not loaded/)
+      await assert.doesNotReject(use(db.collections.get(name, OPTIONS)), name)
+    }
+  }))

@@ -1,0 +1,25 @@
+/**
+ * Milvus clients expect a restored collection to be released, but the library, the CLI and the data browser must read it with no
+ * further step. A restore therefore marks it `loadsOnUse`, and the first of their calls that needs its rows in memory loads it. That
+ * call needs no privilege to load.
+ */
+
+import { collectionNamed } from '../../../collections/catalog/collections.ts'
+import { type Call, databaseOf, newestVersion, type OfCollection } from './call.ts'
+
+/** `holdfast export` reads through the Milvus port, and asks for the load with this header. */
+export const LOADS_ON_USE_HEADER = 'holdfast-loads-on-use'
+
+/** Loads the marked collections among `targets`, on which the call must have been authorized. */
+export async function loadRestored(call: Call, targets: readonly OfCollection[]): Promise<void> {
+  for (const target of targets) {
+    const found = collectionNamed(call.catalog.known, databaseOf(call, target), target.collection_name)
+    if (found?.loadsOnUse !== true) continue
+    // Concurrent calls take turns, so that only the first one proposes the change.
+    await call.writer.catalogChanges.run([String(found.id)], async () => {
+      const { id, database, name, loadsOnUse } = newestVersion(call, found)
+      if (loadsOnUse)
+        await call.catalog.change({ kind: 'load', database, collection: name, partitions: null }, id)
+    })
+  }
+}

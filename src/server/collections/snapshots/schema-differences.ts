@@ -1,0 +1,89 @@
+/**
+ * Compares the schema of a live collection with that of the rows which would replace it. A restore brings back the fields, indexes,
+ * constraints and properties of its source, on which a running application may fail, so the caller must accept any difference.
+ *
+ * Parts are matched by name, because a rebuild or another cluster gives the same field a different ID.
+ */
+
+import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import { compoundIndexesOf, withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { pathWithin } from '../../../collections/catalog/json-index-path.ts'
+import { acceptsNull, type Field, isVector } from '../../../collections/schema.ts'
+import { declaredSchema } from '../../../collections/sharding.ts'
+import { typeName } from '../../../collections/type-names.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../statements/auto-ids.ts'
+
+/** Error messages and the reasons of jobs have a limited length. */
+const NAMED_DIFFERENCES_MAX = 6
+
+type Attributes = Readonly<Record<string, string | number | bigint | boolean | null | undefined>>
+type Part = readonly [name: string, attributes: Attributes]
+
+/** The message that refuses a replacement and names the differences. Null if the schemas are equal. */
+export function schemaMismatch(live: Collection, restored: Collection): string | null {
+  const differences = differencesOf(new Map(partsOf(live)), new Map(partsOf(restored)))
+  if (differences.length === 0) return null
+  const omitted = differences.splice(NAMED_DIFFERENCES_MAX).length
+  if (omitted > 0) differences.push(`and makes ${omitted} more changes`)
+  return `replacing collection ${live.name} changes its schema, which needs --allow-schema-change (allowSchemaChange in the library): it ${differences.join('; ')}`
+}
+
+function differencesOf(
+  before: ReadonlyMap<string, Attributes>,
+  after: ReadonlyMap<string, Attributes>,
+): string[] {
+  return [...new Set([...before.keys(), ...after.keys()])].flatMap((name) => {
+    const [from, to] = [before.get(name), after.get(name)]
+    if (from === undefined) return `adds ${name}`
+    if (to === undefined) return `removes ${name}`
+    return Object.keys({ ...from, ...to })
+      .filter((key) => show(from[key]) !== show(to[key]))
+      .map((key) => `changes ${key} of ${name} from ${show(from[key])} to ${show(to[key])}`)
+  })
+}
+
+function show(value: Attributes[string]): string {
+  return typeof value === 'string' ? `'${value}'` : String(value ?? 'none')
+}
+
+function* partsOf(collection: Collection): Generator<Part> {
+  const fieldOf = (id: number): Field | null => fieldWithId(collection, id)
+  for (const field of declaredSchema(collection.schema).fields)
+    yield [
+      field.isDynamic ? 'the dynamic field' : `field ${field.name}`,
+      { ...attributesOf(field), 'BM25 input': field.bm25 && fieldOf(field.bm25.input)?.name },
+    ]
+  for (const { fields } of constraintsOf(collection).unique)
+    yield [`unique constraint (${fields.map((id) => fieldOf(id)?.name).join(', ')})`, {}]
+  for (const { field: id, parameters } of collection.indexes) {
+    const field = fieldOf(id)
+    if (field === null) continue
+    const path = [field.name, ...pathWithin(field.name, parameters)].join('.')
+    yield [`index (${path})`, isVector(field.type) ? parameters : {}]
+  }
+  for (const { columns } of compoundIndexesOf(collection))
+    yield [`index (${columns.map(({ field, path }) => [field.name, ...path].join('.')).join(', ')})`, {}]
+  // An empty value is the tombstone of a removed property. The switch keeps the floor of generated keys.
+  for (const [name, value] of Object.entries(withoutCompoundIndexes(collection.properties)))
+    if (value !== '' && name !== AUTO_ID_MIN_PROPERTY) yield [`property ${name}`, { value }]
+  yield ['the collection', { shards: collection.shardCount }]
+}
+
+function attributesOf(field: Field): Attributes {
+  return {
+    type: typeName(field.type),
+    'element type': field.elementType && typeName(field.elementType),
+    dimension: field.dimension,
+    'maximum length': field.maxLength,
+    capacity: field.maxCapacity,
+    'primary key': field.isPrimaryKey,
+    'auto ID': field.isAutoId,
+    'shard key': field.isShardKey === true,
+    'partition key': field.isPartitionKey,
+    nullable: acceptsNull(field),
+    default: field.defaultValue,
+    analyzer: field.analyzerParams,
+    'text match': field.isMatchEnabled === true,
+  }
+}
