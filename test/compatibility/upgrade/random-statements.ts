@@ -129,9 +129,7 @@ export class StatementGenerator {
     const methods = run === 'commit' ? WRITES : run === 'readOnly' ? READS : METHODS
     const lengthMax = (run === 'commit' ? 2 : 4) * (length > 1 ? 1 : 2)
     const callers = scopes.map((own) =>
-      this.#some(length > 1 ? 1 : 2, lengthMax, (position) =>
-        this.#draw(random.pick(own), random.pick(methods), position),
-      ),
+      this.#some(length > 1 ? 1 : 2, lengthMax, () => this.#draw(random.pick(own), random.pick(methods))),
     )
     if (run !== 'commit' && run !== 'calls' && random.chance(0.7))
       for (const [caller, own] of scopes.entries())
@@ -208,8 +206,8 @@ export class StatementGenerator {
     return { number: ++this.#serial, table, isTyped: this.#random.chance(0.65), method, args }
   }
 
-  #draw(scope: Scope, method: Method, position: number): Statement {
-    const args = this.#arguments(scope, method, position)
+  #draw(scope: Scope, method: Method): Statement {
+    const args = this.#arguments(scope, method)
     if (this.#isInvalid(scope))
       args.push({ ...(args.pop() as object), ...this.#random.pick(INVALID_OPTIONS) })
     const statement = this.#statement(scope.table, method, args)
@@ -218,7 +216,7 @@ export class StatementGenerator {
     return statement
   }
 
-  #arguments(scope: Scope, method: Method, position: number): unknown[] {
+  #arguments(scope: Scope, method: Method): unknown[] {
     const random = this.#random
     const { table, form } = scope
     const isCommit = FORMS[form].run === 'commit'
@@ -256,17 +254,13 @@ export class StatementGenerator {
       case 'update':
         return [selection, this.#changes(scope), { ...returning, ...limit }]
       case 'delete':
-        // In a commit, 0.7.0 evaluates each delete with a limit before all other changes, which is right only for a leading filter.
-        return [selection, { ...returning, ...(!(isCommit && (isByKey || position > 0)) && limit) }]
+        return [selection, { ...returning, ...limit }]
     }
   }
 
   #rowWithId(scope: Scope): Row {
     const id = scope.table.options.id === 'auto' ? this.#explicitId(scope) : this.#id(scope)
-    const row = { ...this.#row(scope), id }
-    return hasPartitionKey(scope.table)
-      ? { ...row, tenant: TENANTS[String(id).length % TENANTS.length] }
-      : row
+    return { ...this.#row(scope), id }
   }
 
   /** A node may reissue an ID of an aborted insert, so upserts use IDs that it never generates. */
@@ -318,7 +312,7 @@ export class StatementGenerator {
   #changes(scope: Scope): Row {
     const random = this.#random
     const { table, uniqueBase } = scope
-    if (this.#isInvalid(scope, 0.04) && !hasPartitionKey(table))
+    if (this.#isInvalid(scope, 0.04))
       return random.pick([
         {},
         { id: -1 },
@@ -328,7 +322,7 @@ export class StatementGenerator {
         { n: null },
         { n: undefined },
       ])
-    const keepsTenant = uniqueBase !== null || table.options.shardBy === 'tenant' || hasPartitionKey(table)
+    const keepsTenant = uniqueBase !== null || table.options.shardBy === 'tenant'
     const fields = this.#fields(table, 1).filter((field) => field !== 'tenant' || !keepsTenant)
     const change = (field: string): unknown =>
       NUMERIC.test(fieldsOf(table)[field] as string) &&
@@ -424,11 +418,6 @@ export class StatementGenerator {
   #some<Item>(min: number, max: number, draw: (position: number) => Item): Item[] {
     return Array.from({ length: this.#random.between(min, max) }, (_, position) => draw(position))
   }
-}
-
-/** Each ID keeps its partition key: of two versions of a row in one batch, 0.7.0 may keep the earlier if their partitions differ. */
-function hasPartitionKey({ name }: Table): boolean {
-  return name === 'partition_key'
 }
 
 function isOptional(table: Table, field: string): boolean {

@@ -6,9 +6,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as current from '../../../src/index.ts'
 import { Layouts } from '../../../src/library/transactions/layouts.ts'
-import { importFromRelease, RELEASE_0_7 } from '../../../tools/previous-release.ts'
-
-const released = (await importFromRelease(RELEASE_0_7, 'src/index.ts')) as typeof current
+import { importFromRelease, RELEASE_0_7, releasesSince } from '../../../tools/previous-release.ts'
 
 const schema = { n: 'integer', note: 'string?', at: 'date?', meta: 'json?' } as const
 const TABLES = {
@@ -52,26 +50,30 @@ async function previewAll(rows: current.TransactionCollection<current.Collection
   }
 }
 
-test('at cluster version 7, previews have the digests of release 0.7.0', async ({ mock }) => {
-  const previews = mock.method(Layouts.prototype, 'learn').mock
-  const digestsOf = async (library: typeof current): Promise<string[]> => {
-    await using node = await library.open({
-      dataDir: ':memory:',
-      listen: { redis: 0 },
-      settings: { 'hold-cluster-version': 7 },
-    })
-    await using db = await current.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`)
-    previews.resetCalls()
-    for (const [name, options] of Object.entries(TABLES)) {
-      await db.collections.create(name, options as object)
-      await db.collections.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
-      await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.collection(name)) : undefined))
+for (const release of releasesSince(RELEASE_0_7))
+  test(`at cluster version ${release.clusterVersion}, previews have the digests of release ${release.name}`, async ({
+    mock,
+  }) => {
+    const released = (await importFromRelease(release, 'src/index.ts')) as typeof current
+    const previews = mock.method(Layouts.prototype, 'learn').mock
+    const digestsOf = async (library: typeof current): Promise<string[]> => {
+      await using node = await library.open({
+        dataDir: ':memory:',
+        listen: { redis: 0 },
+        settings: { 'hold-cluster-version': release.clusterVersion },
+      })
+      await using db = await current.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`)
+      previews.resetCalls()
+      for (const [name, options] of Object.entries(TABLES)) {
+        await db.collections.create(name, options as object)
+        await db.collections.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
+        await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.collection(name)) : undefined))
+      }
+      return previews.calls.map(
+        ({ arguments: [statement, { observed }] }) => `${observed.digest} ${JSON.stringify(statement)}`,
+      )
     }
-    return previews.calls.map(
-      ({ arguments: [statement, { observed }] }) => `${observed.digest} ${JSON.stringify(statement)}`,
-    )
-  }
-  const expected = await digestsOf(released)
-  assert(expected.length > 100)
-  assert.deepEqual(await digestsOf(current), expected)
-})
+    const expected = await digestsOf(released)
+    assert(expected.length > 100)
+    assert.deepEqual(await digestsOf(current), expected)
+  })

@@ -1,5 +1,5 @@
 /**
- * Runs the same random statements in every call form on a node of this build and on one of release 0.7.0, and compares the results,
+ * Runs the same random statements in every call form on a node of this build and on one of the previous release, and compares the results,
  * the error codes and the stored rows. `SEED` is the first seed, `SEEDS` their number, and `STEPS` the length of each run.
  */
 import assert from 'node:assert/strict'
@@ -8,7 +8,7 @@ import { inspect, isDeepStrictEqual } from 'node:util'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import * as current from '../../../src/index.ts'
 import { numberOption } from '../../../tools/number-option.ts'
-import { importFromRelease, RELEASE_0_7 } from '../../../tools/previous-release.ts'
+import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { FORMS, METHODS, StatementGenerator, type Step } from './random-statements.ts'
 import { Failure, type Outcome, StatementRunner } from './statement-runner.ts'
@@ -19,9 +19,8 @@ const SEED = numberOption('SEED', process.env['SEED'] ?? '1')
 const SEEDS = numberOption('SEEDS', process.env['SEEDS'] ?? '1')
 const STEPS = numberOption('STEPS', process.env['STEPS'] ?? String(DEFAULT_STEPS))
 const SCHEMA_CHANGE_INTERVAL = 45
-const SKIPPED = 'skipped after a fault of 0.7.0'
 
-const released = (await importFromRelease(RELEASE_0_7, 'src/index.ts')) as typeof current
+const released = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
 
 /** The clients of this build's node and of the released node. Each step draws a pair. */
 const CLIENT_PAIRS = [
@@ -75,7 +74,7 @@ function describe({ form, writesKey, callers }: Step, [ours, theirs]: readonly O
   const pair = (actual: unknown, expected: unknown): string =>
     isDeepStrictEqual(actual, expected)
       ? `    both: ${show(actual)}`
-      : `  ! this build: ${show(actual)}\n  ! 0.7.0:      ${show(expected)}`
+      : `  ! this build: ${show(actual)}\n  ! ${LATEST_RELEASE.name}:      ${show(expected)}`
   const lines = callers.flatMap((statements, caller) => [
     `caller ${caller}:`,
     ...statements.flatMap(({ number, table, isTyped, method, args }, at) => [
@@ -94,7 +93,7 @@ async function compareRows(sides: readonly Side[], table: Table, context: () => 
   for (let at = 0; at < Math.max(ours.length, theirs.length); at++)
     if (!isDeepStrictEqual(ours[at], theirs[at]))
       assert.fail(
-        `row ${at} of ${table.name} differs\nthis build: ${show(ours[at])}\n0.7.0:      ${show(theirs[at])}\n${context()}`,
+        `row ${at} of ${table.name} differs\nthis build: ${show(ours[at])}\n${LATEST_RELEASE.name}:      ${show(theirs[at])}\n${context()}`,
       )
 }
 
@@ -102,7 +101,7 @@ async function compareRows(sides: readonly Side[], table: Table, context: () => 
 function coverageOf({ form, callers }: Step, outcomes: readonly Outcome[]): string[] {
   return outcomes.flatMap(({ results, end }, caller) =>
     [...results, end].flatMap((result, at) => {
-      if (result instanceof Failure) return [result.isPartitionFault ? SKIPPED : result.code]
+      if (result instanceof Failure) return [result.code]
       const statement = callers[caller]?.[at]
       const hasRows = Array.isArray(result) ? result.length > 0 : Boolean(result)
       return statement !== undefined && hasRows ? [form, statement.table.name, statement.method] : []
@@ -111,7 +110,7 @@ function coverageOf({ form, callers }: Step, outcomes: readonly Outcome[]): stri
 }
 
 for (let seed = SEED; seed < SEED + SEEDS; seed++)
-  test(`random statements give the results of release 0.7.0 (SEED=${seed})`, async (t) => {
+  test(`random statements give the results of release ${LATEST_RELEASE.name} (SEED=${seed})`, async (t) => {
     await using stack = new AsyncDisposableStack()
     const sides: Side[] = []
     for (const library of [current, released])
@@ -137,14 +136,11 @@ for (let seed = SEED; seed < SEED + SEEDS; seed++)
         sides.map((side, at) => side.runner.run(side[policy][clients[at as 0 | 1]], step)),
       )
       const context = (): string =>
-        `SEED=${seed} STEPS=${number}: ${policy} ${clients[0]} on this build, ${clients[1]} on 0.7.0\n${describe(step, outcomes)}`
-      const coverage = coverageOf(step, outcomes[1] as Outcome[])
-      if (coverage.includes(SKIPPED))
-        await Promise.all(sides.map(({ runner, lenient }) => runner.clear(lenient['open()'], step)))
-      else if (!isDeepStrictEqual(outcomes[0], outcomes[1])) assert.fail(`the results differ\n${context()}`)
+        `SEED=${seed} STEPS=${number}: ${policy} ${clients[0]} on this build, ${clients[1]} on ${LATEST_RELEASE.name}\n${describe(step, outcomes)}`
+      if (!isDeepStrictEqual(outcomes[0], outcomes[1])) assert.fail(`the results differ\n${context()}`)
       for (const table of new Set(step.callers.flat().map((statement) => statement.table)))
         await compareRows(sides, table, context)
-      for (const name of coverage) covered[name] = (covered[name] ?? 0) + 1
+      for (const name of coverageOf(step, outcomes[1] as Outcome[])) covered[name] = (covered[name] ?? 0) + 1
     }
     for (const table of TABLES) {
       for (const method of ['release', 'load'] as const)

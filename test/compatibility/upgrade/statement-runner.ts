@@ -20,11 +20,6 @@ export class Failure {
     this.#message = message
   }
 
-  /** 0.7.0 fails an assertion in some commits that read their own rows of a collection with named partitions. */
-  get isPartitionFault(): boolean {
-    return this.code === 'internalError' && this.#message.includes('the rows lack field 2')
-  }
-
   [inspect.custom](): string {
     return `${this.code}: ${this.#message.slice(0, 300)}`
   }
@@ -94,13 +89,6 @@ export class StatementRunner {
     return rows === 'hot'
       ? sorted(outcomes, ({ results }) => inspect(results.at(-1), { sorted: true }))
       : outcomes
-  }
-
-  /** Deletes everything that the step may have written. */
-  async clear(db: Database, { callers }: Step): Promise<void> {
-    for (const { table } of callers.flat())
-      await db.collections.get(table.name).delete({ where: { id: { notIn: [] } } })
-    await db.keys.command('flushdb')
   }
 
   async rowsOf(db: Database, table: Table): Promise<Row[]> {

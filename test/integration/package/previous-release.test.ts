@@ -1,5 +1,5 @@
 /** The guide's programs and the API suite of the previous release compile and pass with the installed package. */
-import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
@@ -9,7 +9,7 @@ import { compile, run, withServer, writeSource } from './consumer-project.ts'
 import { installed, PINNED, scratch } from './installations.ts'
 
 const PAGES =
-  'atomic deploying errors indexes keys library migrations queries queues reports schema-changes search sharded-tables tables testing transactions user-input'
+  'deploying errors growing indexes keys library migrations queries queues reports schema-changes search sharded-tables tables testing transactions user-input'
 
 after(() => rmSync(scratch, { recursive: true, force: true }))
 const release = checkoutOf(LATEST_RELEASE.name)
@@ -30,14 +30,6 @@ for (const page of PAGES.split(' '))
 
 test(`the API suite of ${LATEST_RELEASE.name} compiles, and passes against open() and connect()`, async () => {
   cpSync(join(release, 'test/integration/api'), join(shell.cwd, 'api'), { recursive: true })
-  // That suite expects two refusals that have become features: a job in a tenant's transaction, and the shard key in an update's type.
-  const cases = join(shell.cwd, 'api/sharded-cases.ts')
-  writeFileSync(
-    cases,
-    readFileSync(cases, 'utf8')
-      .replace("(tx) => tx.enqueue('sh_queue', 1),", '')
-      .replace('// @ts-expect-error The shard key is immutable.', ''),
-  )
   await compile(shell, 'api/*.ts')
   await run(shell, 'node', 'api/main.js')
   await withServer(shell, join(scratch, 'server'), async ({ options }) => {
