@@ -93,6 +93,8 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
 
 /** Emits `data` without the readable stream, which would allocate a buffer and schedule a tick for each reply. */
 function connectPlain(host: string, port: number): Socket {
+  // Bun 1.3 and Deno 2.5 accept `onread`, but do not implement it as Node.js does.
+  if ('bun' in process.versions || 'deno' in process.versions) return connectTcp({ host, port })
   const callback = (length: number): true => {
     const chunk = Buffer.allocUnsafe(length)
     readBuffer.copy(chunk, 0, 0, length)

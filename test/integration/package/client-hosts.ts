@@ -102,9 +102,13 @@ export async function checkOtherRuntimes(project: Shell, url: string): Promise<v
     variables: { DENO_DIR: join(project.cwd, '.deno'), BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0' },
   }
   await writeSource(shell, 'client.mjs', programOf('holdfast', 'esm'))
+  const denoFlags = ['run', '--cached-only', '--no-lock', '--allow-net=127.0.0.1']
+  // The oldest versions that docs/guide/hosts.md names, and recent ones.
   for (const [name, program, ...flags] of [
-    ['Bun', 'bun/bin/bun', '--no-install'],
-    ['Deno', 'deno/deno', 'run', '--cached-only', '--no-lock', '--allow-net=127.0.0.1'],
+    ['Bun', 'bun-1.3.14/bin/bun', '--no-install'],
+    ['Bun', 'bun-1.5.0/bin/bun', '--no-install'],
+    ['Deno', 'deno-2.5.7/deno', ...denoFlags],
+    ['Deno', 'deno-2.9.6/deno', ...denoFlags],
   ] as const)
     checkOutput(
       await run(shell, join(HOSTS, program), ...flags, 'client.mjs', url),

@@ -12,7 +12,9 @@ cd "$target"
 
 # The runtimes have one package per architecture, so they are not in the lock file.
 arch=$(node --print process.arch)
-runtimes=("bun@npm:@oven/bun-linux-${arch/arm64/aarch64}@1.5.0" "deno@npm:@deno/linux-$arch-glibc@2.9.6")
+runtimes=()
+for version in 1.3.14 1.5.0; do runtimes+=("bun-$version@npm:@oven/bun-linux-${arch/arm64/aarch64}@$version"); done
+for version in 2.5.7 2.9.6; do runtimes+=("deno-$version@npm:@deno/linux-$arch-glibc@$version"); done
 for version in 20.19.0 22.15.0 24.24.0; do runtimes+=("node-$version@npm:node-linux-$arch@$version"); done
 npm install --no-save --no-bin-links --ignore-scripts --no-audit --no-fund --loglevel=error "${runtimes[@]}"
 echo "$checksum" >.installed
