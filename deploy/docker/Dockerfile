@@ -14,6 +14,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 ca-c
 WORKDIR /opt/holdfast
 COPY --from=build /opt/holdfast/package.json /opt/holdfast/LICENSE /opt/holdfast/NOTICE ./
 COPY --from=build /opt/holdfast/node_modules node_modules
+COPY --from=build /opt/holdfast/native native
 COPY --from=build /opt/holdfast/protocols protocols
 COPY --from=build /opt/holdfast/dist dist
 COPY --from=build /opt/holdfast/tools/fill-compile-cache.ts tools/

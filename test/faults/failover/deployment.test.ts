@@ -157,6 +157,19 @@ test('the services of the Compose file form a cluster, pass the health check and
   }
 })
 
+test('the build context and the image have the directories of the package that a node loads', () => {
+  const read = (path: string): string => readFileSync(join(PROJECT_ROOT, path), 'utf8')
+  const context = read('deploy/docker/Dockerfile.dockerignore').split('\n')
+  const { files } = JSON.parse(read('package.json')) as { files: string[] }
+  for (const name of files.filter((one) => /^[a-z]+$/.test(one) && !['deploy', 'docs'].includes(one))) {
+    assert(
+      DOCKERFILE.includes(`COPY --from=build /opt/holdfast/${name} ${name}\n`),
+      `the image lacks ${name}`,
+    )
+    assert(name === 'dist' || context.includes(`!${name}`), `the build context lacks ${name}`)
+  }
+})
+
 test('the last stage of the Dockerfile fills the compile cache from the files that it copies', async (t) => {
   const image = await temporaryDirectory(t)
   for (const [, line = ''] of DOCKERFILE.matchAll(/^COPY --from=build (.*)$/gm)) {
