@@ -7,7 +7,6 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { after, type TestContext, test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connect, type Database, type OpenOptions, open } from 'holdfast'
 import type RocksDatabase from 'rocksdb-native'
@@ -145,8 +144,6 @@ test('a vector index is built, reopened and removed', async (t) => {
   const points = await first.collections.create('points', { dimension: 512 })
   await points.insert(Array.from({ length: 2_000 }, (_, at) => ({ id: at + 1, vector: vectorOf(at + 1) })))
   await waitFor('an index file', hasIndex)
-  // The build syncs the directory after the file appears, and closing the database meanwhile would discard it.
-  await sleep(2_000)
   await first.close()
   assert(hasIndex(), 'closing the database removed the index')
   const { collections } = await openDuring(t, options)

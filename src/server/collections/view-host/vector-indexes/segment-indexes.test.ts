@@ -142,6 +142,18 @@ test('an uncalibrated index gets a high default, and is then calibrated without 
   assert.deepEqual([world.builds, world.added, world.files.size], [2, 0, 1])
 })
 
+test('a build that finishes while its shard closes serves the next load', async () => {
+  const world = createWorld()
+  const first = world.begin([insertion(0, ROWS)])
+  settle(first.indexes)
+  first.indexes.close(SHARD)
+  await world.built()
+  const { indexes, view } = world.begin([insertion(0, ROWS)])
+  settle(indexes)
+  assert.equal(world.builds, 1)
+  assert.deepEqual(proposedKeys(indexes, view, 2), [0n, 1n])
+})
+
 test('a shard that closes while its index file is replaced keeps the file', async () => {
   const world = createWorld()
   const { indexes } = await world.buildOnce([insertion(0, ROWS)])

@@ -494,6 +494,8 @@ export class SegmentIndexes {
         this.#failures = 0
         if (isDistorted) tracked.fallbacks.set(place, base === null ? 'unquantized' : 'retrain')
         else tracked.fallbacks.delete(place)
+        // The shard has closed. Its next load opens the file, or `AbandonedIndexes` removes it if the collection was dropped.
+        if (!this.#shards.has(shard) && !isDistorted && !view.isCorrupt) return
         if (isNeeded() && !isDistorted)
           await new Promise<void>((resolve) =>
             this.#start(tracked, this.#adopt(tracked, file, number, selfRecall, contents.labels), resolve),
