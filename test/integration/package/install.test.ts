@@ -26,6 +26,7 @@ import { compile, holdfast, run, withServer, writeSource } from './consumer-proj
 import { clientOnly, installed, MANIFEST, OLDEST, PINNED, scratch } from './installations.ts'
 import { checkNext } from './next-application.ts'
 import { checkJest, checkVitest } from './runner-recipes.ts'
+import { checkTimeouts } from './timeouts.ts'
 
 const SUPPORTED = [OLDEST, '24.24.0', PINNED]
 const UNSUPPORTED = '20.19.0'
@@ -131,6 +132,8 @@ describe('the installed package', { concurrency: 3 }, () => {
       await t.test('on Bun and Deno', () => checkOtherRuntimes(full, url))
     })
   })
+
+  it('timeouts fire after a garbage collection', async () => checkTimeouts(await installed(OLDEST)))
 
   it('Jest runs its recipe without configuration', async () => checkJest(await installed(OLDEST)))
   it('Vitest runs its recipe without configuration', async () => checkVitest(await installed(PINNED)))
