@@ -9,6 +9,10 @@ import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
 
 type Finish = (code: number) => void
 
+const DRY_RUN_HELP =
+  'read and check every row, and write nothing; looks for existing tables on the node that the import would use ' +
+  '(by default on the local HTTP port), or with --offline only in the data directory'
+
 export function addFileImport(parent: Command, context: CommandContext, finish: Finish): void {
   const command = withTargetFlags(parent.command('files <PATH...>', { isDefault: true }))
     .summary('import Parquet, Arrow, JSON, CSV or NumPy files into a collection (the default)')
@@ -73,6 +77,10 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       options: [
         repeatable('--schema <SCHEMA>', 'copy only the tables of this schema; repeatable', 'all'),
         repeatable('--ignore-schema <SCHEMA>', 'do not copy the tables of this schema; repeatable'),
+        new Option(
+          '--time-zone <ZONE>',
+          'time zone of the timestamp columns that have none, such as America/New_York (default: UTC)',
+        ),
       ],
       open: async (url: string, flags: DatabaseImportFlags) =>
         (await import('../import/sql/postgres-database.ts')).openPostgres(url, flags),
@@ -99,12 +107,12 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       .addOption(
         pairs(
           '--type <TABLE.COLUMN=TYPE>',
-          'convert a column to date, boolean, json, number, integer, scaled:DIGITS, string or trimmed; TABLE may be *; repeatable',
+          'convert a column to date, date:ZONE, boolean, json, number, integer, scaled:DIGITS, string or trimmed; TYPE? reads empty strings as null; TABLE may be *; repeatable',
         ),
       )
       .option('--database <NAME>', 'database that receives the tables', 'default')
       .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
-      .option('--dry-run', 'read and check every row, and write nothing')
+      .option('--dry-run', DRY_RUN_HELP)
       .option('--restart', 'start even if the process of an earlier import seems to be running')
       .option('--no-load', 'do not load the new tables')
       .action(async (location: string, flags: DatabaseImportFlags) => {
@@ -119,7 +127,7 @@ function withTargetFlags(command: Command): Command {
     .requiredOption('--collection <NAME>', 'collection that receives the rows')
     .option('--database <NAME>', 'database of the collection', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
-    .option('--dry-run', 'read and check every row, and write nothing')
+    .option('--dry-run', DRY_RUN_HELP)
     .option('--restart', 'start from the first row instead of resuming')
     .option('--no-load', 'do not load a new collection')
 }

@@ -18,6 +18,7 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { tuneCollector } from '../start/tune-collector.ts'
+import { loadSettings } from '../target/settings.ts'
 import {
   type Checkpoint,
   checkpointPath,
@@ -127,8 +128,13 @@ export async function runCommand(
 
 /** Returns null if no node is reachable, so that a dry run also works without a running node. */
 async function openIfPresent(flags: OpenNodeFlags, context: CommandContext): Promise<OpenedNode | null> {
+  // Name the directory that --offline would open, so that the search for a node does not fall back to an address.
+  const settings =
+    flags.offline === true &&
+    (await loadSettings({ config: flags.config, 'data-dir': flags.dataDir }, context))
+  const directory = settings && { dataDir: settings.values['data-dir'] }
   try {
-    return await openNode({ ...flags, offline: false }, context, 'milvus', false)
+    return await openNode({ ...flags, ...directory, offline: false }, context, 'milvus', false)
   } catch (error) {
     if (!(error instanceof StorageError) || !['connectionFailed', 'connectionRefused'].includes(error.name))
       throw error

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { chown, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { test } from 'node:test'
+import { mock, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'pg'
 import { postgresServer } from '../../../bench/application/servers.ts'
@@ -104,6 +104,37 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       (await node.run(['import', 'postgres', url, '--dry-run', `--type=t.n=${type}`])).err
     assert.match(await run('boolean'), /t.n=boolean: expected a boolean .* found "2"/)
     assert.match(await run('integer'), /not copied: the default ''.*would import 30,000 rows/s)
+  },
+
+  async 'local timestamps are named in the summary, and --time-zone converts them'({ node, sql, url }) {
+    await sql.query(`
+      SET timezone = 'America/New_York';
+      CREATE TABLE t (id int PRIMARY KEY, at timestamp DEFAULT now(), utc timestamp DEFAULT timezone('utc', now()), zoned timestamptz,
+        paris timestamp, typed timestamp, day date DEFAULT CURRENT_DATE, fixed timestamp DEFAULT '2026-01-01', midnight timestamp DEFAULT CURRENT_DATE);
+      INSERT INTO t SELECT id, x, timezone('utc', x), x, timezone('Europe/Paris', x), x, x
+        FROM (VALUES (1, timestamptz '2026-01-15 12:00Z'), (7, '2026-07-15 12:00Z')) AS times (id, x)`)
+    const words = ['postgres', url, '--type=t.paris=date:Europe/Paris', '--type=t.typed=date']
+    const dryRun = async (...flags: string[]) =>
+      (await node.run(['import', ...words, '--dry-run', ...flags])).err
+    assert.match(await dryRun(), /--time-zone: t.at, t.typed, t.fixed, t.midnight\n/)
+    for (const zone of ['CET', '+05', 'America/Nowhere'])
+      assert.match(await dryRun(`--time-zone=${zone}`), /not the name of a time zone/)
+    const { t, summary } = await importTables<'t'>(node, ...words, '--time-zone=America/New_York')
+    assert.doesNotMatch(summary, /--time-zone/)
+    assert.match(summary, /source computed: t.midnight\n/)
+    for (const month of [1, 7]) {
+      const [row = {}] = await t.get([month])
+      for (const name of ['at', 'utc', 'zoned', 'paris', 'typed'])
+        assert.deepEqual(row[name], new Date(`2026-0${month}-15T12:00Z`), name)
+      assert.deepEqual(row['day'], new Date(`2026-0${month}-15`))
+    }
+    const evening = new Date('2026-01-15T22:00-05:00')
+    mock.timers.enable({ apis: ['Date'], now: evening })
+    const [row = {}] = await t.insert([{ id: 2 }], { returning: true }).finally(() => mock.timers.reset())
+    assert.deepEqual(
+      [row['at'], row['day'], row['fixed']].map(Number),
+      [evening, new Date('2026-01-15'), new Date('2026-01-01T05:00Z')].map(Number),
+    )
   },
 
   async 'a table of 101 columns is imported, and its summary stays short'({ node, sql, url }) {

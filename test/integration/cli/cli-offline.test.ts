@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runProgram } from '../../../src/cli/program.ts'
 import { open } from '../../../src/index.ts'
+import { runCli } from '../cli-node.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
 type Run = (words: readonly string[], code?: number) => Promise<string>
@@ -162,4 +163,25 @@ test('a Redis import ignores a member that SSCAN repeats, and fails if slots mig
   ]
   assert.match(await run(words), /Copied and verified 1 key/)
   assert.match(await run(words, 1), /the cluster migrated slots.*Already present and equal: 1 key/s)
+})
+
+test('a dry run contacts the node of the import, as its help says, but no address with --offline', async (t) => {
+  const { at } = await setUp(t)
+  let connections = 0
+  await using server = createServer((socket) => {
+    connections += 1
+    socket.destroy()
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const environment = {
+    HOLDFAST_ADDRESS: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    HOLDFAST_DATA_DIR: at('data'),
+  }
+  await writeFile(at('in.csv'), 'id,text\n1,word\n')
+  const words = ['import', 'files', at('in.csv'), '--collection=notes', '--dry-run']
+  assert.match((await runCli([...words, '--offline'], { environment })).out, /would write 1 row/)
+  assert.deepEqual([connections, existsSync(at('data'))], [0, false])
+  await runCli(words, { environment })
+  assert(connections > 0)
+  assert.match((await runCli([...words, '--help'], { environment })).out, /--dry-run.*local\s+HTTP\s+port/s)
 })

@@ -207,6 +207,40 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     ])
   },
 
+  async '--type scales an epoch default like the rows'(node) {
+    const scales = [0, 2, 3, 6, 9]
+    const columns = scales.map((digits) => `s${digits} REAL DEFAULT (unixepoch())`)
+    const path = createFile(
+      node,
+      'epochs.db',
+      `CREATE TABLE t (${columns.join()}, ms INT DEFAULT (unixepoch() * 1000)); INSERT INTO t DEFAULT VALUES`,
+    )
+    const types = scales.map((digits) => `--type=t.s${digits}=scaled:${digits}`)
+    const { t } = await importTables<'t'>(node, 'sqlite', path, ...types, '--type=t.ms=scaled:3')
+    const [imported = {}] = await t.get([1])
+    const [inserted = {}] = await t.insert([{}], { returning: true })
+    for (const name of [...scales.map((digits) => `s${digits}`), 'ms'])
+      assert.equal(Math.round(Number(inserted[name]) / Number(imported[name])), 1, name)
+  },
+
+  async '--type with a question mark reads empty strings as null'(node) {
+    const path = createFile(
+      node,
+      'empty.db',
+      `CREATE TABLE t (n INT NOT NULL DEFAULT '', at TEXT, mail TEXT UNIQUE);
+      INSERT INTO t VALUES ('', '  ', ''), (7, '2026-07-01 12:00', ' ')`,
+    )
+    const { err } = await node.run(['import', 'sqlite', path, '--type=t.n=integer'])
+    assert.match(err, /a value is empty; --type 't.n=integer\?' reads it as null/)
+    const types = ['n=integer?', 'at=date:Europe/Paris?', 'mail=string?'].map((type) => `--type=t.${type}`)
+    const { t, summary } = await importTables<'t'>(node, 'sqlite', path, ...types)
+    assert.equal(summary, '')
+    assert.deepEqual(await t.get([1, 2]), [
+      { id: 1, n: null, at: null, mail: null },
+      { id: 2, n: 7, at: new Date('2026-07-01T10:00Z'), mail: ' ' },
+    ])
+  },
+
   async 'the declarations keep computed defaults, allowed values and unique indexes without nulls'(node) {
     const path = createFile(
       node,

@@ -15,12 +15,27 @@ import { toIsoDate } from '../files/declared-text.ts'
 import { survivesDouble } from '../readers/numbers.ts'
 import { invalidInput } from '../source.ts'
 import { typeOption } from './notes.ts'
-import type { ColumnRead, Mapping, SqlColumn, SqlDatabase, SqlRow, SqlTable } from './sql-database.ts'
+import {
+  type ColumnRead,
+  isZoneName,
+  type Mapping,
+  type SqlColumn,
+  type SqlDatabase,
+  type SqlRow,
+  type SqlTable,
+} from './sql-database.ts'
 import { unixTimeUnit } from './sqlite-values.ts'
 
 /** The facts that a conversion collects about a column's values. */
 type Profile = { rounded: number; unit?: string; isBig?: true; hasMicroseconds?: true; isOptional?: true }
-type Convert = (text: string, profile: Profile, argument?: string) => Scalar
+type Convert = (text: string, profile: Profile, argument?: string, timeZone?: string) => Scalar
+/** The parts of a TYPE such as `scaled:2?` or `date:Europe/Paris`. */
+type Choice = {
+  readonly name: keyof typeof CONVERSIONS
+  readonly argument?: string | undefined
+  readonly timeZone?: string
+  readonly isEmptyNull: boolean
+}
 
 const TYPE_NAME =
   /^(date(:(milli|micro)?seconds)?|boolean|json|number|integer|scaled:(\d|1[0-8])|string|trimmed)$/
@@ -46,16 +61,19 @@ export async function convertColumn(
   column: SqlColumn,
   chosen: string,
 ): Promise<SqlColumn> {
-  const option = typeOption(`${table.name}.${column.name}`, chosen)
-  if (!TYPE_NAME.test(chosen))
-    throw invalidInput(
-      `${option}: the type is unknown`,
-      'Use date, date:seconds, date:milliseconds, date:microseconds, boolean, json, number, integer, scaled:0 to scaled:18, string or trimmed.',
-    )
-  const [name, argument] = chosen.split(':')
-  const [type, conversion]: [Mapping['type'], Convert] = CONVERSIONS[name as keyof typeof CONVERSIONS]
-  const profile: Profile = { rounded: 0 }
-  const read = { select: column.asText, convert: (text: string) => conversion(text, profile, argument) }
+  const path = `${table.name}.${column.name}`
+  const option = typeOption(path, chosen)
+  const { name, argument, isEmptyNull, timeZone = column.timeZone } = parseChoice(chosen, option)
+  const [type, conversion]: [Mapping['type'], Convert] = CONVERSIONS[name]
+  const profile: Profile = { rounded: 0, ...(isEmptyNull && { isOptional: true }) }
+  const convert = (text: string): Scalar | null => {
+    const isEmpty = name === 'string' ? text === '' : /^ *$/.test(text)
+    if (isEmpty && isEmptyNull) return null
+    if (isEmpty && type !== 'string')
+      throw new BadValue(`a value is empty; ${typeOption(path, `${chosen}?`)} reads it as null`)
+    return conversion(text, profile, argument, timeZone)
+  }
+  const read = { select: column.asText, convert }
   // Of two rows whose converted keys are equal, the second would replace the first.
   const keys = table.primaryKey.join() === column.name ? new Set<string>() : null
   try {
@@ -74,20 +92,45 @@ export async function convertColumn(
     )
   }
   const { rounded, unit, isBig, ...flags } = profile
+  const [unconverted] = column.mappings
+  const assumesUtc = name === 'date' && timeZone === undefined && unconverted?.effect === 'zone'
   const note = [
+    assumesUtc && unconverted.note,
     name === 'scaled' && `its values are multiplied by ${10n ** BigInt(argument as string)}`,
     unit !== undefined && `its numbers are read as Unix time in ${unit}`,
     rounded > 0 && `${rounded} of its values ${rounded === 1 ? 'is' : 'are'} rounded`,
   ]
     .filter(Boolean)
     .join('; ')
+  const mapping: Mapping = {
+    ...read,
+    ...flags,
+    type: isBig ? 'bigint' : type,
+    scaleDigits: name === 'scaled' ? Number(argument) : 0,
+    note,
+    effect: rounded > 0 ? 'rounded' : assumesUtc ? 'zone' : undefined,
+  }
   return {
     ...column,
+    timeZone,
     lastGenerated: name === 'integer' ? column.lastGenerated : undefined,
-    mappings: [
-      { ...read, ...flags, type: isBig ? 'bigint' : type, note, effect: rounded > 0 ? 'rounded' : undefined },
-    ],
+    mappings: [mapping],
   }
+}
+
+function parseChoice(chosen: string, option: string): Choice {
+  const isEmptyNull = chosen.endsWith('?')
+  const text = isEmptyNull ? chosen.slice(0, -1) : chosen
+  const timeZone = /^date:(.*)$/.exec(text)?.[1]
+  if (timeZone !== undefined && isZoneName(timeZone)) return { name: 'date', timeZone, isEmptyNull }
+  if (!TYPE_NAME.test(text))
+    throw invalidInput(
+      `${option}: the type is unknown`,
+      'Use date, date:seconds, date:milliseconds, date:microseconds, a zone as in date:America/New_York, boolean, json, number, integer, ' +
+        'scaled:0 to scaled:18, string or trimmed. Append ? to read empty strings as null.',
+    )
+  const [name, argument] = text.split(':')
+  return { name: name as Choice['name'], argument, isEmptyNull }
 }
 
 /** Reads rows, and applies the conversions of `reads`. `BadValue` abandons the query, so the caller must then close the database. */
@@ -107,7 +150,10 @@ export async function* readRows(
 }
 
 /** Undefined if the default does not convert. */
-export function convertDefault(text: Uint8Array, convert: (text: string) => Scalar): Scalar | undefined {
+export function convertDefault(
+  text: Uint8Array,
+  convert: (text: string) => Scalar | null,
+): Scalar | null | undefined {
   try {
     return convert(toText(text))
   } catch (error) {
@@ -165,11 +211,13 @@ function scale(text: string, digits: number, profile: Profile): bigint {
   return (value + (value < 0n ? -factor : factor) / 2n) / factor
 }
 
-function toDate(text: string, profile: Profile, unit?: string): bigint {
+function toDate(text: string, profile: Profile, unit?: string, timeZone?: string): bigint {
+  // A day without a time is midnight UTC in every zone, like the values of a date column.
+  const zone = text.includes(':') ? timeZone : undefined
   const isNumber = NUMBER_TEXT.test(text)
   const time = isNumber
     ? scale(text, MICROSECOND_DIGITS[unit ?? inferUnit(text, profile)] as number, profile)
-    : parseTimestamp(toIsoDate(text))
+    : parseTimestamp(toIsoDate(text), zone)
   if (time === null || !isTimestamp(time))
     throw expected('a time in the years 1 to 9999, such as 2026-01-31 12:00:00', text)
   if (!isNumber && /\.\d{6}0*[1-9]/.test(text)) profile.rounded++

@@ -23,12 +23,18 @@ import { locateRefusal } from '../write-batches.ts'
 import { showDeclarations } from './declarations.ts'
 import { type Note, summarize } from './notes.ts'
 import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
-import { BAD_ROW_HINT, claimName, type SchemaFlags, type SqlDatabase, type SqlTable } from './sql-database.ts'
+import {
+  BAD_ROW_HINT,
+  claimName,
+  type PostgresFlags,
+  type SqlDatabase,
+  type SqlTable,
+} from './sql-database.ts'
 import { tableSource } from './table-source.ts'
 
 export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
   PlanOptions &
-  SchemaFlags & { readonly table: readonly string[] }
+  PostgresFlags & { readonly table: readonly string[] }
 
 const TAG_DIGITS = 4
 

@@ -4,6 +4,7 @@ import { showText } from '../../../base/display/show-bytes.ts'
 /** In the order of the summary. */
 const EFFECTS = {
   rows: 'Rows are missing, or are in other tables',
+  zone: 'Timestamps without a zone are read as UTC, so local times are hours off unless you pass --time-zone',
   rounded: '--type rounded values',
   id: 'IDs differ from the primary key of the source',
   decimal: 'Decimals became floating-point numbers, so sums can round',

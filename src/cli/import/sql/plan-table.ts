@@ -37,7 +37,7 @@ import {
   type SqlRow,
   type SqlTable,
 } from './sql-database.ts'
-import { generatorOf } from './sql-expressions.ts'
+import { columnGeneratorOf } from './sql-expressions.ts'
 
 export type TablePlan = {
   readonly table: SqlTable
@@ -231,7 +231,7 @@ async function readDefaults(
     const { text, constant } = column.default
     const isAllowed =
       constant !== null && column.field !== 'id' && column.type !== 'bytes' && !isVectorColumn(column)
-    const code = constant === null ? generatorOf(text, column.type) : undefined
+    const code = constant === null ? columnGeneratorOf(text, column) : undefined
     const value = isAllowed ? await evaluate(database, column, constant) : code && new Generated(code)
     if (
       value === undefined ||

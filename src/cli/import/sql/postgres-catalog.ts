@@ -3,7 +3,7 @@ import { invalidInput } from '../source.ts'
 import type { Note } from './notes.ts'
 import { type PostgresType, postgresMappings, postgresText } from './postgres-types.ts'
 import { quoteName, type SqlColumn, type SqlIndex, type SqlTable } from './sql-database.ts'
-import { omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
+import { isUtcClock, omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>
 export type Relation = {
@@ -109,7 +109,11 @@ const METRICS: Readonly<Record<string, SqlIndex['metric']>> = { cosine: 'COSINE'
 const CONSTANT_PARTS =
   /'(?!now')[^']*'|::(?:"[^"]*"|[a-z\d_ .])+(?:\([\d,]+\)[a-z ]*)?|\b(?:ARRAY|true|false|NULL)\b|[\d\s.,()[\]+-]/g
 
-export async function describeTable(query: Query, { oid, name, from }: Relation): Promise<SqlTable> {
+export async function describeTable(
+  query: Query,
+  { oid, name, from }: Relation,
+  timeZone: string | undefined,
+): Promise<SqlTable> {
   // As pg_dump does, keep out TRUNCATE and table rewrites, after which the snapshot would see an empty table.
   await query(`LOCK TABLE ${from} IN ACCESS SHARE MODE`)
   const [current] = await query<{ isSame: boolean | null }>(
@@ -131,7 +135,7 @@ export async function describeTable(query: Query, { oid, name, from }: Relation)
       effect: 'rows',
     })
   const columns: SqlColumn[] = []
-  for (const row of columnRows) columns.push(await describeColumn(query, from, row, notes))
+  for (const row of columnRows) columns.push(await describeColumn(query, from, { ...row, timeZone }, notes))
   const rows = await query<IndexRow>(INDEXES, oid)
   const indexes = rows.flatMap((index) => {
     const { isUnique, predicate, operators, sql } = index
@@ -169,13 +173,15 @@ async function describeColumn(query: Query, from: string, row: ColumnRow, notes:
         )
       : row.modifier
   const values = labels ?? checks.map(parseAllowedValues).find(Boolean)?.values
+  const timeZone = isUtcClock(expression ?? '') ? 'UTC' : row.timeZone
   const described = {
     name,
     isNullable,
     isReference,
+    timeZone,
     asText: postgresText(column, row),
     allowed: values && ({ type: row.isArray ? 'string[]' : 'string', values } as const),
-    mappings: postgresMappings(column, { ...row, modifier }),
+    mappings: postgresMappings(column, { ...row, modifier, timeZone }),
   }
   if (sequence === null) {
     const constant = expression?.replace(CONSTANT_PARTS, '') === '' ? `(${expression})::${declared}` : null

@@ -8,7 +8,7 @@ import { showText } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { COLLATION, describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
 import { decodeCopy } from './postgres-rows.ts'
-import type { SchemaFlags, SqlDatabase } from './sql-database.ts'
+import { isZoneName, type PostgresFlags, type SqlDatabase } from './sql-database.ts'
 
 const CONNECT_TIMEOUT_MS = 30_000
 /** With `row_security` off, a policy that would hide rows causes an error. SET LOCAL leaves a pooled session unchanged. */
@@ -46,13 +46,22 @@ const TLS_HINTS: readonly (readonly [RegExp, string])[] = [
   ],
 ]
 
-export async function openPostgres(url: string, flags: SchemaFlags): Promise<SqlDatabase> {
+function checkArguments(url: string, { timeZone }: PostgresFlags): void {
   // An unescaped / ? or # in the password would move its parts into the port or the database name, which errors quote.
   if (!/^postgres(ql)?:\/\/[^/?#]*(\/[^@?#]*)?(\?\w+=[^#]*)?$/.test(url))
     throw storageError('invalidConfiguration', {
       message: 'the URL is not valid',
       hint: 'Use postgres://USER@HOST:PORT/DATABASE, with the password in PGPASSWORD or percent-encoded in the URL.',
     })
+  if (timeZone !== undefined && !isZoneName(timeZone))
+    throw storageError('invalidConfiguration', {
+      message: `--time-zone: '${showText(timeZone)}' is not the name of a time zone`,
+      hint: 'Use UTC, or a name such as America/New_York.',
+    })
+}
+
+export async function openPostgres(url: string, flags: PostgresFlags): Promise<SqlDatabase> {
+  checkArguments(url, flags)
   const [{ Client }, { to: copyTo }] = await Promise.all([import('pg'), import('pg-copy-streams')])
   const client = await Promise.resolve()
     .then(
@@ -85,7 +94,8 @@ export async function openPostgres(url: string, flags: SchemaFlags): Promise<Sql
         ...largeObjects.map(() => ({ text: 'not copied: large objects' })),
       ],
       collation: (await query<{ name: string }>(COLLATION))[0]?.name,
-      describe: (table) => describeTable(query, tables.find(({ name }) => name === table) as Relation),
+      describe: (table) =>
+        describeTable(query, tables.find(({ name }) => name === table) as Relation, flags.timeZone),
       aggregate: async (text) =>
         (await client.query<unknown[]>({ text, rowMode: 'array' }).catch(fail)).rows.flat().map(Number),
       async *rows(from, reads) {
@@ -109,7 +119,7 @@ export async function openPostgres(url: string, flags: SchemaFlags): Promise<Sql
 
 async function listRelations(
   query: Query,
-  { schema = [], ignoreSchema = [] }: SchemaFlags,
+  { schema = [], ignoreSchema = [] }: PostgresFlags,
 ): Promise<Relation[]> {
   const known = (await query<{ nspname: string }>('SELECT nspname FROM pg_namespace ORDER BY 1')).map(
     (row) => row.nspname,

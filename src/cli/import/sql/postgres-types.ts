@@ -11,6 +11,8 @@ export type PostgresType = {
   readonly declared: string
   /** The type modifier, or -1. For a vector, its dimension. */
   readonly modifier: number
+  /** The zone in which a `timestamp` is read. It has passed `isZoneName`, so it needs no escaping. */
+  readonly timeZone?: string | undefined
 }
 
 const ARRAY_TYPES: Partial<Record<Mapping['type'], readonly [Mapping['type'], string]>> = {
@@ -123,7 +125,7 @@ function scalarMappings(column: string, type: PostgresType): Mapping[] {
     case 'date':
     case 'timestamp':
     case 'timestamptz':
-      return dateMappings(column, base)
+      return dateMappings(column, type)
     default:
       return structureMappings(column, type)
   }
@@ -189,15 +191,18 @@ function decimalMappings(value: string, declared: string): Mapping[] {
   ]
 }
 
-function dateMappings(column: string, base: string): Mapping[] {
-  const fits = `${column} >= '0001-01-01' AND ${column} < '10000-01-01'`
+function dateMappings(column: string, { base, timeZone }: PostgresType): Mapping[] {
+  const zone = base === 'timestamp' ? timeZone : undefined
+  const time = zone === undefined ? column : `(${column} AT TIME ZONE '${zone}')`
+  const fits = `${time} >= '0001-01-01' AND ${time} < '10000-01-01'`
   const date = {
     type: 'date',
-    select: `${column}::timestamptz`,
+    select: `${time}::timestamptz`,
     fits,
-    note: base === 'timestamptz' ? undefined : `a ${base} has no time zone, and is read as UTC`,
+    note: base === 'timestamptz' ? undefined : `a ${base} has no time zone, and is read as ${zone ?? 'UTC'}`,
+    effect: base === 'timestamp' && zone === undefined ? 'zone' : undefined,
   } as const
-  if (base === 'date') return [date]
+  if (base === 'date') return [{ ...date, isDay: true }]
   return [
     { ...date, fits: `${fits} AND ${column} = ${column}::${base}(3)` },
     { ...date, hasMicroseconds: true },

@@ -1,5 +1,6 @@
 /** The interface through which the importer reads a SQL database. All calls see one snapshot. */
 import type { FieldType } from '../../../api/schema-types.ts'
+import { isTimeZone } from '../../../collections/filter/time/time-zone.ts'
 import type { Field } from '../../../collections/schema.ts'
 import type { Scalar } from '../../../collections/values/scalar-values.ts'
 import type { Definition } from '../source.ts'
@@ -18,10 +19,14 @@ export type Mapping = {
   /** The values of `--type` that may suit the column better, in order of preference. */
   readonly suggestions?: readonly Suggestion[]
   /** Converts the text that `select` reads. Throws `BadValue`. */
-  readonly convert?: ((text: string) => Scalar) | undefined
+  readonly convert?: ((text: string) => Scalar | null) | undefined
+  /** `convert` multiplies the values by 10 to this power. */
+  readonly scaleDigits?: number
+  /** The values are calendar days, which the field stores as midnight UTC. */
+  readonly isDay?: true
   readonly dimension?: number
   readonly hasMicroseconds?: true
-  /** The column holds JSON's `null`, which only an optional field can return. */
+  /** The column holds JSON's `null` or a value that converts to null, which only an optional field can return. */
   readonly isOptional?: true
 }
 
@@ -43,6 +48,8 @@ export type SqlColumn = {
   readonly asText: string
   /** The strings that an enum type or a check allows. They apply to a field of this type. */
   readonly allowed?: { readonly type: 'string' | 'string[]'; readonly values: readonly string[] } | undefined
+  /** The zone of the column's local times. Undefined if it is unknown, in which case they are read as UTC. */
+  readonly timeZone?: string | undefined
   /** In order of preference. */
   readonly mappings: readonly Mapping[]
   /** `constant` is an expression that is safe to evaluate, or null if the default is computed for each row. */
@@ -108,13 +115,22 @@ export type SqlDatabase = {
   close(): Promise<void>
 }
 
-export type SchemaFlags = { readonly schema?: readonly string[]; readonly ignoreSchema?: readonly string[] }
+export type PostgresFlags = {
+  readonly schema?: readonly string[]
+  readonly ignoreSchema?: readonly string[]
+  readonly timeZone?: string
+}
 
 export const EXPORT_TABLE = '_holdfast_tables'
 export const SAFE_INTEGERS: string = `BETWEEN ${Number.MIN_SAFE_INTEGER} AND ${Number.MAX_SAFE_INTEGER}`
 export const HEX_NOTE = 'stored as hexadecimal text, because bytes cannot be indexed'
 export const BAD_ROW_HINT =
   'Correct the row, or omit its column with --ignore TABLE.COLUMN. No table was created.'
+
+/** Refuses abbreviations and offsets: PostgreSQL reads CET without summer time, and +05 as west of Greenwich. */
+export function isZoneName(name: string): boolean {
+  return /^(UTC|\w+(\/[\w+-]+)+)$/.test(name) && isTimeZone(name)
+}
 
 export function quoteName(name: string): string {
   return `"${name.replaceAll('"', '""')}"`

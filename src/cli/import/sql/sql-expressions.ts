@@ -1,5 +1,5 @@
 /** Recognizes the defaults, checks and index predicates that have an equivalent. Any other expression is reported as not copied. */
-import type { Mapping } from './sql-database.ts'
+import type { Mapped, Mapping } from './sql-database.ts'
 
 const STRING = "(?:'[^']*')+"
 const NAME = '(?:(?:"[^"]*")+|`[^`]*`|\\[[^\\]]*\\]|[\\p{L}\\w$]+)'
@@ -58,6 +58,35 @@ const GENERATORS: readonly (readonly [RegExp, Partial<Record<Mapping['type'], st
 export function generatorOf(expression: string, type: Mapping['type']): string | undefined {
   const text = normalize(expression)
   return GENERATORS.find(([form, code]) => type in code && form.test(text))?.[1][type]
+}
+
+/** As `generatorOf`, but new rows also get the scale and the time zone with which the importer reads the column's existing rows. */
+export function columnGeneratorOf(
+  expression: string,
+  { type, scaleDigits = 0, timeZone = 'UTC', isDay }: Mapped,
+): string | undefined {
+  const text = normalize(expression)
+  if (scaleDigits > 0 && SECONDS.test(text)) return scaledNow(scaleDigits - 3, type)
+  if (scaleDigits > 0 && MILLISECONDS.test(text)) return scaledNow(scaleDigits, type)
+  if (timeZone === 'UTC' || !TODAY.test(text)) return generatorOf(expression, type)
+  // The Swedish locale formats a day as ISO 8601 does. Local midnight in a timestamp has no such short expression.
+  const today = `new Date().toLocaleDateString('sv', { timeZone: '${timeZone}' })`
+  if (type === 'string') return today
+  return isDay ? `new Date(${today})` : undefined
+}
+
+/** The expression for `Date.now()` times 10^exponent. Undefined if its values would exceed the type. */
+function scaledNow(exponent: number, type: Mapping['type']): string | undefined {
+  if (exponent > (type === 'bigint' ? 6 : 3)) return undefined
+  const whole = exponent < 0 ? `Math.floor(Date.now() / ${10 ** -exponent})` : 'Date.now()'
+  const [now, suffix] = type === 'bigint' ? [`BigInt(${whole})`, 'n'] : [whole, '']
+  return exponent > 0 ? `${now} * ${10 ** exponent}${suffix}` : now
+}
+
+/** Whether a default such as `now() AT TIME ZONE 'UTC'` gives UTC in every session. */
+export function isUtcClock(expression: string): boolean {
+  const text = normalize(expression)
+  return TIMESTAMP.test(text) && text.includes("'utc'")
 }
 
 /** Removes spaces, parentheses, rounding, and the casts that the type of the column repeats. */
