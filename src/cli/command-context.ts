@@ -1,4 +1,5 @@
 /** The process facilities that a command may use, so that tests can run commands in-process. */
+import type { WorldParts } from '../runtime/compose-world.ts'
 
 export type CommandContext = {
   readonly environment: Readonly<Record<string, string | undefined>>
@@ -11,6 +12,8 @@ export type CommandContext = {
   readonly isTerminal?: boolean
   /** Prompts on standard error, and resolves with the answer. Absent unless standard input is a terminal. */
   readonly ask?: (question: string) => Promise<string>
+  /** Only a drill's nodes have it (drill/faulty-node-worker.ts). The `holdfast` command never sets it. */
+  readonly wrapDevices?: WorldParts['wrapDevices']
   /** Exits the process immediately. */
   exit(code: number): never
 }

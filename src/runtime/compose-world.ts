@@ -37,6 +37,11 @@ export type ComposedWorld = {
   close(): Promise<void>
 }
 
+/** The interfaces through which a node reaches its host's clock, disk and peer links. */
+export type Devices = {
+  readonly [Name in 'clock' | 'disk' | 'engines' | 'peerNetwork' | 'keepalive']: NonNullable<World[Name]>
+}
+
 export type WorldParts = {
   readonly fence: DirectoryFence
   readonly isTemporary: boolean
@@ -53,6 +58,8 @@ export type WorldParts = {
   readonly redisGate: TlsGate | undefined
   /** The only endpoints, besides the providers' own, that may receive the node's object store credentials. */
   readonly storeEndpoints: readonly string[]
+  /** Lets a drill inject faults. The wrappers lie below the node's measurements, which therefore see the faults. */
+  readonly wrapDevices?: ((devices: Devices) => Devices) | undefined
 }
 
 export function composeWorld(parts: WorldParts): ComposedWorld {
@@ -95,15 +102,15 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
   setLanguageLoaders(LANGUAGE_PACKAGES)
   const views = new ThreadViews(join(directory, 'indexes'), logger, fence)
   const lua = new NodeLua()
+  const real: Devices = { clock, disk, engines, peerNetwork, keepalive }
+  const devices = parts.wrapDevices?.(real) ?? real
   const world: World = {
-    clock,
+    ...devices,
     random,
-    disk: { ...timedDisk(disk, measurements.openCalls), isTemporary },
+    disk: { ...timedDisk(devices.disk, measurements.openCalls), isTemporary },
     diskLost: fence.lost,
     network,
-    peerNetwork,
-    keepalive,
-    engines: timedEngines(engines, measurements.openCalls),
+    engines: timedEngines(devices.engines, measurements.openCalls),
     engineSpace: engines,
     onDiskAvailable: (bytes, marginBytes) => views.setDiskAvailable(bytes, marginBytes),
     logger,

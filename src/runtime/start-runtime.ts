@@ -25,7 +25,7 @@ import { countingLogger, createMeasurements } from '../server/monitoring/measure
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import { startNode } from '../server/node.ts'
 import type { NodeOptions, RunningNode, World } from '../server/node-options.ts'
-import { composeWorld } from './compose-world.ts'
+import { composeWorld, type WorldParts } from './compose-world.ts'
 import { makeAssetLoader } from './dashboard/load-assets.ts'
 import { acquireDataDirectory } from './data-directory.ts'
 import { Diagnostics } from './diagnostics/diagnostics.ts'
@@ -68,6 +68,7 @@ export type RuntimeHost = {
   /** See `Disk.isTemporary`. */
   readonly isTemporary?: boolean
   readonly versionLimit?: NodeOptions['versionLimit']
+  readonly wrapDevices?: WorldParts['wrapDevices']
 }
 
 export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', boolean>>
@@ -132,6 +133,7 @@ async function start(
     peerCertificates: values['peer-tls-dir'],
     redisGate: tls?.redis,
     storeEndpoints: storeEndpointsFrom(values),
+    wrapDevices: host.wrapDevices,
   })
   defer(() => composed.close())
   const options = nodeOptionsFrom(values, {

@@ -1,18 +1,52 @@
-/** `holdfast drill failover`: measures failovers on a temporary local cluster. */
+/** `holdfast drill`: rehearses faults and measures failovers on a temporary local cluster. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { CommandContext } from '../command-context.ts'
-import { type DrillPlan, FAULTS, STANDBYS, TARGETS } from '../drill/drill-plan.ts'
+import {
+  type DrillPlan,
+  FAULT_DRILLS,
+  FAULTS,
+  type FaultDrillFlags,
+  type FaultDrillName,
+  STANDBYS,
+  TARGETS,
+} from '../drill/drill-plan.ts'
+import { durationFlag } from './duration-flag.ts'
 
 export function addDrillCommand(
   program: Command,
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
+  const drill = program.command('drill').summary('rehearse failures on a temporary cluster')
+  const addFaultCommand = (name: string, summary: string, drills: readonly FaultDrillName[]): Command =>
+    drill
+      .command(name)
+      .summary(summary)
+      .description(
+        `Starts temporary nodes on this host under an application's load, to ${summary}. Prints a timeline, the longest ` +
+          'pause, and the failed calls and lost writes, and exits with 1 if a drill fails. It never touches an existing cluster.',
+      )
+      .addOption(
+        durationFlag('--max-pause', 'fail if a call or job waits longer', 5_000, {
+          minMs: 1,
+          maxMs: 600_000,
+        }),
+      )
+      .option('--json', 'print JSON, and the timeline on standard error')
+      .action(async (flags: FaultDrillFlags) => {
+        const { runFaultDrills } = await import('../drill/run-fault-drills.ts')
+        finish(await runFaultDrills(drills, flags, context))
+      })
+  const names = Object.keys(FAULT_DRILLS) as FaultDrillName[]
+  for (const name of names) addFaultCommand(name, FAULT_DRILLS[name], [name])
+  addFaultCommand('all', 'rehearse each fault in turn', names)
+  addFailoverCommand(drill, context, finish)
+}
+
+function addFailoverCommand(drill: Command, context: CommandContext, finish: (code: number) => void): void {
   const choice = (flags: string, summary: string, choices: readonly string[]): Option =>
     new Option(flags, summary).choices(choices).default(choices[0])
-  program
-    .command('drill')
-    .summary('rehearse failures on a temporary cluster')
+  drill
     .command('failover')
     .summary('measure a failover under load')
     .description(

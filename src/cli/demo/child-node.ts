@@ -3,7 +3,7 @@
  * reaches only the demo, which then stops the nodes gracefully. It exits when its standard input closes, so
  * that a killed demo leaves no orphans.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
@@ -23,6 +23,8 @@ export type ChildNode = {
   /** Never rejects. */
   readonly exited: Promise<ChildExit>
   stop(signal: NodeJS.Signals): void
+  /** Sends a message to a node that runs a `program`. */
+  send(message: object): void
 }
 
 export type ChildOptions = {
@@ -31,19 +33,24 @@ export type ChildOptions = {
   readonly flags: readonly string[]
   readonly onLine: (line: string) => void
   readonly environment?: NodeJS.ProcessEnv
+  /** The entry point to run instead of `holdfast`. It gets an IPC channel. */
+  readonly program?: URL
 }
 
 /** The arguments with which Node.js runs this program again. */
-export function holdfastArguments(words: readonly string[]): string[] {
-  return [...process.execArgv, fileURLToPath(new URL('../main.js', import.meta.url)), ...words]
+export function holdfastArguments(
+  words: readonly string[],
+  program: URL = new URL('../main.js', import.meta.url),
+): string[] {
+  return [...process.execArgv, fileURLToPath(program), ...words]
 }
 
-export function startChild({ id, directory, flags, onLine, environment }: ChildOptions): ChildNode {
-  const child = spawn(process.execPath, holdfastArguments(['start', ...flags]), {
-    stdio: ['pipe', 'pipe', 'pipe'],
+export function startChild({ id, directory, flags, onLine, environment, program }: ChildOptions): ChildNode {
+  const child = spawn(process.execPath, holdfastArguments(['start', ...flags], program), {
+    stdio: program === undefined ? 'pipe' : ['pipe', 'pipe', 'pipe', 'ipc'],
     detached: true,
     env: environment ?? childEnvironment(process.env),
-  })
+  }) as ChildProcessWithoutNullStreams
   const exited = new Promise<ChildExit>((resolve) => {
     child.once('close', (code, signal) => resolve({ code, signal }))
     child.once('error', (error) => {
@@ -66,6 +73,7 @@ export function startChild({ id, directory, flags, onLine, environment }: ChildO
     serving: waitUntilServing(id, directory, child, ready, exited),
     exited,
     stop: (signal) => void child.kill(signal),
+    send: (message) => void child.send(message),
   }
 }
 

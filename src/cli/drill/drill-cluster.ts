@@ -1,13 +1,15 @@
 /** The processes of a drill, on loopback ports that they keep across restarts. */
 import { type ChildProcess, execFile } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { storageError } from '../../base/errors/errors.ts'
 import { findNotReady } from '../../server/http/http-routes.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
-import { type ChildNode, holdfastArguments, startChild } from '../demo/child-node.ts'
+import { type ChildNode, type ChildOptions, holdfastArguments, startChild } from '../demo/child-node.ts'
 import { takeFreePorts } from '../demo/free-ports.ts'
 
 export const LOOPBACK = '127.0.0.1'
@@ -33,12 +35,17 @@ export type DrillNode = {
   }
 }
 
+export function makeDrillDirectory(): string {
+  return mkdtempSync(join(tmpdir(), 'holdfast-drill-'))
+}
+
 export class DrillCluster {
   readonly nodes: DrillNode[] = []
   readonly directory: string
   readonly #signal: AbortSignal
   readonly #children = new Map<DrillNode, ChildNode>()
   readonly #commands = new Set<ChildProcess>()
+  #nextNumber = 1
   #sharedFlags: readonly string[] = []
   readonly #environment = Object.fromEntries(
     Object.entries(process.env).filter(
@@ -63,16 +70,27 @@ export class DrillCluster {
   }
 
   async bootstrap(dataNodes: number, gateways: number): Promise<void> {
-    for (let index = 0; index < dataNodes + gateways; index++) {
-      const [redis, milvus, http, peer] = (await takeFreePorts(4)) as [number, number, number, number]
-      const id = `n${index + 1}`
-      const ports = { redis, milvus, http, peer }
-      this.nodes.push({ id, directory: join(this.directory, id), isGateway: index >= dataNodes, ports })
-    }
+    for (let index = 0; index < dataNodes + gateways; index++) await this.addNode(index >= dataNodes)
     const [first, ...others] = this.nodes
     await this.start(first as DrillNode)
     await Promise.all(others.map((node) => this.start(node)))
     await this.untilWhole()
+  }
+
+  /** Assigns the ID, directory and ports of a new node, without starting it. */
+  async addNode(isGateway: boolean): Promise<DrillNode> {
+    const [redis, milvus, http, peer] = (await takeFreePorts(4)) as [number, number, number, number]
+    const id = `n${this.#nextNumber++}`
+    const node = { id, directory: join(this.directory, id), isGateway, ports: { redis, milvus, http, peer } }
+    this.nodes.push(node)
+    return node
+  }
+
+  /** Kills a node for good, and drops it from `nodes`. */
+  async destroy(node: DrillNode): Promise<void> {
+    this.nodes.splice(this.nodes.indexOf(node), 1)
+    this.signal(node, 'SIGKILL')
+    await this.exited(node)
   }
 
   async start(node: DrillNode): Promise<void> {
@@ -100,7 +118,7 @@ export class DrillCluster {
     const onLine = (line: string): void => {
       if (lines.push(line) > LOG_LINES_KEPT) lines.shift()
     }
-    const child = startChild({ id, directory, flags, onLine, environment: this.#environment })
+    const child = this.spawn(node, { id, directory, flags, onLine, environment: this.#environment })
     this.#children.set(node, child)
     await child.serving.catch((cause: Error) => {
       throw storageError('connectionFailed', {
@@ -108,6 +126,14 @@ export class DrillCluster {
         hint: `Its last output: ${lines.join(' | ')}`,
       })
     })
+  }
+
+  protected spawn(_node: DrillNode, options: ChildOptions): ChildNode {
+    return startChild(options)
+  }
+
+  protected send(node: DrillNode, message: object): void {
+    this.#children.get(node)?.send(message)
   }
 
   signal(node: DrillNode, signal: NodeJS.Signals): void {
@@ -118,19 +144,21 @@ export class DrillCluster {
     await this.#children.get(node)?.exited
   }
 
-  /** Runs an admin command as an operator would. */
-  async command(words: readonly string[], onMessage?: (text: string) => void): Promise<void> {
+  /** Runs an admin command as an operator would, and returns its standard output. */
+  async command(words: readonly string[], onMessage?: (text: string) => void): Promise<string> {
     const running = promisify(execFile)(process.execPath, holdfastArguments(words), {
       env: this.#environment,
       signal: this.#signal,
+      killSignal: 'SIGKILL',
     })
     if (onMessage !== undefined) running.child.stderr?.on('data', onMessage)
     this.#commands.add(running.child)
-    await running.finally(() => this.#commands.delete(running.child))
+    return (await running.finally(() => this.#commands.delete(running.child))).stdout
   }
 
   async status({ ports }: DrillNode): Promise<NodeStatus> {
-    const signal = AbortSignal.any([this.#signal, AbortSignal.timeout(WAIT_MS_MAX)])
+    this.#signal.throwIfAborted()
+    const signal = AbortSignal.timeout(WAIT_MS_MAX)
     const response = await fetch(`http://${LOOPBACK}:${ports.http}/status`, { signal })
     if (!response.ok) throw new Error(`/status returned ${response.status}`)
     return (await response.json()) as NodeStatus
@@ -152,12 +180,42 @@ export class DrillCluster {
     })
   }
 
-  async until(what: string, pollMs: number, isMet: () => Promise<boolean> | boolean): Promise<void> {
-    const endMs = performance.now() + WAIT_MS_MAX
+  async until(
+    what: string,
+    pollMs: number,
+    isMet: () => Promise<boolean> | boolean,
+    timeoutMs: number = WAIT_MS_MAX,
+  ): Promise<void> {
+    const endMs = performance.now() + timeoutMs
     while (!(await isMet())) {
       if (performance.now() > endMs)
-        throw storageError('deadlineExceeded', { message: `waited ${WAIT_MS_MAX / 1_000} s for ${what}` })
+        throw storageError('deadlineExceeded', { message: `waited ${timeoutMs / 1_000} s for ${what}` })
       await sleep(pollMs, undefined, { signal: this.#signal })
+    }
+  }
+
+  /**
+   * Runs `work`, then kills the processes and removes the directory. It also does so as soon as the signal aborts, and if this
+   * process exits early, as after a second Ctrl-C or a closed pipe.
+   */
+  async use<Result>(work: () => Promise<Result>): Promise<Result> {
+    // A node that was killed but has not exited yet can still create a file.
+    const remove = (): void => rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
+    const onExit = (): void => {
+      void this.killAll()
+      remove()
+    }
+    const aborted = Promise.withResolvers<never>()
+    const onAbort = (): void => aborted.reject(this.#signal.reason)
+    process.once('exit', onExit)
+    this.#signal.addEventListener('abort', onAbort)
+    try {
+      return await Promise.race([work(), aborted.promise])
+    } finally {
+      this.#signal.removeEventListener('abort', onAbort)
+      await this.killAll()
+      remove()
+      process.off('exit', onExit)
     }
   }
 

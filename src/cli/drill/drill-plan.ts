@@ -1,4 +1,21 @@
-/** The plan and the measurements of a failover drill. */
+/** The names and settings of the drills, and the measurements of a failover drill. */
+
+/** The summary of each fault drill, in the order of `drill all`. */
+export const FAULT_DRILLS = {
+  corruption: "flip bits in a table file on the leader's disk",
+  'full-disk': "fill the leader's disk",
+  'slow-disk': "slow down the syncs of the leader's disk",
+  'hung-disk': "hang the leader's disk",
+  partition: 'cut the leader off from its peers',
+  'lost-connection': "silently drop the application's connections",
+  'wrong-clock': "set a single node's clock ahead, and correct it",
+  'dead-node': 'kill the leader, and replace it with a new node',
+} as const
+
+export type FaultDrillName = keyof typeof FAULT_DRILLS
+
+/** `maxPause` is in milliseconds. */
+export type FaultDrillFlags = { readonly maxPause: number; readonly json?: true }
 
 export const TARGETS = ['data-leader', 'control-leader', 'gateway'] as const
 export const FAULTS = ['kill', 'stop', 'freeze'] as const

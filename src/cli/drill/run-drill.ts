@@ -1,33 +1,23 @@
-/** Runs a failover drill: a temporary cluster for each standby, removed afterwards, also on Ctrl-C. */
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+/** Runs a failover drill, with a temporary cluster for each kind of standby. */
 import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
 import { watchStopSignals } from '../start/stop-signals.ts'
-import { DrillCluster } from './drill-cluster.ts'
+import { DrillCluster, makeDrillDirectory } from './drill-cluster.ts'
 import { type DrillPlan, type Round, STANDBYS, type Standby } from './drill-plan.ts'
 import { hasPassed, renderReport, type StandbyResult } from './drill-report.ts'
 import { runRound } from './standbys.ts'
 import { Workload } from './workload.ts'
 
-export async function runDrill(plan: DrillPlan, context: CommandContext): Promise<number> {
+/** Runs a drill, which returns whether it passed, and chooses the exit code. Ctrl-C aborts `interrupt`. */
+export async function exitCodeOf(
+  context: CommandContext,
+  drill: (interrupt: AbortSignal) => Promise<boolean>,
+): Promise<number> {
   const interrupt = new AbortController()
   const signals = watchStopSignals(process, () => context.exit(EXIT_INTERRUPTED), null)
   void signals.requested.then(() => interrupt.abort())
   try {
-    const results: StandbyResult[] = []
-    for (const standby of plan.standby === 'all' ? STANDBYS : [plan.standby]) {
-      const print = (text: string): void => context.writeError(`${standby}: ${text}\n`)
-      results.push(await runStandby(standby, plan, interrupt.signal, print))
-    }
-    const passed = hasPassed(results)
-    const { json, ...settings } = plan
-    const round = (_name: string, value: unknown): unknown =>
-      typeof value === 'number' ? Math.round(value * 10) / 10 : value
-    if (json === true) context.write(`${JSON.stringify({ ...settings, passed, results }, round, 2)}\n`)
-    else context.write(`\n${renderReport(plan, results)}`)
-    return passed ? EXIT_OK : EXIT_FAILED
+    return (await drill(interrupt.signal)) ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
     if (interrupt.signal.aborted) return EXIT_INTERRUPTED
     reportError(context, 'the drill failed', thrown)
@@ -37,24 +27,35 @@ export async function runDrill(plan: DrillPlan, context: CommandContext): Promis
   }
 }
 
+export function runDrill(plan: DrillPlan, context: CommandContext): Promise<number> {
+  return exitCodeOf(context, async (interrupt) => {
+    const results: StandbyResult[] = []
+    for (const standby of plan.standby === 'all' ? STANDBYS : [plan.standby]) {
+      const print = (text: string): void => context.writeError(`${standby}: ${text}\n`)
+      const cluster = new DrillCluster(makeDrillDirectory(), interrupt)
+      results.push(await cluster.use(() => runStandby(standby, plan, cluster, print)))
+    }
+    const passed = hasPassed(results)
+    const { json, ...settings } = plan
+    const round = (_name: string, value: unknown): unknown =>
+      typeof value === 'number' ? Math.round(value * 10) / 10 : value
+    if (json === true) context.write(`${JSON.stringify({ ...settings, passed, results }, round, 2)}\n`)
+    else context.write(`\n${renderReport(plan, results)}`)
+    return passed
+  })
+}
+
 async function runStandby(
   standby: Standby,
   plan: DrillPlan,
-  interrupt: AbortSignal,
+  cluster: DrillCluster,
   print: (text: string) => void,
 ): Promise<StandbyResult> {
-  const cluster = new DrillCluster(await mkdtemp(join(tmpdir(), 'holdfast-drill-')), interrupt)
-  let workload: Workload | undefined
-  const stop = (): Promise<void> => {
-    workload?.close()
-    return cluster.killAll()
-  }
-  interrupt.addEventListener('abort', () => void stop())
+  print('starting nodes')
+  if (standby === 'follow') await cluster.enableArchive()
+  await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 1 : 0)
+  const workload = new Workload(cluster.nodes)
   try {
-    print('starting nodes')
-    if (standby === 'follow') await cluster.enableArchive()
-    await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 1 : 0)
-    workload = new Workload(cluster.nodes)
     print(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
     const preloaded = await workload.preload(plan.keys, plan.vectors)
     const rounds: Round[] = []
@@ -67,7 +68,6 @@ async function runStandby(
     }
     return { standby, rounds, preloaded: await workload.audit(preloaded) }
   } finally {
-    await stop()
-    await rm(cluster.directory, { recursive: true, force: true })
+    workload.close()
   }
 }

@@ -113,8 +113,9 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
   const startMs = values['drain-timeout'] + START_GRACE_MS
   const corruptionIn = (failure: unknown): StorageError | null =>
     failsOnCorruption && isCorruption(toStorageError(failure)) ? toStorageError(failure) : null
+  const { processId, wrapDevices } = context
   const starting = finishFallback(run)
-    .then(() => startRuntime(resolved, { processId: context.processId, logger, isPretty, failsOnCorruption }))
+    .then(() => startRuntime(resolved, { processId, logger, isPretty, failsOnCorruption, wrapDevices }))
     .catch((failure: unknown) => ({ failure }))
   const started = await Promise.race([starting, signals.requested.then(() => afterMs(startMs))])
   // Startup was interrupted by a stop request. Recovery runs again at the next start.

@@ -1,0 +1,154 @@
+/**
+ * The load of a fault drill: instances of a small blog, each with its own `connect()` handle and the default settings.
+ *
+ * An instance inserts a post and a delayed job in one transaction, and waits until its worker has announced the post. Meanwhile
+ * it increments a key, updates a row and searches the posts. It records every acknowledged write for the audit.
+ */
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Database } from '../../api/api.ts'
+import type { increment } from '../../api/increment.ts'
+import type { QueueWorker } from '../../api/queue-types.ts'
+import type { RowOf, TypedCollection } from '../../api/schema-types.ts'
+import type { connectDatabase } from '../../library/remote/connect.ts'
+import { Callers, CheckedCounter, sumAudits } from './callers.ts'
+import type { Audit } from './drill-plan.ts'
+
+export const INSTANCES = 3
+/** A delayed job runs only if the database's time advances. */
+const JOB_DELAY_MS = 100
+const POSTS = {
+  id: 'auto',
+  schema: { slug: 'string', announcements: 'integer', views: 'integer' },
+  unique: ['slug'],
+  analyzer: 'english',
+} as const
+const NEW_POST = { text: 'Growing tomatoes indoors', announcements: 0, views: 0 }
+
+/** The client library. A benchmark passes that of an earlier release. */
+export type Library = { readonly connect: typeof connectDatabase; readonly increment: typeof increment }
+
+type Instance = {
+  /** Also the name of its queue, and the slug of the post whose views it counts. */
+  readonly name: string
+  readonly db: Database
+  readonly posts: TypedCollection<typeof POSTS>
+  readonly visits: CheckedCounter
+  readonly views: CheckedCounter
+}
+
+export class ApplicationLoad {
+  readonly callers: Callers = new Callers()
+  readonly #library: Library
+  readonly #instances: Instance[] = []
+  readonly #workers: QueueWorker[] = []
+  /** The slugs of the acknowledged posts, and whether each was seen as announced. */
+  readonly #published = new Map<string, boolean>()
+  #nextPost = 0
+
+  constructor(library: Library) {
+    this.#library = library
+  }
+
+  async start(url: string): Promise<void> {
+    for (let number = 1; number <= INSTANCES; number++) {
+      const name = `instance-${number}`
+      const db = await this.#library.connect(url, { strict: true })
+      const posts = await db.collections.create('posts', POSTS)
+      this.#instances.push({ name, db, posts, visits: new CheckedCounter(), views: new CheckedCounter() })
+      await posts.insert([{ ...NEW_POST, slug: name }])
+    }
+    for (const instance of this.#instances) {
+      this.#startVisitors(instance)
+      this.#startWorker(instance)
+      this.callers.add(() => this.#publish(instance))
+    }
+  }
+
+  /** Checks the acknowledged writes through each URL, and returns the worst counts. Close the callers first. */
+  async audit(urls: readonly string[]): Promise<Audit> {
+    const audits: Audit[] = []
+    for (const url of urls) {
+      const db = await this.#library.connect(url, { strict: true })
+      try {
+        audits.push(await this.#auditThrough(db))
+      } finally {
+        await db.close()
+      }
+    }
+    return {
+      lostWrites: Math.max(...audits.map(({ lostWrites }) => lostWrites)),
+      doubledWrites: Math.max(...audits.map(({ doubledWrites }) => doubledWrites)),
+    }
+  }
+
+  async close(): Promise<void> {
+    this.callers.close()
+    await Promise.all(this.#workers.map((worker) => worker.stop({ graceMs: 0 })))
+    await Promise.all(this.#instances.map(({ db }) => db.close()))
+  }
+
+  #startVisitors({ name, db, posts, visits, views }: Instance): void {
+    const countView = async (): Promise<number> => {
+      const changes = { views: this.#library.increment(1) }
+      const [post] = await posts.update({ where: { slug: name } }, changes, { returning: ['views'] })
+      return post?.views ?? 0
+    }
+    const calls = {
+      'key write': () => visits.increment(async () => Number(await db.keys.increment(`visits:${name}`))),
+      'row update': () => views.increment(countView),
+      search: async () => assert.equal((await posts.search('grow a tomato', { limit: 1 })).length, 1),
+    }
+    for (const [kind, call] of Object.entries(calls)) this.callers.add(() => this.callers.time(kind, call))
+  }
+
+  #startWorker({ name, db, posts }: Instance): void {
+    const worker = db.queues.get<{ slug: string }>(name).work(
+      (job) =>
+        db.transaction(async (tx) => {
+          await tx
+            .collection(posts)
+            .update({ where: job.data }, { announcements: this.#library.increment(1) })
+          tx.complete(job)
+        }),
+      { onError: (error) => this.callers.recordFailure('worker', error) },
+    )
+    this.#workers.push(worker)
+  }
+
+  async #publish({ name, db, posts }: Instance): Promise<void> {
+    const slug = `post-${this.#nextPost++}`
+    await this.callers.time('transaction', async () => {
+      await db.transaction(async (tx) => {
+        if (await tx.collection(posts).getBy({ slug })) return
+        await tx.collection(posts).insert([{ ...NEW_POST, slug }])
+        tx.enqueue(db.queues.get(name), { slug }, { delayMs: JOB_DELAY_MS })
+      })
+      this.#published.set(slug, false)
+    })
+    await sleep(JOB_DELAY_MS)
+    await this.callers.time('job', async () => {
+      const isAnnounced = ((await posts.getBy({ slug }))?.announcements ?? 0) > 0
+      this.#published.set(slug, isAnnounced)
+      return isAnnounced
+    })
+  }
+
+  async #auditThrough(db: Database): Promise<Audit> {
+    const rows: RowOf<typeof POSTS>[] = []
+    for await (const row of (await db.collections.create('posts', POSTS)).scan()) rows.push(row)
+    const bySlug = new Map(rows.map((row) => [row.slug, row]))
+    const audits: Audit[] = [{ lostWrites: 0, doubledWrites: rows.length - bySlug.size }]
+    for (const { name, visits, views } of this.#instances)
+      audits.push(
+        visits.audit(Number(await db.keys.get(`visits:${name}`))),
+        views.audit(bySlug.get(name)?.views ?? 0),
+      )
+    for (const [slug, wasAnnounced] of this.#published) {
+      const announcements = bySlug.get(slug)?.announcements ?? 0
+      const lostWrites = Number(!bySlug.has(slug)) + Number(wasAnnounced && announcements === 0)
+      audits.push({ lostWrites, doubledWrites: Math.max(0, announcements - 1) })
+    }
+    return sumAudits(audits)
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * The script of each fault drill. Any system works again once a fault is gone, so a script requires the application to make
+ * progress while the fault lasts, and repairs it only afterwards.
+ */
+import assert from 'node:assert/strict'
+import { open, readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { DrillNode } from './drill-cluster.ts'
+import type { FaultDrillName } from './drill-plan.ts'
+import { DATA_GROUP, type FaultClusterOptions, SLOW_SYNC_MS } from './fault-cluster.ts'
+import { KeyHost } from './key-host.ts'
+import type { Rehearsal } from './rehearsal.ts'
+
+const CLOCK_ERROR_HOURS = 2
+const CORRUPT_BYTES = 16
+const AT_THE_DISK = "injected at the node's disk interface"
+
+export type FaultDrill = Pick<FaultClusterOptions, 'relays'> & {
+  readonly nodes: 1 | 3
+  /** How the drill causes its fault. */
+  readonly method: string
+  /** `leader` leads the data group. */
+  readonly run: (drill: Rehearsal, leader: DrillNode) => Promise<void>
+}
+
+export const SCRIPTS: Readonly<Record<FaultDrillName, FaultDrill>> = {
+  corruption: { nodes: 3, method: 'real bytes changed on disk', run: corruption },
+  'full-disk': { nodes: 3, method: AT_THE_DISK, run: fullDisk },
+  'slow-disk': { nodes: 3, method: AT_THE_DISK, run: slowDisk },
+  'hung-disk': { nodes: 3, method: AT_THE_DISK, run: hungDisk },
+  partition: { nodes: 3, method: 'real TCP relays between the nodes', relays: ['peers'], run: partition },
+  'lost-connection': {
+    nodes: 3,
+    method: 'real TCP relays in front of the nodes',
+    relays: ['clients'],
+    run: lostConnection,
+  },
+  'wrong-clock': { nodes: 1, method: "injected at the node's clock interface", run: wrongClock },
+  'dead-node': { nodes: 3, method: 'a real SIGKILL', run: deadNode },
+}
+
+async function corruption(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  const { cluster } = drill
+  // So little data is still in the engine's memory. A graceful restart flushes it to a table file.
+  const node = drill.peerOf(leader)
+  cluster.signal(node, 'SIGTERM')
+  await cluster.exited(node)
+  await cluster.start(node)
+  await drill.expectHealthy(node)
+  await cluster.makeLeader(DATA_GROUP, node)
+  await drill.expectProgress('before the fault')
+  const file = await largestTableFile(node)
+
+  await drill.begin(`${CORRUPT_BYTES} bytes flip in the leader's file ${file}`)
+  await flipBytes(file)
+  drill.note('repair', `SCRUB starts the daily check of ${node.id} early`)
+  const finding = await scrub(drill, node)
+  assert(finding !== null, 'the scrub did not find the corruption')
+  drill.note('error', `${node.id}: ${finding}`)
+  await drill.expectHealthy(node)
+  await drill.expectProgress('after the corruption')
+  const remaining = await scrub(drill, node)
+  assert(remaining === null, `a second scrub still fails: ${remaining}`)
+  drill.note('healed', 'a second scrub finds no corruption')
+  await drill.expectAlert(node, 'HoldfastDataCorruption')
+  await drill.askDoctor(node, /corrupt/i)
+}
+
+async function fullDisk(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  await drill.begin(`the disk of the leader ${leader.id} is full: every write fails with ENOSPC`)
+  drill.cluster.inject(leader, { disk: 'full' })
+  await drill.expectHandover(leader)
+  await drill.expectProgress('while the disk is full')
+  await drill.askDoctor(drill.peerOf(leader), /are free/)
+  await repairDisk(drill, leader, 'the disk has space again')
+}
+
+async function slowDisk(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  await drill.begin(`every sync of the leader ${leader.id} takes ${SLOW_SYNC_MS} ms longer`)
+  drill.cluster.inject(leader, { syncDelayMs: SLOW_SYNC_MS })
+  await drill.expectHandover(leader)
+  await drill.expectProgress('while the disk is slow')
+  await drill.expectAlert(leader, 'HoldfastSlowDisk')
+  await drill.askDoctor(drill.peerOf(leader), /HoldfastSlowDisk/)
+  await repairDisk(drill, leader, 'the disk is fast again')
+}
+
+async function hungDisk(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  await drill.begin(`the disk of the leader ${leader.id} hangs: no write or sync returns`)
+  drill.cluster.inject(leader, { disk: 'hung' })
+  await drill.expectHandover(leader)
+  await drill.expectProgress('while the disk hangs')
+  await drill.expectAlert(leader, 'HoldfastSlowDisk')
+  await drill.askDoctor(drill.peerOf(leader), /HoldfastSlowDisk/)
+  await repairDisk(drill, leader, 'the disk responds again')
+}
+
+async function repairDisk(drill: Rehearsal, node: DrillNode, repair: string): Promise<void> {
+  drill.note('repair', `${repair}; ${node.id} is not restarted`)
+  drill.cluster.inject(node, {})
+  await drill.expectHealthy(node)
+}
+
+async function partition(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  const { cluster } = drill
+  await drill.begin(`the leader ${leader.id} is cut off from its peers, but clients still reach it`)
+  for (const peer of cluster.nodes) if (peer !== leader) cluster.cutLink(leader, peer)
+  await drill.expectHandover(leader)
+  await drill.expectProgress('during the partition')
+  await drill.askDoctor(drill.peerOf(leader), /not connected/)
+  drill.note('repair', 'the links work again')
+  cluster.restorePeerLinks()
+  await drill.expectHealthy(leader)
+}
+
+async function lostConnection(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  await drill.begin("all of the application's connections go silent, as when a NAT forgets them")
+  drill.cluster.silenceClients()
+  await drill.expectProgress('on new connections')
+  await drill.askDoctor(leader)
+}
+
+async function wrongClock(drill: Rehearsal, node: DrillNode): Promise<void> {
+  await drill.begin(`the clock of ${node.id} jumps ${CLOCK_ERROR_HOURS} hours ahead`)
+  drill.cluster.inject(node, { clockOffsetMs: CLOCK_ERROR_HOURS * 3_600_000 })
+  await drill.expectProgress('while the clock is ahead')
+  drill.note('repair', 'the clock is set back')
+  drill.cluster.inject(node, {})
+  await drill.expectProgress('after the clock was set back')
+  await drill.expectAlert(node, 'HoldfastClockSetBack')
+  await drill.askDoctor(node, /clock/)
+  await drill.repair(node, 'cluster accept-clock')
+  await drill.expectStatus(node, 'resolve its alert', ({ alerts }) =>
+    alerts.every(({ name }) => name !== 'HoldfastClockSetBack'),
+  )
+  await drill.askDoctor(node)
+}
+
+async function deadNode(drill: Rehearsal, leader: DrillNode): Promise<void> {
+  const { cluster } = drill
+  const survivor = drill.peerOf(leader)
+  await drill.begin(`the leader ${leader.id} is killed, and never returns`)
+  await cluster.destroy(leader)
+  await drill.expectHandover(leader)
+  await drill.expectProgress('on two nodes')
+  await drill.askDoctor(survivor, new RegExp(leader.id))
+  const replacement = await cluster.addNode(false)
+  drill.note('repair', `${replacement.id} starts with --join and an empty data directory`)
+  await cluster.start(replacement)
+  await drill.repair(survivor, `cluster remove-node ${leader.id}`)
+  await drill.expectStatus(survivor, `report that ${leader.id} is removed`, ({ nodes }) =>
+    nodes.every(({ id }) => id !== leader.id),
+  )
+  await drill.expectHealthy(replacement)
+  await drill.askDoctor(survivor)
+}
+
+/** Runs the SCRUB command, and returns its error, or null if the node's data is intact. */
+async function scrub({ cluster }: Rehearsal, node: DrillNode): Promise<string | null> {
+  const host = new KeyHost(node.id, cluster.clientAddress(node))
+  try {
+    await host.send(['SCRUB'])
+    return null
+  } catch (error) {
+    return (error as Error).message
+  } finally {
+    host.close()
+  }
+}
+
+async function largestTableFile(node: DrillNode): Promise<string> {
+  const engine = join(node.directory, 'engines', `group-${DATA_GROUP}`)
+  const names = (await readdir(engine)).filter((name) => name.endsWith('.sst'))
+  const sizes = await Promise.all(names.map(async (name) => (await stat(join(engine, name))).size))
+  return join(engine, names[sizes.indexOf(Math.max(...sizes))] ?? assert.fail(`${node.id} has no table file`))
+}
+
+/** Inverts the first bytes of a table file, which belong to a data block. */
+async function flipBytes(path: string): Promise<void> {
+  const file = await open(path, 'r+')
+  try {
+    const { buffer } = await file.read(new Uint8Array(CORRUPT_BYTES), 0, CORRUPT_BYTES, 0)
+    await file.write(
+      buffer.map((byte) => ~byte),
+      0,
+      CORRUPT_BYTES,
+      0,
+    )
+  } finally {
+    await file.close()
+  }
+}

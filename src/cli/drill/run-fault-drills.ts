@@ -1,0 +1,107 @@
+/**
+ * Runs fault drills, each on its own temporary cluster, and reports them.
+ *
+ * A drill passes if every step of its script succeeds, no call fails or pauses for too long, and every node returns each
+ * acknowledged write exactly once. After a failed drill the others still run.
+ */
+import { increment } from '../../api/increment.ts'
+import { connectDatabase } from '../../library/remote/connect.ts'
+import type { CommandContext } from '../command-context.ts'
+import { ApplicationLoad } from './application-load.ts'
+import type { CallReport } from './callers.ts'
+import { makeDrillDirectory } from './drill-cluster.ts'
+import type { Audit, FaultDrillFlags, FaultDrillName } from './drill-plan.ts'
+import { DATA_GROUP, FaultCluster } from './fault-cluster.ts'
+import { SCRIPTS } from './fault-drills.ts'
+import { Rehearsal, type TimelineEntry } from './rehearsal.ts'
+import { exitCodeOf } from './run-drill.ts'
+
+/** The counts of lost and duplicated writes are absent if a step failed before the audit. */
+type Outcome = CallReport &
+  Partial<Audit> & { readonly failures: readonly string[]; readonly timeline: readonly TimelineEntry[] }
+
+export type FaultDrillResult = Outcome & {
+  readonly drill: FaultDrillName
+  readonly method: string
+  readonly passed: boolean
+  readonly durationMs: number
+}
+
+export function runFaultDrills(
+  names: readonly FaultDrillName[],
+  flags: FaultDrillFlags,
+  context: CommandContext,
+): Promise<number> {
+  const print = (line: string): void =>
+    flags.json === true ? context.writeError(`${line}\n`) : context.write(`${line}\n`)
+  return exitCodeOf(context, async (interrupt) => {
+    const results: FaultDrillResult[] = []
+    for (const drill of names) {
+      const script = SCRIPTS[drill]
+      const { nodes, method } = script
+      print(`${drill}: ${nodes === 1 ? 'one node' : 'three nodes'} under load (${method})`)
+      const startMs = performance.now()
+      const cluster = new FaultCluster(makeDrillDirectory(), interrupt, script)
+      const outcome = await cluster.use(() => rehearse(drill, cluster, (entry) => print(renderEntry(entry))))
+      const failures = [...outcome.failures, ...judgeLoad(outcome, flags.maxPause)]
+      const durationMs = Math.round(performance.now() - startMs)
+      const result = { drill, method, passed: failures.length === 0, durationMs, ...outcome, failures }
+      results.push(result)
+      print(renderVerdict(result) + (names.length > 1 ? '\n' : ''))
+    }
+    const failed = results.filter(({ passed }) => !passed).map(({ drill }) => drill)
+    const passed = failed.length === 0
+    if (names.length > 1) print(passed ? `All ${names.length} drills PASSED` : `FAILED: ${failed.join(', ')}`)
+    if (flags.json === true) context.write(`${JSON.stringify({ passed, results }, null, 2)}\n`)
+    return passed
+  })
+}
+
+async function rehearse(
+  name: FaultDrillName,
+  cluster: FaultCluster,
+  print: (entry: TimelineEntry) => void,
+): Promise<Outcome> {
+  const load = new ApplicationLoad({ connect: connectDatabase, increment })
+  const { callers } = load
+  const drill = new Rehearsal(cluster, callers, print)
+  const { timeline } = drill
+  await cluster.bootstrap(SCRIPTS[name].nodes, 0)
+  try {
+    await load.start(cluster.url())
+    await drill.expectProgress('before the fault')
+    await SCRIPTS[name].run(drill, await cluster.leaderOf(DATA_GROUP))
+    await drill.expect('calls and jobs to succeed after the repair', callers.expectRounds(2))
+    await drill.expect('the last calls and jobs', callers.drain())
+    const calls = callers.close()
+    const audit = await load.audit(cluster.nodes.map((node) => cluster.url([node])))
+    return { ...calls, ...audit, failures: [], timeline }
+  } catch (error) {
+    return { ...callers.close(), failures: [(error as Error).message], timeline }
+  } finally {
+    await load.close()
+  }
+}
+
+/** Returns the reasons for which the load's measurements fail a drill. */
+export function judgeLoad(load: CallReport & Partial<Audit>, maxPauseMs: number): string[] {
+  const failures = load.errors.map((error) => `a call failed: ${error}`)
+  if ((load.lostWrites ?? 0) > 0) failures.push('acknowledged writes were lost')
+  if ((load.doubledWrites ?? 0) > 0) failures.push('writes were applied twice')
+  if (load.longestPauseMs > maxPauseMs) failures.push(`the longest pause exceeds --max-pause ${maxPauseMs}ms`)
+  return failures
+}
+
+function renderEntry({ atMs, kind, text }: TimelineEntry): string {
+  return `${(atMs / 1_000).toFixed(1).padStart(5)} s  ${kind.padEnd(6)}  ${text}`
+}
+
+function renderVerdict(result: FaultDrillResult): string {
+  const { passed, durationMs, longestPauseMs, calls, failedCalls, lostWrites, doubledWrites } = result
+  const writes =
+    lostWrites === undefined ? 'writes not checked' : `${lostWrites} writes lost, ${doubledWrites} duplicated`
+  return [
+    `${passed ? 'PASSED' : 'FAILED'} in ${Math.round(durationMs / 1_000)} s: longest pause ${longestPauseMs} ms; ${failedCalls} of ${calls} calls failed; ${writes}`,
+    ...result.failures.map((failure) => `  ${failure}`),
+  ].join('\n')
+}

@@ -1,0 +1,141 @@
+/**
+ * A network link that can be slow or broken. Loopback connections have no latency and never lose a packet, and changing that
+ * in the kernel needs root. So both ends use real TCP connections to a relay, which delays or withholds their bytes.
+ *
+ * The relay keeps TCP's guarantees: the receiver gets a prefix of the sent bytes, and a close arrives after them. A broken link
+ * is silent, so neither end gets an error.
+ */
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
+import type { Address } from '../../env/network.ts'
+
+/** The relay stops reading from a sender while this many of its bytes are undelivered. */
+const WINDOW_BYTES = 4 * 1024 * 1024
+
+export type RelayOptions = {
+  /** The server's address, or a function that chooses it for each accepted connection. */
+  readonly target: Address | ((client: Socket) => Address)
+  /** Default: a free port on 127.0.0.1. */
+  readonly listen?: Address
+  /** The minimum delay in each direction, so a round trip takes twice as long. Timers add up to a millisecond. */
+  readonly delayMs?: number
+}
+
+export class TcpRelay {
+  readonly #server: Server
+  readonly #directions = new Set<Direction>()
+  #isCut = false
+
+  static async start(options: RelayOptions): Promise<TcpRelay> {
+    const relay = new TcpRelay(options)
+    await once(relay.#server.listen(options.listen ?? { host: '127.0.0.1', port: 0 }), 'listening')
+    return relay
+  }
+
+  private constructor({ target, delayMs = 0 }: RelayOptions) {
+    const settings = { noDelay: true, allowHalfOpen: true }
+    this.#server = createServer(settings, (client) => {
+      const server = connect({ ...(typeof target === 'function' ? target(client) : target), ...settings })
+      this.#forward(client, server, delayMs)
+      this.#forward(server, client, delayMs)
+    })
+  }
+
+  /** The address that clients dial instead of the target. */
+  get address(): Address {
+    const { address, port } = this.#server.address() as AddressInfo
+    return { host: address, port }
+  }
+
+  /** Silences the open connections, as a NAT does when it forgets them. New connections work. */
+  silenceOpenConnections(): void {
+    for (const direction of this.#directions) direction.setSilent(true)
+  }
+
+  /** Silences the open connections and all new ones, as a partition does. */
+  cut(): void {
+    this.#isCut = true
+    this.silenceOpenConnections()
+  }
+
+  /** Repairs the link. The withheld bytes arrive late, as they would after a retransmission. */
+  restore(): void {
+    this.#isCut = false
+    for (const direction of this.#directions) direction.setSilent(false)
+  }
+
+  close(): void {
+    this.#server.close()
+    for (const direction of this.#directions) direction.destroy()
+  }
+
+  #forward(sender: Socket, receiver: Socket, delayMs: number): void {
+    const direction = new Direction(sender, receiver, delayMs)
+    direction.setSilent(this.#isCut)
+    this.#directions.add(direction)
+    receiver.once('close', () => {
+      direction.destroy()
+      this.#directions.delete(direction)
+    })
+  }
+}
+
+/** Bytes in transit, or the sender's FIN (`end`) or RST (`reset`). */
+type Segment = { readonly dueMs: number; readonly payload: Uint8Array | 'end' | 'reset' }
+
+/** One direction of one connection. */
+class Direction {
+  readonly #sender: Socket
+  readonly #receiver: Socket
+  readonly #segments: Segment[] = []
+  #queuedBytes = 0
+  #isSilent = false
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(sender: Socket, receiver: Socket, delayMs: number) {
+    this.#sender = sender
+    this.#receiver = receiver
+    const send = (payload: Segment['payload']): void => {
+      if (receiver.destroyed) return
+      this.#segments.push({ dueMs: performance.now() + delayMs, payload })
+      if (typeof payload !== 'string') this.#queuedBytes += payload.length
+      this.#deliver()
+    }
+    sender.on('data', (bytes: Uint8Array) => send(bytes))
+    sender.on('end', () => send('end')).on('error', () => send('reset'))
+    receiver.on('drain', () => this.#deliver())
+  }
+
+  setSilent(isSilent: boolean): void {
+    this.#isSilent = isSilent
+    this.#deliver()
+  }
+
+  destroy(): void {
+    clearTimeout(this.#timer)
+    this.#receiver.destroy()
+  }
+
+  #deliver(): void {
+    while (!this.#isSilent && this.#timer === undefined && this.#segments.length > 0) {
+      const { dueMs, payload } = this.#segments[0] as Segment
+      const waitMs = dueMs - performance.now()
+      if (waitMs > 0) {
+        this.#timer = setTimeout(() => {
+          this.#timer = undefined
+          this.#deliver()
+        }, Math.ceil(waitMs))
+        break
+      }
+      this.#segments.shift()
+      if (payload === 'end') this.#receiver.end()
+      else if (payload === 'reset') this.#receiver.destroy()
+      else {
+        this.#queuedBytes -= payload.length
+        this.#receiver.write(payload)
+      }
+    }
+    if (this.#queuedBytes + this.#receiver.writableLength >= WINDOW_BYTES) this.#sender.pause()
+    else this.#sender.resume()
+  }
+}
