@@ -57,7 +57,8 @@ export type ConnectOptions = {
   /** How long a call is retried, at most 540,000. Default: 15,000. */
   readonly deadlineMs?: number
   /**
-   * A call without a reply after this long continues on another node if its own node fails a probe. Default: 1,000.
+   * A call without a reply after this long continues on a healthier node, or on a new connection if its own has gone silent.
+   * Default: 1,000.
    */
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */

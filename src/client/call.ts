@@ -2,14 +2,16 @@
  * One call of a failover client, from its first attempt to its result.
  *
  * A failed attempt moves to the next host at once; after every host has failed, the call pauses with jittered
- * backoff. A slow attempt continues while another host is asked as well, and the first reply wins. That happens only if its
- * host fails a probe, or within a budget, so retries do not multiply the load of a busy cluster. A call has at most one attempt
- * in progress per host.
+ * backoff. A slow attempt continues while another host is asked as well, and the first reply wins. That happens only if
+ * the other host is healthier, or within a budget if it is much less busy, so retries do not multiply the load of a busy
+ * cluster. A call has at most one attempt in progress per host.
  */
 import { backoff } from '../base/backoff.ts'
 import type { Timer } from '../env/clock.ts'
 import { FailoverError, type FailoverErrorCode } from './failover-error.ts'
-import { CHECKS_PER_TIMEOUT, type Endpoint, type HostPool, type HostPoolOptions } from './host-pool.ts'
+import type { Endpoint } from './host-health.ts'
+import type { HostPool, HostPoolOptions, Route } from './host-pool.ts'
+import { checkIntervalMs } from './policy.ts'
 
 /**
  * The classification of an attempt's result:
@@ -31,6 +33,8 @@ export type Request<Host, Result> = {
   readonly kind: 'read' | 'once' | 'idempotent' | 'unsafe'
   readonly send: (host: Host, remainingMs: number) => Promise<Result>
   readonly classify: (result: PromiseSettledResult<Result>) => Verdict
+  /** Absent: calls go to the hosts in turn. */
+  readonly route?: Route | undefined
   /** Ends the call and its retries. */
   readonly signal?: AbortSignal | undefined
   /** Ends the call with its reason before an attempt, unless an earlier attempt may have been executed. */
@@ -57,13 +61,17 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
 
 /** An attempt counts as slow if another host answered in less than this share of its time. */
 const SLOW_RATIO = 0.5
+/** A healthy host shares a call only with one that has less than this share of its calls of that operation in progress. */
+const SPARE_LOAD_RATIO = 0.25
+/** A timer that fires this late shows that this process was stalled. */
+const STALL_MS = 20
 
 export class Call<Host extends Endpoint, Result> {
   readonly #context: FailoverContext<Host>
   readonly #request: Request<Host, Result>
   readonly #result = Promise.withResolvers<Result>()
   readonly #endMs: number
-  readonly #deadline: Timer
+  #deadline: Timer
   /** The start time of each attempt in progress. */
   readonly #running = new Map<Host, number>()
   /** The hosts that this round has not tried. */
@@ -84,7 +92,11 @@ export class Call<Host extends Endpoint, Result> {
     const expire = (): void =>
       this.abort('deadlineExceeded', `no reply within ${deadlineMs} ms (${this.#attempts} attempts)`)
     this.#endMs = context.clock.monotonicMs() + leftMs
-    this.#deadline = context.clock.setTimer(leftMs, expire)
+    this.#deadline = context.clock.setTimer(leftMs, () => {
+      // After a stall, timers run before the sockets are read, and the reply may already be there.
+      if (context.clock.monotonicMs() - this.#endMs < STALL_MS) expire()
+      else this.#deadline = context.clock.setTimer(STALL_MS, expire)
+    })
     if (leftMs === 0 && request.waitedMs !== undefined) expire()
     else if (request.after === undefined) this.#startRound()
     else void request.after.then(() => this.#startRound())
@@ -114,15 +126,15 @@ export class Call<Host extends Endpoint, Result> {
 
   #startRound(): void {
     if (this.#isDone) return
-    this.#untried = this.#context.pool.order().filter((host) => !this.#running.has(host))
+    this.#untried = this.#context.pool.order(this.#request.route).filter((host) => !this.#running.has(host))
     this.#attempt()
   }
 
-  #attempt(): void {
-    const host = this.#untried.shift()
+  #attempt(host: Host | undefined = this.#untried[0]): void {
     if (host === undefined) return
-    const { clock, policy } = this.#context
-    const { kind, send, dropSignal } = this.#request
+    this.#untried = this.#untried.filter((other) => other !== host)
+    const { clock, policy, pool } = this.#context
+    const { operation, kind, send, dropSignal } = this.#request
     if (dropSignal?.aborted === true && !this.#isInDoubt) {
       this.#finish({ status: 'rejected', reason: dropSignal.reason })
       return
@@ -130,6 +142,7 @@ export class Call<Host extends Endpoint, Result> {
     const startedMs = clock.monotonicMs()
     this.#attempts += 1
     this.#running.set(host, startedMs)
+    pool.countAttempt(host, operation, 1)
     send(host, Math.max(1, Math.ceil(this.#endMs - startedMs))).then(
       (value) => this.#settled(host, { status: 'fulfilled', value }),
       (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
@@ -142,34 +155,67 @@ export class Call<Host extends Endpoint, Result> {
   }
 
   #hedge(slow: Host): void {
-    const { pool, policy, takeHedge, emit } = this.#context
-    const [next] = this.#untried
-    if (next === undefined || pool.isEjected(next) || !takeHedge()) {
+    const { policy, takeHedge, emit } = this.#context
+    const next = this.#spareHost(slow)
+    if (next === undefined || !takeHedge()) {
       this.#watch(slow, policy.attemptTimeoutMs - policy.hedgeAfterMs)
       return
     }
-    this.#attempt()
+    this.#attempt(next)
     emit('hedge', { host: next.name, operation: this.#request.operation })
   }
 
-  /** Probes the host halfway to the attempt timeout, so that the probe does not delay a failover. */
+  /** Checks the host at intervals. The checks start before the attempt timeout, so that probing does not delay a failover. */
   #watch(host: Host, leftMs: number): void {
-    this.#schedule(leftMs / 2, () => {
-      this.#context.pool.isResponsive(host)
-      this.#schedule(leftMs / 2, () => this.#timedOut(host))
+    const { policy, pool, emit } = this.#context
+    const { operation, route } = this.#request
+    const intervalMs = checkIntervalMs(policy)
+    const delayMs = leftMs % intervalMs || intervalMs
+    this.#schedule(delayMs, () => {
+      const isUnhealthy = pool.health.shouldLeave(host, route?.group ?? null)
+      const next = leftMs > delayMs ? undefined : this.#hostAfterTimeout(host, isUnhealthy)
+      if (next === undefined) return this.#watch(host, Math.max(0, leftMs - delayMs))
+      this.#attempt(next)
+      emit('retry', {
+        host: host.name,
+        operation,
+        error: new Error(`no reply within ${policy.attemptTimeoutMs} ms`),
+      })
     })
   }
 
-  #timedOut(host: Host): void {
-    const { policy, pool, takeRetry, emit } = this.#context
-    if (this.#running.size === this.#context.hosts.length) return
-    if (pool.isResponsive(host) && !takeRetry()) {
-      this.#schedule(policy.attemptTimeoutMs / CHECKS_PER_TIMEOUT, () => this.#timedOut(host))
-      return
-    }
-    this.#continue()
-    const error = new Error(`no reply within ${policy.attemptTimeoutMs} ms`)
-    emit('retry', { host: host.name, operation: this.#request.operation, error })
+  /** Undefined: the call keeps waiting. */
+  #hostAfterTimeout(slow: Host, isUnhealthy: boolean): Host | undefined {
+    const { pool, takeRetry } = this.#context
+    if (isUnhealthy) return this.#freeHosts().find((host) => this.#faultsOf(host) < this.#faultsOf(slow))
+    if (pool.isEjected(slow)) return this.#alternativesTo(slow)[0]
+    const spare = this.#spareHost(slow)
+    return spare !== undefined && takeRetry() ? spare : undefined
+  }
+
+  /** A host that has as many such calls in progress would be just as slow, and a second attempt would only add to its load. */
+  #spareHost(slow: Host): Host | undefined {
+    const loadOf = (host: Host): number => this.#context.pool.attemptsOn(host, this.#request.operation)
+    return this.#alternativesTo(slow).find((host) => loadOf(host) < SPARE_LOAD_RATIO * loadOf(slow))
+  }
+
+  #alternativesTo(slow: Host): Host[] {
+    const { pool } = this.#context
+    return this.#freeHosts().filter(
+      (host) => !pool.isEjected(host) && this.#faultsOf(host) <= this.#faultsOf(slow),
+    )
+  }
+
+  /** The hosts without an attempt of this call in progress, in order of preference. The leader may have moved since the round began. */
+  #freeHosts(): Host[] {
+    const { hosts, pool } = this.#context
+    const { route } = this.#request
+    const ordered = route === undefined ? [...new Set([...this.#untried, ...hosts])] : pool.order(route)
+    return ordered.filter((host) => !this.#running.has(host))
+  }
+
+  #faultsOf(host: Host): number {
+    return this.#context.pool.health.faultsOf(host, this.#request.route?.group ?? null)
   }
 
   #settled(host: Host, result: PromiseSettledResult<Result>): void {
@@ -178,6 +224,7 @@ export class Call<Host extends Endpoint, Result> {
     const { kind, operation, classify } = this.#request
     const startedMs = this.#running.get(host) as number
     this.#running.delete(host)
+    pool.countAttempt(host, operation, -1)
     const verdict = classify(result)
     if (verdict === 'answered' || (verdict === 'rejected' && (kind === 'read' || !this.#isInDoubt))) {
       this.#finish(result)
@@ -214,7 +261,7 @@ export class Call<Host extends Endpoint, Result> {
     const { clock, pool } = this.#context
     const nowMs = clock.monotonicMs()
     for (const [host, startedMs] of this.#running)
-      if (nowMs - winnerStartedMs < (nowMs - startedMs) * SLOW_RATIO) pool.failed(host, 'slow')
+      if (nowMs - winnerStartedMs < (nowMs - startedMs) * SLOW_RATIO) pool.overtaken(host, startedMs)
   }
 
   #hasRetriedEnough(): boolean {
@@ -242,8 +289,10 @@ export class Call<Host extends Endpoint, Result> {
     this.#isDone = true
     this.#timer?.cancel()
     this.#deadline.cancel()
-    if (this.#running.size > 0 && this.#request.kind === 'read')
-      for (const host of this.#running.keys()) this.#request.cancel?.(host)
+    for (const host of this.#running.keys()) {
+      this.#context.pool.countAttempt(host, this.#request.operation, -1)
+      if (this.#request.kind === 'read') this.#request.cancel?.(host)
+    }
     if (result.status === 'fulfilled') this.#result.resolve(result.value)
     else this.#result.reject(result.reason)
   }

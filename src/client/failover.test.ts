@@ -6,7 +6,7 @@ import type { Request, Verdict } from './call.ts'
 import { Failover } from './failover.ts'
 import { DEFAULT_POLICY, type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'
 
-type Host = { readonly name: string; latencyMs: number; verdict: Verdict; probe(): Promise<unknown> }
+type Host = { readonly name: string; latencyMs: number; verdict: Verdict; probe(): Promise<null> }
 type Result = { readonly value?: unknown; readonly code?: string; readonly tookMs: number }
 
 /** Hosts a, b, c answer after 1 ms. The first call starts at a. */
@@ -19,7 +19,7 @@ function makeRig(policy: Partial<FailoverPolicy> = {}, random = 0, names = 'abc'
       clock.setTimer(latencyMs, () => (verdict === 'answered' ? resolve(name) : reject(new Error(verdict))))
     })
   const hosts = names.split('').map((name) => {
-    const host: Host = { name, latencyMs: 1, verdict: 'answered', probe: () => reply(host) }
+    const host: Host = { name, latencyMs: 1, verdict: 'answered', probe: () => reply(host).then(() => null) }
     return host
   })
   const failover = new Failover({
@@ -180,7 +180,7 @@ test('invalid options are rejected with an error that identifies the option', ()
 
 test('calls leave a host that answers only probes, although they exceed the retry budget', async () => {
   const rig = makeRig({ hedgeAfterMs: NEVER })
-  rig.set('a', { latencyMs: NEVER, probe: async () => {} })
+  rig.set('a', { latencyMs: NEVER, probe: async () => null })
   let answered = 0
   const send = (host: Host): Promise<unknown> =>
     new Promise((resolve) => rig.clock.setTimer(host.latencyMs, () => resolve(null)))

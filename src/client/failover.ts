@@ -2,7 +2,8 @@
 import { InFlight } from '../base/in-flight.ts'
 import { Call, type FailoverContext, type Request } from './call.ts'
 import { FailoverError } from './failover-error.ts'
-import { type Endpoint, HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
+import type { Endpoint } from './host-health.ts'
+import { HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
 
 /** Each read earns a tenth of a hedge, so that hedging cannot double the load of a slow cluster. */
 const HEDGES_PER_READ = 0.1
@@ -23,6 +24,10 @@ export class Failover<Host extends Endpoint> {
       takeHedge: () => this.#takeHedge(),
       takeRetry: () => this.#takeRetry(),
     }
+  }
+
+  get pool(): HostPool<Host> {
+    return this.#context.pool
   }
 
   get states(): readonly HostState[] {

@@ -1,10 +1,14 @@
 /**
- * Selects hosts in turn and tracks their health. A host is ejected after consecutive failed or slow attempts, and
- * readmitted when it answers a probe in time. An ejected host is still tried when no other host is left.
+ * Orders the hosts for each call: the healthiest first (host-health.ts), and among those the leader for a write, or each in
+ * turn for any other call.
+ *
+ * A host is ejected if it stays unhealthy or, because a probe cannot see every fault, after consecutive failed or slow
+ * attempts. It is readmitted when it answers a probe in time. An ejected host is still tried when no other host is left.
  */
 import { backoff } from '../base/backoff.ts'
 import type { Clock, Timer } from '../env/clock.ts'
-import type { FailoverPolicy } from './policy.ts'
+import { type Endpoint, HostHealth, type NeededGroup, REPORT_CHECKS } from './host-health.ts'
+import { checkIntervalMs, type FailoverPolicy } from './policy.ts'
 
 type ClientClock = Pick<Clock, 'monotonicMs' | 'setTimer'>
 
@@ -19,11 +23,8 @@ export type FailoverEvents = {
 
 export type Emit = <Name extends keyof FailoverEvents>(name: Name, event: FailoverEvents[Name]) => void
 
-export interface Endpoint {
-  readonly name: string
-  /** Resolves if the host can serve a read. */
-  probe(): Promise<unknown>
-}
+/** Asks for the leader of `group`. If no host is known to lead it, all such calls of the client go to one host. */
+export type Route = { readonly group: NeededGroup }
 
 export type HostState = { readonly host: string; readonly isEjected: boolean }
 
@@ -35,39 +36,42 @@ export type HostPoolOptions<Host> = {
   readonly emit: Emit
 }
 
-type Health = {
+type HostRecord = {
   failures: number
   /** The number of recent ejections. Each one doubles the duration of the next. */
   ejections: number
   readmittedMs: number
   /** Set while the host is ejected. */
   timer: Timer | null
-  /** The start of the last probe of `isResponsive` that succeeded. */
-  respondedMs: number
-  isChecking: boolean
+  /** When the host last answered a call, or was last counted as slow or unhealthy. */
+  judgedMs: number
+  /** The number of attempts in progress, by operation. */
+  readonly attempts: Map<string, number>
 }
 
-/** How often a host with a slow attempt is probed, per attempt timeout. */
-export const CHECKS_PER_TIMEOUT = 4
-
 export class HostPool<Host extends Endpoint> {
+  readonly health: HostHealth<Host>
   readonly #options: HostPoolOptions<Host>
-  readonly #health = new Map<Host, Health>()
+  readonly #records = new Map<Host, HostRecord>()
+  /** The position of the host for routed calls without a leader. It is random, so that clients spread. */
+  readonly #home: number
   #next: number
   #isClosed = false
 
   constructor(options: HostPoolOptions<Host>) {
     this.#options = options
     for (const host of options.hosts)
-      this.#health.set(host, {
+      this.#records.set(host, {
         failures: 0,
         ejections: 0,
         readmittedMs: 0,
         timer: null,
-        respondedMs: Number.NEGATIVE_INFINITY,
-        isChecking: false,
+        judgedMs: Number.NEGATIVE_INFINITY,
+        attempts: new Map(),
       })
     this.#next = Math.floor(options.random() * options.hosts.length)
+    this.#home = this.#next
+    this.health = new HostHealth(options.hosts, options.policy, options.clock)
   }
 
   get states(): readonly HostState[] {
@@ -75,79 +79,129 @@ export class HostPool<Host extends Endpoint> {
   }
 
   isEjected(host: Host): boolean {
-    return this.#healthOf(host).timer !== null
+    return this.#recordOf(host).timer !== null
   }
 
-  /** The order in which one call tries the hosts: round robin, with ejected hosts last. */
-  order(): Host[] {
-    const { hosts } = this.#options
-    const admitted = hosts.filter((host) => !this.isEjected(host))
-    const first = this.#next++ % Math.max(1, admitted.length)
-    const ejected = hosts.filter((host) => this.isEjected(host))
-    return [...admitted.slice(first), ...admitted.slice(0, first), ...ejected]
+  /** The order in which one call tries the hosts. */
+  order(route?: Route): Host[] {
+    const { hosts, policy } = this.#options
+    if (hosts.length === 1) return [...hosts]
+    const group = route?.group ?? null
+    const ranked = hosts
+      .map((host) => ({ host, faults: this.health.faultsOf(host, group), isEjected: this.isEjected(host) }))
+      .sort((left, right) => left.faults - right.faults || Number(left.isEjected) - Number(right.isEjected))
+    // Only a probe shows that the leader has moved, or that a host without calls has recovered.
+    if (route !== undefined || ranked.at(-1)?.faults !== 0) this.health.probeAll(policy.attemptTimeoutMs)
+    for (const { host, faults, isEjected } of ranked)
+      if (faults > 0 && !isEjected) this.#countIfUnhealthy(host)
+    const [top] = ranked
+    const bestCount =
+      ranked.findLastIndex((one) => one.faults === top?.faults && one.isEjected === top.isEjected) + 1
+    const others = ranked.map(({ host }) => host)
+    const best = others.splice(0, bestCount)
+    const leaderAt = route === undefined ? -1 : best.indexOf(this.health.leaderOf(group) as Host)
+    const first = leaderAt >= 0 ? leaderAt : (route === undefined ? this.#next++ : this.#home) % bestCount
+    return [...best.slice(first), ...best.slice(0, first), ...others]
   }
 
-  /** Whether the host has answered a probe that was sent within the last attempt timeout. Starts another probe if one is due. */
-  isResponsive(host: Host): boolean {
-    const { clock, policy } = this.#options
-    const health = this.#healthOf(host)
-    const nowMs = clock.monotonicMs()
-    const ageMs = nowMs - health.respondedMs
-    if (!health.isChecking && ageMs >= policy.attemptTimeoutMs / CHECKS_PER_TIMEOUT) {
-      health.isChecking = true
-      void Promise.allSettled([host.probe()]).then(([{ status }]) => {
-        health.isChecking = false
-        if (status === 'fulfilled') health.respondedMs = nowMs
-      })
-    }
-    return ageMs < policy.attemptTimeoutMs && !this.isEjected(host)
+  /** Whether a long-lived connection should move, because the first choice is healthier than its host or leads the group. */
+  hasBetter(host: Host, route: Route): boolean {
+    const { health } = this
+    const best = this.order(route)[0] as Host
+    if (best === host) return false
+    return (
+      best === health.leaderOf(route.group) ||
+      health.faultsOf(best, route.group) < health.faultsOf(host, route.group)
+    )
+  }
+
+  /** Records the start (1) or the end (-1) of an attempt. */
+  countAttempt(host: Host, operation: string, change: 1 | -1): void {
+    this.#recordOf(host).attempts.set(operation, this.attemptsOn(host, operation) + change)
+  }
+
+  attemptsOn(host: Host, operation: string): number {
+    return this.#recordOf(host).attempts.get(operation) ?? 0
   }
 
   succeeded(host: Host): void {
-    this.#healthOf(host).failures = 0
+    const record = this.#recordOf(host)
+    record.failures = 0
+    record.judgedMs = this.#options.clock.monotonicMs()
+    this.health.answered(host)
+  }
+
+  /**
+   * Reports an attempt that another host has overtaken. It does not count if its host has answered other calls meanwhile,
+   * and so is only busy. One short pause delays many attempts at once, so those count as one.
+   */
+  overtaken(host: Host, startedMs: number): void {
+    const { clock, policy } = this.#options
+    const record = this.#recordOf(host)
+    const nowMs = clock.monotonicMs()
+    const isStalled = record.failures > 0 && nowMs - startedMs >= policy.attemptTimeoutMs
+    if (record.judgedMs > startedMs && !isStalled) return
+    record.judgedMs = nowMs
+    this.failed(host, 'slow')
   }
 
   failed(host: Host, reason: 'failing' | 'slow'): void {
     const { hosts, policy, clock, emit } = this.#options
-    const health = this.#healthOf(host)
-    health.failures += 1
-    if (this.#isClosed || health.timer !== null || health.failures < policy.ejectAfter) return
+    const record = this.#recordOf(host)
+    record.failures += 1
+    if (this.#isClosed || record.timer !== null || record.failures < policy.ejectAfter) return
     const ejected = hosts.filter((other) => this.isEjected(other)).length
     if ((ejected + 1) * 100 > hosts.length * policy.ejectPercentMax) return
-    if (clock.monotonicMs() - health.readmittedMs > policy.ejectMaxMs) health.ejections = 0
-    const durationMs = backoff(policy.ejectMs, policy.ejectMaxMs, health.ejections++)
-    health.timer = clock.setTimer(durationMs, () => this.#probe(host))
+    if (clock.monotonicMs() - record.readmittedMs > policy.ejectMaxMs) record.ejections = 0
+    const durationMs = backoff(policy.ejectMs, policy.ejectMaxMs, record.ejections++)
+    record.timer = clock.setTimer(durationMs, () => this.#probe(host))
     emit('eject', { host: host.name, reason })
   }
 
   close(): void {
     this.#isClosed = true
-    for (const { timer } of this.#health.values()) timer?.cancel()
+    for (const { timer } of this.#records.values()) timer?.cancel()
   }
 
-  /** Runs one probe at a time. Every endpoint applies its own request timeout, so a probe always completes. */
+  /** An unhealthy host gets no attempts that could fail, so each check interval counts as one failure. */
+  #countIfUnhealthy(host: Host): void {
+    const { clock, policy } = this.#options
+    const record = this.#recordOf(host)
+    const nowMs = clock.monotonicMs()
+    if (nowMs - record.judgedMs < checkIntervalMs(policy) || !this.health.shouldLeave(host, null)) return
+    record.judgedMs = nowMs
+    this.failed(host, 'failing')
+  }
+
+  /** Runs one probe at a time. */
   #probe(host: Host): void {
-    const { policy, clock, emit } = this.#options
-    const health = this.#healthOf(host)
+    const { hosts, policy, clock, emit } = this.#options
+    const record = this.#recordOf(host)
     const startedMs = clock.monotonicMs()
     const finish = (isAnswered: boolean): void => {
       if (this.#isClosed) return
       if (!isAnswered || clock.monotonicMs() - startedMs > policy.attemptTimeoutMs) {
-        health.timer = clock.setTimer(policy.ejectMs, () => this.#probe(host))
+        record.timer = clock.setTimer(policy.ejectMs, () => this.#probe(host))
         return
       }
-      health.timer = null
-      health.failures = 0
-      health.readmittedMs = clock.monotonicMs()
+      record.timer = null
+      record.failures = 0
+      record.readmittedMs = clock.monotonicMs()
       emit('readmit', { host: host.name })
     }
-    host.probe().then(
-      () => finish(true),
+    host.probe(Math.ceil(REPORT_CHECKS * checkIntervalMs(policy))).then(
+      // The host need not serve a group that no other host serves.
+      (report) =>
+        finish(
+          hosts.every(
+            (other) => other === host || this.health.faultsOf(other, null) >= (report?.unserved.length ?? 0),
+          ),
+        ),
       () => finish(false),
     )
   }
 
-  #healthOf(host: Host): Health {
-    return this.#health.get(host) as Health
+  #recordOf(host: Host): HostRecord {
+    return this.#records.get(host) as HostRecord
   }
 }

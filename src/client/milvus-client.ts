@@ -50,7 +50,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
   const policy = resolvePolicy(options, ['milvus'])
   const addresses = parseHosts(options.hosts, MILVUS_PORT)
   const tlsOf = resolveTls(options.tls)
-  const { MilvusClient } = await loadPeer(SDK, () => import('@zilliz/milvus2-sdk-node'))
+  const { MilvusClient, promisify } = await loadPeer(SDK, () => import('@zilliz/milvus2-sdk-node'))
   const { version } = MilvusClient.sdkInfo
   // Older versions may drop the request id, and a retry would then write twice.
   if (Number.parseInt(version, 10) < 3)
@@ -58,7 +58,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
   const hosts = addresses.map(({ name, host }) => {
     const config = sdkConfig(name, options, policy.deadlineMs)
     const sdk = tlsOf === null ? new MilvusClient(config) : createSecured(MilvusClient, config, tlsOf(host))
-    return new MilvusHost(name, sdk, version, policy.attemptTimeoutMs)
+    return new MilvusHost(name, sdk, { MilvusClient, promisify }, policy.attemptTimeoutMs)
   })
   const client = new EventEmitter()
   const emit = (name: string, event: object): void => queueMicrotask(() => client.emit(name, event))
@@ -86,7 +86,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
     await failover.run({
       operation: 'connect',
       kind: 'read',
-      send: (host, remainingMs) => host.probe(remainingMs),
+      send: (host, remainingMs) => host.ping(remainingMs),
       classify: classifyMilvus,
     })
   } catch (error) {

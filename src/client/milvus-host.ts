@@ -1,9 +1,12 @@
 /** One host of the Milvus failover client: an SDK client, its handshake and its gRPC channels. */
 import type * as Sdk from '@zilliz/milvus2-sdk-node'
-import type { Endpoint } from './host-pool.ts'
+import type { HealthReport } from '../base/health-report.ts'
+import type { Endpoint } from './host-health.ts'
 
 export type Arguments = { readonly timeout?: number; readonly [name: string]: unknown }
 export type Method = (this: unknown, data?: Arguments | Arguments[], ...rest: unknown[]) => Promise<unknown>
+
+type SdkModule = Pick<typeof Sdk, 'MilvusClient' | 'promisify'>
 
 /** A probe's timeout, as a multiple of `attemptTimeoutMs`. */
 const PROBE_TIMEOUT_FACTOR = 5
@@ -13,22 +16,22 @@ const STILL_CONNECTING = /^Deadline exceeded .*Waiting for LB pick/
 export class MilvusHost implements Endpoint {
   readonly name: string
   readonly sdk: Sdk.MilvusClient
-  readonly #version: string
+  readonly #module: SdkModule
   readonly #probeTimeoutMs: number
   #connected: Promise<unknown> | null = null
   #isClosed = false
 
-  constructor(name: string, sdk: Sdk.MilvusClient, version: string, attemptTimeoutMs: number) {
+  constructor(name: string, sdk: Sdk.MilvusClient, module: SdkModule, attemptTimeoutMs: number) {
     this.name = name
     this.sdk = sdk
-    this.#version = version
+    this.#module = module
     this.#probeTimeoutMs = PROBE_TIMEOUT_FACTOR * attemptTimeoutMs
   }
 
   /** The SDK caches a failed handshake and fails all later calls with its error, so this method repeats the handshake. */
   connect(): Promise<unknown> {
     this.#connected ??= this.#replaceStuckChannels(() => {
-      this.sdk.connect(this.#version)
+      this.sdk.connect(this.#module.MilvusClient.sdkInfo.version)
       return this.sdk.connectPromise
     }).catch((error: unknown) => {
       this.#connected = null
@@ -42,9 +45,18 @@ export class MilvusHost implements Endpoint {
     return this.#replaceStuckChannels(() => run.call(this.sdk, data, ...rest))
   }
 
-  async probe(timeout: number = this.#probeTimeoutMs): Promise<unknown> {
+  async probe(withinMs: number): Promise<HealthReport | null> {
+    const { status } = await this.ping(this.#probeTimeoutMs, { client_request_id: `report:${withinMs}` })
+    const report = status.extra_info?.['report'] as string | undefined
+    return report === undefined ? null : (JSON.parse(report) as HealthReport)
+  }
+
+  /** Calls ListDatabases directly, because the SDK's method would drop the request ID that asks for a health report. */
+  async ping(timeout: number, request: Arguments = {}): Promise<Sdk.ListDatabasesResponse> {
     await this.connect()
-    const reply = await this.#replaceStuckChannels(() => this.sdk.listDatabases({ timeout }))
+    const reply = (await this.#replaceStuckChannels(() =>
+      this.#module.promisify(this.sdk.channelPool, 'ListDatabases', request, timeout),
+    )) as Sdk.ListDatabasesResponse
     if (reply.status.error_code !== 'Success') throw new Error(reply.status.reason)
     return reply
   }

@@ -7,9 +7,8 @@ export type FailoverPolicy = {
    */
   readonly deadlineMs: number
   /**
-   * A call without a reply after this long is also sent to another host, if its host fails a probe or the retry budget allows it. A
-   * silent Redis connection, or a probe's unanswered connection attempt to a Milvus port, is replaced after five times as long.
-   * Default 1,000.
+   * A call without a reply after this long is also sent to another host, if that host is healthier or the retry budget allows it. A
+   * Redis connection that is silent for this long is replaced if the host answers on a new one. Default 1,000.
    */
   readonly attemptTimeoutMs: number
   /**
@@ -71,6 +70,13 @@ export const DEFAULT_POLICY: FailoverPolicy = {
   ejectMaxMs: 30_000,
   ejectPercentMax: 50,
   pendingMax: 10_000,
+}
+
+/** How often a client checks a host or connection that keeps it waiting, per attempt timeout. */
+export const CHECKS_PER_TIMEOUT = 4
+
+export function checkIntervalMs({ attemptTimeoutMs }: FailoverPolicy): number {
+  return attemptTimeoutMs / CHECKS_PER_TIMEOUT
 }
 
 /** The server remembers a Milvus request id for 10 minutes, so no call may retry for longer. */

@@ -5,6 +5,7 @@
 
 import type * as Ioredis from 'ioredis'
 import { SYSTEM_ENV } from './client-env.ts'
+import { ConnectionWatch, SILENT_ATTEMPTS_MAX } from './connection-watch.ts'
 import { Failover } from './failover.ts'
 import type { FailoverEvents, HostState } from './host-pool.ts'
 import { KeyOrder, type Turn } from './key-order.ts'
@@ -32,8 +33,6 @@ export type FailoverRedis = {
 } & Ioredis.Redis
 
 const REDIS_PORT = 6379
-/** A connection that stays silent for this many attempt timeouts, with replies outstanding, is replaced. */
-const SILENT_ATTEMPTS_MAX = 5
 
 /**
  * Resolves with an ioredis client when one host has answered.
@@ -63,9 +62,15 @@ export async function connectRedis(options: RedisClientOptions): Promise<Failove
     enableAutoPipelining: false,
     protocol: 2,
   })
+  const watch = new ConnectionWatch(SYSTEM_ENV.clock, policy, addresses.length)
   const hosts = addresses.map(
     (address) =>
-      new RedisHost(ioredis, address, tlsOf === null ? settings : { ...settings, tls: tlsOf(address.host) }),
+      new RedisHost(
+        ioredis,
+        address,
+        tlsOf === null ? settings : { ...settings, tls: tlsOf(address.host) },
+        watch,
+      ),
   )
   const emit = (name: string, event: object): void => queueMicrotask(() => client.emit(name, event))
   const failover = new Failover({ hosts, policy, ...SYSTEM_ENV, emit })

@@ -1,6 +1,8 @@
 /** One ioredis connection to one host. It never queues, resends or reconnects by itself: the caller decides. */
 import type * as Ioredis from 'ioredis'
-import type { Endpoint } from './host-pool.ts'
+import type { HealthReport } from '../base/health-report.ts'
+import type { ConnectionWatch } from './connection-watch.ts'
+import type { Endpoint } from './host-health.ts'
 import type { HostAddress } from './policy.ts'
 import type { Words } from './redis-commands.ts'
 import { NotSentError } from './redis-errors.ts'
@@ -8,14 +10,32 @@ import { NotSentError } from './redis-errors.ts'
 /** The constructor of ioredis does not accept an explicit `replyMapping: undefined`. */
 export type RedisSettings = Omit<Ioredis.RedisOptions, 'replyMapping'>
 
+/**
+ * Messages of HOLDFAST.CALL whose replies keep their place in the reply order (docs/internals/formats/library-calls.md). The
+ * ping's ID tells the node that this client is not `connect()`.
+ */
+const PING = ['holdfast.call', '1', '1', 'ping', '', ''] as const
+const REPORT = ['holdfast.call', '1', '0', 'report', '', ''] as const
+
 export class RedisHost implements Endpoint {
   readonly name: string
   readonly #ioredis: typeof Ioredis
   readonly #options: RedisSettings
+  readonly #watch: ConnectionWatch
+  #testConnection: Ioredis.Redis | null = null
+  /** Whether the node of the current connection makes health reports. */
+  #hasReports = false
+  #isClosed = false
   #connection: Ioredis.Redis | null = null
   #ready: Promise<Ioredis.Redis> | null = null
 
-  constructor(ioredis: typeof Ioredis, { name, host, port }: HostAddress, options: RedisSettings) {
+  constructor(
+    ioredis: typeof Ioredis,
+    { name, host, port }: HostAddress,
+    options: RedisSettings,
+    watch: ConnectionWatch,
+  ) {
+    this.#watch = watch
     this.name = name
     this.#ioredis = ioredis
     this.#options = {
@@ -57,16 +77,76 @@ export class RedisHost implements Endpoint {
     throw previousErrors.length === 0 ? last.reason : Object.assign(last.reason as Error, { previousErrors })
   }
 
-  probe(): Promise<unknown> {
-    return this.send([['exists', 'holdfast:probe']])
+  async probe(withinMs: number): Promise<HealthReport | null> {
+    await this.#connect()
+    if (this.#hasReports) {
+      const [, report] = (await this.send([[...REPORT, String(withinMs)]])) as [number, Buffer]
+      return JSON.parse(String(report)) as HealthReport
+    }
+    await this.send([['exists', 'holdfast:probe']])
+    return null
+  }
+
+  async testNewConnection(): Promise<void> {
+    const connection = new this.#ioredis.Redis({ ...this.#options, db: 0 })
+    this.#testConnection = connection
+    try {
+      await new Promise((resolve, reject) => {
+        connection.on('error', reject)
+        connection
+          .connect()
+          .then(() => connection.call(...PING))
+          .then(resolve, reject)
+      })
+    } finally {
+      connection.disconnect()
+    }
   }
 
   close(): void {
+    this.#isClosed = true
     this.#connection?.disconnect()
+    this.#testConnection?.disconnect()
+  }
+
+  /**
+   * Asks for heartbeats, and resolves with the connection to use. Without them, a slow command looks like a broken connection,
+   * so only the socket timeout of ioredis applies.
+   */
+  async #startWatch(connection: Ioredis.Redis): Promise<Ioredis.Redis> {
+    this.#hasReports = false
+    // Before version 6, ioredis has no RESP3 decoder, and would take a heartbeat for a protocol error.
+    if (connection.condition?.protocol === undefined) return connection
+    const ping = (): Promise<PromiseSettledResult<unknown>[]> =>
+      Promise.allSettled([connection.call(...PING, this.#watch.heartbeatMs)])
+    const [reply] = await ping()
+    if (reply?.status !== 'fulfilled' || connection.stream.destroyed) return connection
+    if ((reply.value as unknown[])[1] === null) {
+      // A node before release 0.9 now takes this connection for one of `connect()`, whose commands can pin the key slots.
+      connection.disconnect()
+      return this.#open()
+    }
+    this.#hasReports = true
+    const watched = this.#watch.add({
+      host: this,
+      received: () => connection.stream.bytesRead,
+      isWaiting: () => connection.commandQueue.length > 0,
+      mayBeBusy: () => false,
+      ping: () => void ping(),
+      close: (cause) => connection.stream.destroy(cause),
+    })
+    connection.stream.once('close', () => watched.cancel())
+    return connection
   }
 
   #connect(): Promise<Ioredis.Redis> {
     if (this.#ready !== null && this.#connection?.status !== 'end') return this.#ready
+    this.#ready = this.#open().then((connection) => this.#startWatch(connection))
+    return this.#ready
+  }
+
+  #open(): Promise<Ioredis.Redis> {
+    if (this.#isClosed) return Promise.reject(new NotSentError('the client is closed'))
     // Connect to database 0 and send SELECT separately, because ioredis silently continues in database 0 if its own SELECT fails.
     const { db = 0 } = this.#options
     const connection = new this.#ioredis.Redis({ ...this.#options, db: 0 })
@@ -76,7 +156,7 @@ export class RedisHost implements Endpoint {
       cause ??= error
     })
     this.#connection = connection
-    this.#ready = connection
+    return connection
       .connect()
       .then(() => (db === 0 ? undefined : connection.select(db)))
       .then(
@@ -88,6 +168,5 @@ export class RedisHost implements Endpoint {
           throw new NotSentError(`cannot connect to ${this.name}: ${cause.message}`, { cause })
         },
       )
-    return this.#ready
   }
 }

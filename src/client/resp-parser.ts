@@ -19,7 +19,7 @@ export class NotRespError extends Error {
 
 const LINE_BYTES_MAX = 64 * 1024
 const BULK_BYTES_MAX = 512 * 1024 * 1024
-const [CR, STATUS, ERROR, INTEGER, BULK, ARRAY] = Buffer.from('\r+-:$*')
+const [CR, STATUS, ERROR, INTEGER, BULK, ARRAY, PUSH] = Buffer.from('\r+-:$*>')
 
 export function isRespError(reply: unknown): reply is RespError {
   return (reply as Partial<RespError> | null | undefined)?.kind === 'error'
@@ -60,7 +60,14 @@ export class ReplyParser {
   /** Consumes one scalar or array header. Returns its end, or `at` if it is incomplete. */
   #parse(bytes: Buffer, at: number): number {
     const type = bytes[at]
-    if (type !== BULK && type !== STATUS && type !== INTEGER && type !== ARRAY && type !== ERROR)
+    if (
+      type !== BULK &&
+      type !== STATUS &&
+      type !== INTEGER &&
+      type !== ARRAY &&
+      type !== ERROR &&
+      type !== PUSH
+    )
       throw invalidAt(bytes, at)
     let lineEnd = at + 1
     while (lineEnd < bytes.length && bytes[lineEnd] !== CR) lineEnd++
@@ -74,7 +81,10 @@ export class ReplyParser {
       return start
     }
     const number = parseInteger(bytes, at, lineEnd)
-    if (type === INTEGER) this.#complete(number)
+    if (type === PUSH) {
+      // An empty push message is a heartbeat (redis/heartbeats.ts). RESP2 has no other.
+      if (number !== 0) throw invalidAt(bytes, at)
+    } else if (type === INTEGER) this.#complete(number)
     else if (typeof number === 'bigint' || number > BULK_BYTES_MAX) throw invalidAt(bytes, at)
     else if (number < 0) this.#complete(null)
     else if (type === BULK) {

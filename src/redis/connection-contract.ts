@@ -8,6 +8,7 @@ import type { CallHandlerFactory } from './call-handler.ts'
 import type { CommandTable, TableEntry } from './command-table.ts'
 import type { ConnectionMemory, MemoryLimits } from './connection-memory.ts'
 import type { DataRequest, ParsedCommand, ReservePosition } from './data-request.ts'
+import type { SetTimer } from './heartbeats.ts'
 import type { ImmediateReads } from './immediate-answers.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
@@ -44,6 +45,8 @@ export type RedisConnectionOptions = {
   readonly endOfTurn: (run: () => void) => void
   /** Runs `run` once, in a later event loop turn. */
   readonly laterTurn: (run: () => void) => void
+  /** Absent: the connection sends no heartbeats. */
+  readonly setTimer?: SetTimer
   /** Pauses or resumes reading from the client. */
   readonly pauseChanged: (isPaused: boolean) => void
   /** Called when replies have been written, or the socket has sent some of them. */

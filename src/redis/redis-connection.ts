@@ -29,6 +29,7 @@ import { isRefusedWhileSubscribed } from './commands/subscribe.ts'
 import type { RedisConnection, RedisConnectionOptions } from './connection-contract.ts'
 import { ConnectionMemory } from './connection-memory.ts'
 import type { DataRequest } from './data-request.ts'
+import { HEARTBEAT, Heartbeats } from './heartbeats.ts'
 import { ImmediateAnswers } from './immediate-answers.ts'
 import { LibraryCalls } from './library-calls.ts'
 import { lowerCase } from './lower-case.ts'
@@ -92,6 +93,8 @@ class Connection implements RedisConnection {
 
   /** Null until the first HOLDFAST.CALL. */
   #calls: LibraryCalls | null = null
+  /** Null unless the client has asked for them. */
+  #heartbeats: Heartbeats | null = null
   #state: 'open' | 'ending' | 'closed' = 'open'
   #isInputEnded = false
   #mayBlock = true
@@ -177,6 +180,7 @@ class Connection implements RedisConnection {
     this.session.lastActiveAtMs = this.#readMs
     server.counters.inputBytes += chunk.length
     this.#admission.received(chunk.length)
+    this.#heartbeats?.onInput()
     this.#parser.append(chunk)
     this.#proceed()
   }
@@ -211,6 +215,7 @@ class Connection implements RedisConnection {
     this.#replies.close()
     this.#admission.close()
     this.#calls?.cancelAll()
+    this.#heartbeats?.stop()
     this.stopBlocking()
     stopPushes(this.session, this.#options.server)
     this.#options.server.tracking.closed(this.session)
@@ -356,11 +361,25 @@ class Connection implements RedisConnection {
     this.#immediate.stop()
     this.#calls ??= new LibraryCalls(this.#options, {
       memory: this.memory,
+      startHeartbeats: (intervalMs) => this.#startHeartbeats(intervalMs),
       takeLease: (at) => this.#admission.take(at),
       answer: (at, reply) => this.#answer(at, reply === null ? 0 : this.session.protocol, reply),
       append: (reply) => this.#answer(this.#replies.take(), this.session.protocol, reply),
     })
     this.#calls.start(request, words, shortage)
+  }
+
+  #startHeartbeats(intervalMs: number): boolean {
+    const { setTimer } = this.#options
+    if (setTimer === undefined) return false
+    this.#heartbeats ??= new Heartbeats({
+      intervalMs,
+      setTimer,
+      isBusy: () => this.#state !== 'closed' && (this.#replies.owed > 0 || this.#isPaused),
+      hasPartialRequest: () => this.#state === 'open' && this.#parser.heldBytes > 0,
+      send: () => this.#replies.writeIfQuiet(HEARTBEAT),
+    })
+    return true
   }
 
   #answerLate(request: number, command: ExecutedCommand | null, startedMs: number, late: LateReply): void {
@@ -421,7 +440,7 @@ class Connection implements RedisConnection {
     // Allow no stale reads for a client that watches or caches keys, because it relies on its later reads being current.
     const mayBeStale = takesOldReads && entry.isRead && transaction.watchedKeys === 0 && tracker === null
     const command = commandOf(entry, args, this.session.database, mayBeStale)
-    if (this.#calls !== null) this.#options.onLibraryCommand?.(command)
+    if (this.#calls?.isLibrary === true) this.#options.onLibraryCommand?.(command)
     const blocking = entry.mayBlock ? blockingRequestOf(command) : null
     if (blocking !== null) {
       this.#block(request, blocking)
@@ -604,6 +623,7 @@ class Connection implements RedisConnection {
     const mustPause = this.#isHeld() || this.#isFull
     if (mustPause === this.#isPaused) return
     this.#isPaused = mustPause
+    this.#heartbeats?.wake()
     this.#options.pauseChanged(mustPause)
   }
 

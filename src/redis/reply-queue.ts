@@ -117,6 +117,13 @@ export class ReplyQueue {
     return this.#held.has(this.#head) && !this.#isOverfull()
   }
 
+  /** Writes `bytes` between two replies. Does nothing while other output is on its way, or a large reply is half written. */
+  writeIfQuiet(bytes: ByteString): void {
+    if (this.#large !== null || this.#options.bufferedBytes() > 0) return
+    this.#output += bytes
+    this.#writeOutput()
+  }
+
   /** Call when the socket has closed. */
   close(): void {
     this.#isClosed = true

@@ -7,6 +7,7 @@
  */
 
 import type { Access } from '../auth/access.ts'
+import type { HealthReport } from '../base/health-report.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { ActivityView, DashboardState } from '../dashboard/state.ts'
 import type { Clock } from '../env/clock.ts'
@@ -203,6 +204,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly nodeId: NodeId
   readonly endpoints: NodeEndpoints
   readonly access: Access
+  readonly healthProbe: { report(withinMs: number): Promise<HealthReport> }
   readonly eraft: EraftServices
   readonly milvus: MilvusService
   readonly collections: CallDispatcher

@@ -45,6 +45,7 @@ import { lostLog } from './lost-log.ts'
 import { Maintenance } from './maintenance.ts'
 import { buildStatus } from './monitoring/build-status.ts'
 import { CommitProgress } from './monitoring/commit-progress.ts'
+import { HealthProbe } from './monitoring/health-probe.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
@@ -77,6 +78,7 @@ export class NodeParts implements RunningNode {
   readonly failed: Promise<Error>
   readonly upgrade: UpgradeService
   readonly access: Access
+  readonly healthProbe: HealthProbe
   readonly #node: NodeContext
   readonly #directory: StaleDirectory
   readonly #space: SpaceService
@@ -123,6 +125,7 @@ export class NodeParts implements RunningNode {
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
     this.#readiness = new Readiness(node)
+    this.healthProbe = new HealthProbe(node, this.#readiness)
     this.#commits = new CommitProgress(world.clock)
     this.#calls = new Activity(world.clock, world.measurements)
     this.#monitor = new NodeMonitor(
@@ -169,7 +172,7 @@ export class NodeParts implements RunningNode {
       node.workingMemory,
     )
     this.collections = limitReadTime(calls, world.clock, options.maxReadTimeMs)
-    this.milvus = createMilvusService(this.collections, node.access, parts.logger)
+    this.milvus = createMilvusService(this.collections, node.access, parts.logger, this.healthProbe)
   }
 
   get isStopping(): boolean {

@@ -24,6 +24,9 @@ export type ConnectScenario = {
 
 type Delay = readonly [direction: 'request' | 'reply', text: string, delayMs: number]
 
+const HEARTBEAT_MS = 250
+/** A longer delay ends like a broken connection, at about the client's deadline. */
+const BUSY_MS_MAX = 14_000
 const TIMEOUT_MS = 120_000
 
 export async function runConnected(
@@ -73,19 +76,22 @@ export function attachApplication(
 }
 
 function withDelays(socket: Socket, clock: Clock, delays: Delay[]): Socket {
+  const emit = socket.emit.bind(socket)
   const gate = (wanted: Delay[0], deliver: (data: string | Buffer) => boolean) => {
     const held: (string | Buffer)[] = []
     return (data: string | Buffer): boolean => {
       const [direction, text = '', delayMs = 0] = delays[0] ?? []
       if (direction === wanted && data.includes(text)) {
         delays.shift()
+        // Empty chunks stand in for the heartbeats of a busy node, without which the client would replace the connection.
+        for (let atMs = 0; atMs < Math.min(delayMs, BUSY_MS_MAX); atMs += HEARTBEAT_MS)
+          clock.setTimer(atMs, () => emit('data', Buffer.alloc(0)))
         clock.setTimer(delayMs, () => held.splice(0).map((each) => deliver(each)))
       } else if (held.length === 0) return deliver(data)
       held.push(data)
       return true
     }
   }
-  const emit = socket.emit.bind(socket)
   const receive = gate('reply', (data) => emit('data', data as Buffer<ArrayBuffer>))
   return Object.assign(socket, {
     write: gate('request', socket.write.bind(socket)),

@@ -84,6 +84,15 @@ scenario(
 )
 
 scenario(
+  'equally busy nodes get no hedges or retries',
+  { nodes: 3, attemptTimeoutMs: 250 },
+  async ({ rows, scans }) => {
+    await Promise.all(times(60, () => rows.aggregate(SLOW)))
+    assert.equal(scans.length, 60)
+  },
+)
+
+scenario(
   'all calls leave a node that is cut off from its peers after one attempt timeout',
   { nodes: 3, hedgeAfterMs: Infinity },
   async ({ cluster, rows }) => {

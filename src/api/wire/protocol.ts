@@ -29,6 +29,9 @@ export type Hello = {
 /** `hasOneKey`: the command touches only the key in its first argument. Clients of release 0.4 use it. */
 export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe'; readonly hasOneKey: boolean }
 
+/** The result of the message `placement`: the shard key of a table, and the group of each of its shards. */
+export type TablePlacement = { readonly shardKey: string | null; readonly groups: readonly (number | null)[] }
+
 /** `unavailable`: not executed, and a retry may succeed. `unknown`: perhaps executed. `rejected`: a retry would fail too. */
 export type FailureVerdict = 'unavailable' | 'unknown' | 'rejected'
 

@@ -8,13 +8,18 @@ import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
+import { shardId } from '../../collections/shard/shard-records.ts'
+import { shardKeyOf } from '../../collections/sharding.ts'
 import { commandKeys } from '../../kv/command-keys.ts'
 import { isError } from '../../kv/reply.ts'
 import { needsLua } from '../../kv/script/script-names.ts'
 import type { CallHandlerFactory } from '../../redis/call-handler.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
+import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
+import { type Action, describedCollection, type OfCollection } from '../../server/collections/service/call.ts'
+import type { AuthenticatedContext } from '../../server/collections/service/call-dispatcher.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
@@ -28,6 +33,7 @@ import {
   type Hello,
   type NativeCommand,
   type Outcome,
+  type TablePlacement,
 } from './protocol.ts'
 import { decodeValue, encodeValue, withEncoding } from './value-codec.ts'
 
@@ -49,6 +55,9 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
   return ({ principal, origin, keys, wallMs }) => {
     const execute = createExecutor({ node, toStoreUrl, principal, origin, keys })
     return async ({ operation, chunks, requestId, database }, signal, { lease, refusal }) => {
+      // The report is JSON, because `holdfast/client` reads it too and does not load the value codec.
+      if (operation === 'report')
+        return JSON.stringify(await node.healthProbe.report(parseDurationMs(chunks[0])))
       try {
         if (refusal !== null) throw refusal
         const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0)
@@ -63,6 +72,8 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
           })
         else if (operation === 'hello') result = { ...hello(wallMs()), clusterVersion: node.clusterVersion() }
         else if (operation === 'probe') result = await probe(node)
+        else if (operation === 'placement')
+          result = await placementOf(node, database, decodeArguments(chunks, bytes)[0], { principal, origin })
         else throw unknownOperation(operation)
         return encodeOutcome(['answered', result])
       } catch (error) {
@@ -120,6 +131,30 @@ async function probe(node: RunningNode): Promise<number> {
     throw storageError('groupUnavailable', { message: 'the node cannot reach a quorum', cause })
   })
   return node.clusterVersion()
+}
+
+function placementOf(
+  node: RunningNode,
+  database: string,
+  name: unknown,
+  caller: AuthenticatedContext,
+): Promise<TablePlacement> {
+  if (typeof name !== 'string') throw invalidArgument('a collection name must be a string')
+  const find: Action<OfCollection, TablePlacement> = async (call, target) => {
+    const { id, schema, shardCount } = await describedCollection(call, target)
+    return {
+      shardKey: shardKeyOf(schema)?.name ?? null,
+      groups: Array.from({ length: shardCount }, (_, number) =>
+        call.router.groupOf(shardId({ collection: id, number })),
+      ),
+    }
+  }
+  return node.collections.run(
+    'DescribeCollection',
+    { db_name: database, collection_name: name },
+    find,
+    caller,
+  )
 }
 
 let tables: Omit<Hello, 'timeMs'> | undefined

@@ -1,6 +1,6 @@
 /** The Redis port of one node of the drill. It reconnects for the next command after a failure. */
 import { connect } from 'node:net'
-import type { Endpoint } from '../../client/host-pool.ts'
+import type { Endpoint } from '../../client/host-health.ts'
 import { RespConnection } from '../../client/resp-connection.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
 import type { Address } from '../../env/network.ts'
@@ -20,8 +20,8 @@ export class KeyHost implements Endpoint {
     return this.#connection.call(words)
   }
 
-  probe(): Promise<unknown> {
-    return this.send(['EXISTS', 'probe'])
+  probe(): Promise<null> {
+    return this.send(['EXISTS', 'probe']).then(() => null)
   }
 
   close(): void {

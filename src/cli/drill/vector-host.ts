@@ -1,6 +1,6 @@
 /** The Milvus calls of a drill, on one collection, so that the drill runs without the SDK. */
 import { fileURLToPath } from 'node:url'
-import type { Endpoint } from '../../client/host-pool.ts'
+import type { Endpoint } from '../../client/host-health.ts'
 import type { Address } from '../../env/network.ts'
 import type { FieldDataMessage } from '../../milvus/messages.ts'
 import { packLongs, packNumbers, unpackLongs } from '../../milvus/packed.ts'
@@ -67,8 +67,8 @@ export class VectorHost implements Endpoint {
     return found === undefined ? 0 : unpackLongs(found.data).length
   }
 
-  probe(): Promise<unknown> {
-    return this.#call('HasCollection', {})
+  probe(): Promise<null> {
+    return this.#call('HasCollection', {}).then(() => null)
   }
 
   close(): void {

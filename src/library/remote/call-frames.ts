@@ -9,7 +9,7 @@ import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
-import type { RespReply } from '../../client/resp-parser.ts'
+import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import { errorOf } from '../reply-error.ts'
 
 /** The maximum size of one chunk of a call. It equals the lowest allowed value of `proto-max-bulk-len`. */
@@ -33,9 +33,9 @@ export function encodeCall(operation: string, database: ByteString, args: readon
   })
 }
 
-/** A message without arguments, such as `ping`. */
-export function controlCall(operation: string): EncodedCall {
-  return { operation, database: '', chunks: [], bytes: 0 }
+/** A message that is not in the table of operations, such as `ping`. Some take a duration. */
+export function controlCall(operation: string, durationMs?: number): EncodedCall {
+  return { operation, database: '', chunks: durationMs === undefined ? [] : [String(durationMs)], bytes: 0 }
 }
 
 export function callWords(id: number, call: EncodedCall, requestId: RequestId | null = null): ByteString[] {
@@ -50,6 +50,16 @@ export function decodeOutcome(reply: RespReply): Outcome {
   // The node wraps an outcome that earlier clients cannot decode.
   const [, , wrapped] = outcome as unknown[]
   return (isUint8Array(wrapped) ? decodeValue(Buffer.from(wrapped.buffer)) : outcome) as Outcome
+}
+
+export const COMMITS: ReadonlySet<string> = new Set(['commit', 'transact', 'transactGroup'])
+
+/** Whether a node refused this attempt of a write, because the date of its request ID is far from the node's own clock. */
+export function isSessionExpired(operation: string, outcome: Outcome): boolean {
+  // A commit reports the refusal as an unknown outcome. For a row write, that error concerns the gateway's own session.
+  if (outcome[0] === 'unknown')
+    return COMMITS.has(operation) && outcome[1].message.includes(': SESSIONEXPIRED ')
+  return isRespError(outcome[1]) && outcome[1].text.startsWith('SESSIONEXPIRED the session')
 }
 
 const FAILOVER_HINTS: Readonly<Record<string, string>> = {

@@ -6,6 +6,7 @@ import type { ConnectOptions } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../../client/client-env.ts'
+import type { Emit } from '../../client/host-pool.ts'
 import { type FailoverPolicy, type HostAddress, parseHosts, resolvePolicy } from '../../client/policy.ts'
 import { resolveTls } from '../../client/tls.ts'
 
@@ -25,6 +26,8 @@ export type RemoteSettings = {
   readonly policy: FailoverPolicy
   /** How long an operation without a deadline, such as a backup, is retried. Default: the policy's deadline. */
   readonly retryMs?: number
+  /** Observes retries, hedges and ejections. */
+  readonly emit?: Emit
 }
 
 const URL_PATTERN = /^holdfast(s?):\/\/(?:([^:/]*):([^/]*)@)?([^/?#@]+)(?:\/([^/?#@]*))?$/

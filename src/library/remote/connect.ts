@@ -6,11 +6,11 @@ import { createDatabase } from '../handles.ts'
 import { type RemoteSettings, resolveSettings } from './connect-options.ts'
 import { RemoteTransport } from './remote-transport.ts'
 
-/** `world` replaces the system's clock, randomness and network. */
+/** `world` replaces the system's clock, randomness and network, or observes the failover events. */
 export async function connectDatabase(
   url: string,
   options: ConnectOptions,
-  world?: Pick<RemoteSettings, 'env' | 'openSocket'>,
+  world?: Partial<Pick<RemoteSettings, 'env' | 'openSocket' | 'emit'>>,
 ): Promise<Database> {
   const settings = resolveSettings(url, options)
   const policy = createPolicy(options)

@@ -12,7 +12,7 @@ import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.t
 import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
 import { LEASE_LOST } from '../../kv/types/queue/leases.ts'
 import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
-import type { RemoteHost } from './remote-host.ts'
+import type { Link } from './remote-nodes.ts'
 
 const UNAVAILABLE = { kind: 'error', text: 'TRYAGAIN 8002 noLeader: the group has no leader' } as const
 
@@ -42,14 +42,17 @@ class FakeConnection {
 
 function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
   const opened: FakeConnection[] = []
-  const host = { name: 'host', open: async () => opened[opened.push(new FakeConnection()) - 1] }
+  const host = { name: 'host', watch: () => {} }
   const pipeline = new KeyPipeline({
     policy: { ...DEFAULT_POLICY, backoffMs: 1, deadlineMs },
     env: SYSTEM_ENV,
     ids: new RequestIds(),
-    findHost: async () => host as unknown as RemoteHost,
+    connect: async () =>
+      ({ host, connection: opened[opened.push(new FakeConnection()) - 1] }) as unknown as Link,
     isOrderEnforced: () => isOrderEnforced,
-    hostCount: 1,
+    hasBetter: () => false,
+    shouldLeave: () => false,
+    syncClock: async () => {},
   })
   t.after(() => pipeline.drain())
   const add = (retry: KeyRequest['retry'], name: string, key: string | null): Promise<unknown> =>

@@ -8,6 +8,9 @@
  * The session does not cover other calls, so a write waits until all calls in flight belong to its session, and a read that
  * follows a failed call is resent with it. A failed call outside the session rejects once a later write has been applied.
  *
+ * The pipeline prefers the leader. It moves to a better node between calls, so that nothing is resent, and abandons calls
+ * in flight only if they have stalled on an unhealthy node or a silent connection.
+ *
  * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
  * results keep arriving.
  */
@@ -20,7 +23,7 @@ import { Queue } from '../../base/containers/queue.ts'
 import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
-import type { FailoverPolicy } from '../../client/policy.ts'
+import { CHECKS_PER_TIMEOUT, type FailoverPolicy } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
@@ -28,8 +31,16 @@ import { isRespError, type RespError, type RespReply } from '../../client/resp-p
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
-import { callWords, decodeOutcome, type EncodedCall, encodeCall, toHoldfastError } from './call-frames.ts'
-import type { RemoteHost } from './remote-host.ts'
+import {
+  callWords,
+  decodeOutcome,
+  type EncodedCall,
+  encodeCall,
+  isSessionExpired,
+  toHoldfastError,
+} from './call-frames.ts'
+import { PING, type RemoteHost } from './remote-host.ts'
+import type { Link } from './remote-nodes.ts'
 
 export type KeyRequest = {
   readonly name: string
@@ -51,9 +62,13 @@ export type KeyPipelineOptions = {
   readonly ids: RequestIds
   /** Whether the cluster version has ordered sessions. */
   readonly isOrderEnforced: () => boolean
-  /** Resolves with a node that has just reached a quorum. */
-  readonly findHost: () => Promise<RemoteHost>
-  readonly hostCount: number
+  /** Connects to a node that has just reached a quorum: the best one, or with `rotates` the next in turn. */
+  readonly connect: (rotates: boolean) => Promise<Link>
+  /** See `HostPool.hasBetter` and `HostHealth.shouldLeave`. */
+  readonly hasBetter: (host: RemoteHost) => boolean
+  readonly shouldLeave: (host: RemoteHost) => boolean
+  /** Asks for the nodes' time, which dates new request IDs. */
+  readonly syncClock: () => Promise<void>
 }
 
 type Entry = {
@@ -64,6 +79,8 @@ type Entry = {
   readonly startedTick: number
   id: RequestId | null
   mayHaveExecuted: boolean
+  /** The call has replaced a request ID that the node refused as expired. */
+  isRedated: boolean
   failure: Error | undefined
 }
 
@@ -79,7 +96,8 @@ const STORAGE_ERROR = /^[A-Z]+ \d{4} /
 /** The errors of the catalogue that the state machine returns. A session stores them, so every retry would get the same one. */
 const STORED_ERROR =
   /^[A-Z]+ \d{4} (leaseLost: |(keyTooLarge|valueTooLarge|memoryExhausted): .*; nothing was changed)/
-const TICKS_PER_ATTEMPT = 4
+/** After a move that did not reach the better node, the pipeline stays for this many attempt timeouts. */
+const STAY_ATTEMPTS = 5
 
 export class KeyPipeline {
   readonly #options: KeyPipelineOptions
@@ -93,9 +111,14 @@ export class KeyPipeline {
   /** The session of all other sent calls. Undefined if they have no request IDs. */
   #sentSession: string | undefined
   #readsUntilRecording = 0
-  #link: { readonly host: RemoteHost; readonly connection: RespConnection } | null = null
+  #link: Link | null = null
   #isConnecting = false
-  #isChecking = false
+  /** Nothing more is sent on this connection, which closes once its calls have ended. */
+  #isMoving = false
+  /** The connection to move to, if it is already open. */
+  #nextLink: Link | null = null
+  #staysUntilMs = Number.NEGATIVE_INFINITY
+  #isClockStale = false
   #lastFailure: Error | undefined
   #rounds = 0
   /** Time is counted in timer callbacks, so that a stall of this process is not mistaken for a stall of the node. */
@@ -108,7 +131,7 @@ export class KeyPipeline {
 
   constructor(options: KeyPipelineOptions) {
     this.#options = options
-    this.#tickMs = Math.min(options.policy.attemptTimeoutMs, options.policy.deadlineMs) / TICKS_PER_ATTEMPT
+    this.#tickMs = Math.min(options.policy.attemptTimeoutMs, options.policy.deadlineMs) / CHECKS_PER_TIMEOUT
   }
 
   /** The node that serves the key calls now. */
@@ -121,6 +144,8 @@ export class KeyPipeline {
     return new Promise((resolve, reject) => {
       const startedTick = this.#earlierStartTick ?? this.#ticks
       if (this.#isIdle) this.#progressTick = Math.max(this.#progressTick, startedTick)
+      // While the timer runs, its ticks consider a move.
+      if (this.#timer === null) this.#considerMove()
       this.#unsent.push({
         request,
         resolve,
@@ -128,6 +153,7 @@ export class KeyPipeline {
         startedTick,
         id: null,
         mayHaveExecuted: false,
+        isRedated: false,
         failure: undefined,
       })
       this.#timer ??= startPeriodicTask(this.#options.env.clock, this.#tickMs, () => this.#tick())
@@ -148,6 +174,11 @@ export class KeyPipeline {
     }
   }
 
+  /** Sends no further call on the current connection, if that leads to `host`. */
+  leave(host: RemoteHost): void {
+    if (this.host === host) this.#isMoving = true
+  }
+
   /** Waits for the calls in progress. */
   async drain(): Promise<void> {
     if (!this.#isIdle)
@@ -166,7 +197,7 @@ export class KeyPipeline {
     if (this.#isIdle) this.#onIdle()
     else if (connection === undefined) {
       if (!this.#isConnecting) void this.#connect()
-    } else if (this.#failed.length === 0) {
+    } else if (this.#failed.length === 0 && !this.#isMoving) {
       for (let next = this.#unsent.first; next !== undefined; next = this.#unsent.first) {
         if (dropIfAborted(next)) this.#unsent.shift()
         else if (this.#maySend(next)) this.#send(connection, this.#unsent.shift() as Entry)
@@ -220,11 +251,13 @@ export class KeyPipeline {
     const request = this.#sent.first?.request
     if (request === undefined) throw new Error('the node sent a reply without a request')
     const isOperation = 'operation' in request.message
-    const [kind, result]: Outcome =
-      isOperation && !isRespError(reply) ? decodeOutcome(reply) : ['answered', reply]
+    const outcome: Outcome = isOperation && !isRespError(reply) ? decodeOutcome(reply) : ['answered', reply]
+    const [kind, result] = outcome
     const entry = this.#takeSent()
     if (kind === 'rejected' && result.isFinal) entry.mayHaveExecuted = false
-    if (kind !== 'answered') this.#fail(entry, kind, new HoldfastError(result))
+    if (isSessionExpired(request.name, outcome) && !entry.mayHaveExecuted && !entry.isRedated)
+      this.#redate(entry)
+    else if (kind !== 'answered') this.#fail(entry, kind, new HoldfastError(result))
     else if (!isRespError(result)) this.#succeed(entry, result)
     else {
       const { text } = result as RespError
@@ -274,6 +307,15 @@ export class KeyPipeline {
     this.#fail(entry, 'unavailable', new ReplyError(text))
   }
 
+  /** The nodes' clock has jumped. The call was never executed, so it can take a request ID that is dated by the new time. */
+  #redate(entry: Entry): void {
+    entry.id?.release()
+    entry.id = null
+    entry.isRedated = true
+    this.#isClockStale = true
+    this.#fail(entry, 'unavailable', new Error('the request ID has expired'))
+  }
+
   #rejectOvertaken(entry: Entry): void {
     const message = `${entry.request.name} was not applied, because a later call was applied first`
     entry.mayHaveExecuted = false
@@ -311,17 +353,28 @@ export class KeyPipeline {
     this.#proceed()
   }
 
-  async #connect(preferred?: RemoteHost): Promise<void> {
-    const { env, policy, findHost } = this.#options
+  async #connect(): Promise<void> {
+    const { env, policy, connect, hasBetter, syncClock } = this.#options
     this.#isConnecting = true
     try {
       if (this.#rounds++ > 0)
         await delay(env, env.random() * backoff(policy.backoffMs, policy.backoffMaxMs, this.#rounds - 2))
-      const host = preferred ?? (await findHost())
-      const connection = await host.open()
+      if (this.#isClockStale) await syncClock()
+      this.#isClockStale = false
+      // The best node may refuse calls for a reason that its probes do not show, so later rounds try each node.
+      const { host, connection } = this.#nextLink ?? (await connect(this.#rounds > 2))
+      this.#nextLink = null
       if (connection.failure !== null) throw new NotSentError(connection.failure.message)
       connection.onReply = (reply) => this.#receive(reply)
       connection.onClose = (cause) => this.#disconnected(cause)
+      host.watch(connection, {
+        isWaiting: () => this.#sent.length > 0,
+        mayBeBusy: () => this.#sent.length > 0,
+        // Replies arrive in order, so a ping behind a call would show nothing. `onClose` handles a failure.
+        ping: () => void (this.#sent.length === 0 && Promise.allSettled([connection.call(PING)])),
+      })
+      if (this.#isMoving && hasBetter(host)) this.#stay()
+      this.#isMoving = false
       this.#link = { host, connection }
       this.#connectedTick = this.#ticks
     } catch (error) {
@@ -335,7 +388,7 @@ export class KeyPipeline {
   }
 
   #tick(): void {
-    const { policy, hostCount } = this.#options
+    const { policy } = this.#options
     this.#ticks += 1
     const stalledTicks = this.#ticks - this.#progressTick
     if (stalledTicks > 1 && this.#unsent.length > 0) {
@@ -344,8 +397,9 @@ export class KeyPipeline {
     }
     if (this.#isIdle) this.#stopTimer()
     else if (stalledTicks * this.#tickMs > policy.deadlineMs) this.#expire()
-    if (!this.#isIdle && stalledTicks > TICKS_PER_ATTEMPT && hostCount > 1 && !this.#isChecking)
-      void this.#checkHost()
+    if (this.#isIdle) return
+    this.#considerMove()
+    this.#leaveIfUnhealthy()
   }
 
   #expire(): void {
@@ -378,29 +432,38 @@ export class KeyPipeline {
     this.#proceed()
   }
 
-  /**
-   * Switches to another node only if that node answers a probe and the current one does not, because an election or a slow
-   * command delays all nodes equally.
-   */
-  async #checkHost(): Promise<void> {
+  #considerMove(): void {
+    const { env, hasBetter, shouldLeave } = this.#options
     const link = this.#link
-    if (link === null) return
-    const { env, policy, findHost } = this.#options
-    const progressTick = this.#progressTick
-    this.#isChecking = true
-    let isHealthy = false
-    const own = link.host.probe().then(
-      () => (isHealthy = true),
-      () => false,
-    )
-    const found = await findHost().catch(() => link.host)
-    const probed = new AbortController()
-    void own.then(() => probed.abort())
-    await delay(env, policy.attemptTimeoutMs / 2, probed.signal)
-    this.#isChecking = false
-    if (isHealthy || found === link.host || this.#link !== link || this.#progressTick !== progressTick) return
-    void this.#connect(found)
-    link.connection.close(new Error(`${link.host.name} does not reply`))
+    if (link === null || this.#isMoving || env.clock.monotonicMs() < this.#staysUntilMs) return
+    if (!hasBetter(link.host)) return
+    if (shouldLeave(link.host)) this.#isMoving = true
+    else void this.#prepareMove(link)
+  }
+
+  /** Keeps a working connection until its successor is open, because the leader may refuse the login or have no free connection. */
+  async #prepareMove(from: Link): Promise<void> {
+    this.#stay()
+    const to = await this.#options.connect(false).catch(() => null)
+    if (to === null || to.host === from.host || this.#link !== from || this.#isMoving)
+      return to?.connection.close()
+    this.#staysUntilMs = Number.NEGATIVE_INFINITY
+    this.#nextLink = to
+    this.#isMoving = true
+  }
+
+  #stay(): void {
+    const { env, policy } = this.#options
+    this.#staysUntilMs = env.clock.monotonicMs() + STAY_ATTEMPTS * policy.attemptTimeoutMs
+  }
+
+  /** The checks start before the attempt timeout, so that probing does not delay a failover. */
+  #leaveIfUnhealthy(): void {
+    const link = this.#link
+    const stalledTicks = this.#ticks - Math.max(this.#progressTick, this.#connectedTick)
+    if (link === null || stalledTicks < 2) return
+    if (this.#options.shouldLeave(link.host) && stalledTicks > CHECKS_PER_TIMEOUT)
+      link.connection.close(new Error(`${link.host.name} does not reply`))
   }
 
   #stopTimer(): void {

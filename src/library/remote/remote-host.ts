@@ -6,8 +6,14 @@
  */
 
 import type { Outcome } from '../../api/wire/protocol.ts'
+import type { HealthReport } from '../../base/health-report.ts'
 import { InFlight } from '../../base/in-flight.ts'
-import type { Endpoint } from '../../client/host-pool.ts'
+import {
+  ConnectionWatch,
+  SILENT_ATTEMPTS_MAX,
+  type WatchedConnection,
+} from '../../client/connection-watch.ts'
+import type { Endpoint } from '../../client/host-health.ts'
 import type { HostAddress } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId } from '../../client/request-ids.ts'
@@ -15,12 +21,9 @@ import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import { describeFailure } from '../../client/tls-socket.ts'
 import type { Timer } from '../../env/clock.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
 
-/** A connection that ignores pings for this many attempt timeouts is replaced. */
-export const SILENT_ATTEMPTS_MAX = 5
 export const PING = callWords(0, controlCall('ping'))
 /** Matches an error reply during connection setup which means that the client should try another node. */
 const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
@@ -29,14 +32,17 @@ const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
 const BUSY_BYTES = 256 * 1024
 
 type Pending = PromiseWithResolvers<Outcome> & { readonly call: EncodedCall }
+/** A node that confirms heartbeats also makes health reports. Both date from release 0.9. */
+type OpenConnection = { hasHeartbeats: boolean; watched: Timer | null }
 
 export class RemoteHost implements Endpoint {
   readonly name: string
-  /** As of the last probe; 0 if the node reported none. */
+  /** As of the last `reachQuorum`; 0 if the node reported none. */
   clusterVersion = 0
   readonly #address: HostAddress
   readonly #settings: RemoteSettings
-  readonly #connections = new Set<RespConnection>()
+  readonly #watch: ConnectionWatch
+  readonly #connections = new Map<RespConnection, OpenConnection>()
   readonly #pending = new InFlight<number, Pending>()
   /** The reads that ended while they were waiting for the connection. */
   readonly #cancelled = new WeakSet<EncodedCall>()
@@ -45,28 +51,60 @@ export class RemoteHost implements Endpoint {
   #lastId = 0
   #isClosed = false
 
-  constructor(address: HostAddress, settings: RemoteSettings) {
+  /** The hosts of one handle share a `watch`. */
+  constructor(
+    address: HostAddress,
+    settings: RemoteSettings,
+    watch: ConnectionWatch = new ConnectionWatch(settings.env.clock, settings.policy, 1),
+  ) {
+    this.#watch = watch
     this.name = address.name
     this.#address = address
     this.#settings = settings
   }
 
-  /** Opens a connection and logs in. */
+  /** Opens a connection and logs in. A new connection can be silent too, so a second one races it after the attempt timeout. */
   async open(): Promise<RespConnection> {
-    const { untilServed, openSocket, setup, policy } = this.#settings
+    const { untilServed, env, policy } = this.#settings
     if (untilServed !== undefined) await untilServed()
     if (this.#isClosed) throw new NotSentError('the database is closed')
-    const socket = openSocket(this.#address)
-    const connection = new RespConnection(socket).setTimeout(policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
-    this.#connections.add(connection)
-    socket.once('close', () => this.#connections.delete(connection))
-    try {
-      await Promise.all([...setup, PING].map((words) => connection.call(words)))
-      return connection.setTimeout(0)
-    } catch (error) {
-      connection.close()
-      throw this.#explain(error as Error)
+    const { promise, resolve, reject } = Promise.withResolvers<RespConnection>()
+    const losers = new Set<RespConnection>()
+    const attempt = (): void => {
+      const connection = this.#dial()
+      losers.add(connection)
+      this.#logIn(connection).then(() => resolve(connection), reject)
     }
+    attempt()
+    const timer = env.clock.setTimer(policy.attemptTimeoutMs, attempt)
+    try {
+      const winner = await promise
+      losers.delete(winner)
+      return winner
+    } catch (error) {
+      throw this.#explain(error as Error)
+    } finally {
+      timer.cancel()
+      for (const connection of losers) connection.close()
+    }
+  }
+
+  async testNewConnection(): Promise<void> {
+    const connection = await this.open()
+    connection.close()
+  }
+
+  /** Closes a connection from `open` if it goes silent. `mayBeBusy` matters only for a node that sends no heartbeats. */
+  watch(connection: RespConnection, use: Pick<WatchedConnection, 'isWaiting' | 'mayBeBusy' | 'ping'>): void {
+    const state = this.#connections.get(connection)
+    if (state === undefined) return
+    state.watched = this.#watch.add({
+      ...use,
+      host: this,
+      received: () => connection.chunksReceived,
+      mayBeBusy: () => !state.hasHeartbeats && use.mayBeBusy(),
+      close: (cause) => connection.close(cause),
+    })
   }
 
   /** `signal` asks the node to end the call early. `dropSignal` ends only a call that waits for the connection. */
@@ -98,7 +136,15 @@ export class RemoteHost implements Endpoint {
       if (this.#pending.get(id)?.call === call) this.#shared?.send(callWords(id, controlCall('cancel')))
   }
 
-  async probe(): Promise<void> {
+  async probe(withinMs: number): Promise<HealthReport | null> {
+    const connection = this.#shared ?? (await this.#connect())
+    if (this.#connections.get(connection)?.hasHeartbeats !== true) return this.reachQuorum().then(() => null)
+    const [, report] = await this.call(controlCall('report', withinMs), null)
+    return JSON.parse(report as string) as HealthReport
+  }
+
+  /** Resolves when the node reaches a quorum of any group. Unlike a probe, it waits for an election. */
+  async reachQuorum(): Promise<void> {
     const [verdict, result] = await this.call(controlCall('probe'), null)
     if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${result.message}`)
     if (typeof result === 'number') this.clusterVersion = result
@@ -106,7 +152,32 @@ export class RemoteHost implements Endpoint {
 
   close(): void {
     this.#isClosed = true
-    for (const connection of this.#connections) connection.close()
+    for (const [connection, { watched }] of this.#connections) {
+      watched?.cancel()
+      connection.close()
+    }
+  }
+
+  #dial(): RespConnection {
+    const socket = this.#settings.openSocket(this.#address)
+    const connection = new RespConnection(socket)
+    const state: OpenConnection = { hasHeartbeats: false, watched: null }
+    this.#connections.set(connection, state)
+    socket.once('close', () => {
+      state.watched?.cancel()
+      this.#connections.delete(connection)
+    })
+    return connection
+  }
+
+  async #logIn(connection: RespConnection): Promise<void> {
+    const { setup, policy } = this.#settings
+    const state = this.#connections.get(connection) as OpenConnection
+    const askHeartbeats = callWords(0, controlCall('ping', this.#watch.heartbeatMs))
+    connection.setTimeout(policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
+    const replies = await Promise.all([...setup, askHeartbeats].map((words) => connection.call(words)))
+    connection.setTimeout(0)
+    state.hasHeartbeats = (replies.at(-1) as readonly RespReply[] | null)?.[1] === 1
   }
 
   #explain(cause: Error): Error {
@@ -132,10 +203,13 @@ export class RemoteHost implements Endpoint {
 
   #share(connection: RespConnection): RespConnection {
     if (connection.failure !== null) return connection
-    const watchdog = this.#watch(connection)
+    this.watch(connection, {
+      isWaiting: () => this.#pending.size > 0,
+      mayBeBusy: () => this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES,
+      ping: () => connection.send(PING),
+    })
     connection.onReply = (reply) => this.#receive(connection, reply)
     connection.onClose = (cause) => {
-      watchdog.cancel()
       this.#shared = null
       for (const { reject } of this.#pending.values()) reject(cause)
       this.#pending.clear()
@@ -151,28 +225,13 @@ export class RemoteHost implements Endpoint {
       return
     }
     const id = (reply as readonly number[] | null)?.[0] as number
-    this.#pending.get(id)?.resolve(decodeOutcome(reply))
+    const pending = this.#pending.get(id)
+    pending?.resolve(
+      pending.call.operation === 'report'
+        ? ['answered', (reply as readonly RespReply[])[1]]
+        : decodeOutcome(reply),
+    )
     this.#pending.delete(id)
-  }
-
-  /**
-   * Pings a silent connection, and closes it if it stays silent. Counts timer intervals instead of elapsed time, so that a
-   * stall of this process is not mistaken for a stall of the node.
-   */
-  #watch(connection: RespConnection): Timer {
-    const { addresses, policy, env } = this.#settings
-    const { attemptTimeoutMs, deadlineMs } = policy
-    let [seen, silentIntervals] = [0, 0]
-    return startPeriodicTask(env.clock, attemptTimeoutMs, () => {
-      silentIntervals = connection.chunksReceived === seen && this.#pending.size > 0 ? silentIntervals + 1 : 0
-      seen = connection.chunksReceived
-      if (silentIntervals === 1) connection.send(PING)
-      if (silentIntervals < SILENT_ATTEMPTS_MAX) return
-      // A node that is busy with large calls stops reading and does not see the ping, so give it until the deadline.
-      const isBusy = this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES
-      if ((!isBusy && addresses.length > 1) || silentIntervals * attemptTimeoutMs >= deadlineMs)
-        connection.close(new Error(`${this.name} does not reply`))
-    })
   }
 }
 

@@ -1,133 +1,82 @@
 /**
  * One subscription of a remote database, on a connection of its own. When that connection fails, it subscribes again
  * through any node, for as long as it takes. Messages that are published in between are lost.
+ *
+ * A node that is cut off from its peers answers pings, but misses their messages, so the subscription also leaves an
+ * unhealthy node. It stays if no node is healthier, because delivery itself needs no quorum.
  */
 
 import { once } from 'node:events'
-import { HoldfastError } from '../../api/holdfast-error.ts'
 import { delay } from '../../client/client-env.ts'
-import type { FailoverPolicy } from '../../client/policy.ts'
-import { classifyErrorReply } from '../../client/redis-errors.ts'
-import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
-import type { Timer } from '../../env/clock.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { messageOf, type SubscriptionRequest } from '../transport.ts'
 import { toHoldfastError } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
-import { type RemoteHost, SILENT_ATTEMPTS_MAX } from './remote-host.ts'
-
-type Subscribed = { readonly host: RemoteHost; readonly connection: RespConnection }
-
-type Hosts = {
-  /** Runs `send` on one node after another until it succeeds, is refused or exceeds the deadline. */
-  readonly onAnyHost: (send: (host: RemoteHost) => Promise<Subscribed>) => Promise<Subscribed>
-  /** Resolves with a node that reaches a quorum. */
-  readonly findHost: () => Promise<RemoteHost>
-}
+import { classifyError, type Link, type RemoteNodes } from './remote-nodes.ts'
 
 export async function subscribeRemotely(
   request: SubscriptionRequest,
   signal: AbortSignal,
-  { onAnyHost, findHost }: Hosts,
-  settings: RemoteSettings,
+  nodes: RemoteNodes,
+  { policy, env }: RemoteSettings,
 ): Promise<void> {
-  const { policy, env } = settings
-  const subscribe = (host: RemoteHost): Promise<Subscribed> => subscribeOn(host, request, policy)
-  const keepSubscribed = async (first: Subscribed): Promise<void> => {
-    let current: Subscribed | null = first
-    while (true) {
-      if (current !== null) {
-        const timer = closeWhenCutOff(current, findHost, settings)
-        await untilClosed(current.connection, signal, settings)
-        timer?.cancel()
+  /** Retries until a node confirms, a node refuses, or `mayRetry` returns false. */
+  const subscribe = async (mayRetry: () => boolean): Promise<Subscribed> => {
+    for (let pauseMs = policy.backoffMs; ; pauseMs = policy.backoffMaxMs) {
+      try {
+        return await subscribeOn(await nodes.connect('subscribe'), request, nodes)
+      } catch (error) {
+        if (classifyError(error) === 'rejected' || signal.aborted || !mayRetry()) throw error
       }
-      if (signal.aborted) return
-      await delay(env, env.random() * policy.backoffMs)
-      current = await findHost()
-        .then(subscribe)
-        .catch((error: unknown) => {
-          if (error instanceof HoldfastError) throw error
-          if (error instanceof ReplyError && classifyErrorReply(error.message) !== 'unavailable') throw error
-          return null
-        })
-      if (current === null) await delay(env, env.random() * policy.backoffMaxMs, signal)
-      else if (!signal.aborted) request.onResubscribe()
+      await delay(env, env.random() * pauseMs, signal)
     }
   }
-  keepSubscribed(await onAnyHost(subscribe)).catch((error: unknown) =>
-    request.onError(toHoldfastError(error)),
-  )
-}
-
-/**
- * A node that is cut off from its peers answers pings, but misses their messages. Leaves it only for a node that has a quorum,
- * because delivery itself needs none.
- */
-function closeWhenCutOff(
-  { host, connection }: Subscribed,
-  findHost: Hosts['findHost'],
-  { addresses, policy, env }: RemoteSettings,
-): Timer | null {
-  if (addresses.length === 1) return null
-  const hasQuorum = async (): Promise<boolean> => {
-    const answered = new AbortController()
-    const timeout = delay(env, policy.attemptTimeoutMs, answered.signal).then(() => false)
-    return Promise.race([
-      host.probe().then(
-        () => true,
-        () => false,
-      ),
-      timeout,
-    ]).finally(() => answered.abort())
+  const keepSubscribed = async (first: Subscribed): Promise<void> => {
+    for (let current = first; ; ) {
+      const ended = AbortSignal.any([signal, current.closed])
+      if (!ended.aborted) await once(ended, 'abort')
+      current.connection.close()
+      await delay(env, env.random() * policy.backoffMs, signal)
+      if (signal.aborted) return
+      current = await subscribe(() => true)
+      if (!signal.aborted) request.onResubscribe()
+    }
   }
-  return startPeriodicTask(env.clock, policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX, async () => {
-    if (await hasQuorum()) return
-    const other = await findHost().catch(() => host)
-    // Ask again, because an election delays the probes of all nodes.
-    if (other !== host && !(await hasQuorum())) connection.close()
+  // Start no retry near the deadline, because it would have a whole deadline of its own.
+  const retryUntilMs = env.clock.monotonicMs() + policy.deadlineMs / 2
+  keepSubscribed(await subscribe(() => env.clock.monotonicMs() < retryUntilMs)).catch((error: unknown) => {
+    if (!signal.aborted) request.onError(toHoldfastError(error))
   })
 }
 
+type Subscribed = Pick<Link, 'connection'> & { readonly closed: AbortSignal }
+
 async function subscribeOn(
-  host: RemoteHost,
+  { host, connection }: Link,
   { isPattern, names, onMessage }: SubscriptionRequest,
-  { attemptTimeoutMs }: FailoverPolicy,
+  nodes: RemoteNodes,
 ): Promise<Subscribed> {
-  // Probe the node first: a partitioned node accepts a subscription, but would not receive messages from the other nodes.
-  await host.probe()
-  const connection = await host.open()
+  if (connection.failure !== null) throw connection.failure
+  const closed = new AbortController()
+  const health = nodes.whenUnhealthy(host, null, () => connection.close())
+  host.watch(connection, {
+    isWaiting: () => true,
+    mayBeBusy: () => false,
+    ping: () => connection.send(['ping']),
+  })
+  connection.onClose = () => {
+    health.cancel()
+    closed.abort()
+  }
   connection.onReply = (reply) => {
     const message = messageOf(reply)
     if (message !== null) onMessage(...message)
   }
   try {
     // The first confirmation is the reply. The node has subscribed to every name by then.
-    await connection
-      .setTimeout(attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
-      .call([isPattern ? 'psubscribe' : 'subscribe', ...names])
-    return { host, connection: connection.setTimeout(0) }
+    await connection.call([isPattern ? 'psubscribe' : 'subscribe', ...names])
+    return { connection, closed: closed.signal }
   } catch (error) {
     connection.close()
     throw error
   }
-}
-
-async function untilClosed(
-  connection: RespConnection,
-  signal: AbortSignal,
-  { policy, env }: RemoteSettings,
-): Promise<void> {
-  const closed = new AbortController()
-  connection.onClose = () => closed.abort()
-  let [seen, silentIntervals] = [0, 0]
-  const watchdog = startPeriodicTask(env.clock, policy.attemptTimeoutMs, () => {
-    silentIntervals = connection.chunksReceived === seen ? silentIntervals + 1 : 0
-    seen = connection.chunksReceived
-    if (silentIntervals === 1) connection.send(['ping'])
-    else if (silentIntervals >= SILENT_ATTEMPTS_MAX) connection.close()
-  })
-  const ended = AbortSignal.any([signal, closed.signal])
-  if (!ended.aborted && connection.failure === null) await once(ended, 'abort')
-  watchdog.cancel()
-  connection.close()
 }

@@ -36,6 +36,13 @@ const BAD_VERSION = error(`ERR this node supports only version ${VERSION} of HOL
 const BAD_ID = error('ERR the call ID must be a non-negative integer')
 const BAD_REQUEST_ID = error('ERR the request ID must be empty, or have four parts')
 
+const DURATION_MS = { min: 10, max: 60_000 }
+
+/** Parses the argument of `ping` or `report`, a decimal number of milliseconds. Any other text counts as the minimum. */
+export function parseDurationMs(text: ByteString | undefined): number {
+  return Math.min(DURATION_MS.max, Math.max(DURATION_MS.min, Math.ceil(Number(text)) || 0))
+}
+
 /** HOLDFAST.CALL version id operation database request-id [chunk ...] */
 export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply {
   const [, version, id = '', operation = '', database = '', tag = ''] = words

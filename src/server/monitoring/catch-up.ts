@@ -15,6 +15,11 @@ const LAG_TOLERANCE = 5
 
 type Target = { readonly index: LogIndex; readonly askedMs: number }
 
+/** Whether the replica has both persisted and applied the entry at `index`. */
+export function hasReached({ raft }: AnyGroup, index: LogIndex): boolean {
+  return raft.appliedIndex >= index && raft.status().persistedIndex >= index
+}
+
 export class CatchUp {
   readonly #group: AnyGroup
   readonly #clock: Clock
@@ -58,7 +63,7 @@ export class CatchUp {
     const leaderlessMs = nowMs - this.#leaderSeenMs
     if (this.#leadsAlone) {
       if (this.#isCaughtUp || raft.termAt(raft.appliedIndex) === raft.term) this.#confirm(nowMs, nowMs)
-    } else if (this.#target !== null && this.#hasReached(this.#target.index)) {
+    } else if (this.#target !== null && hasReached(this.#group, this.#target.index)) {
       this.#confirm(this.#target.askedMs, nowMs)
       this.#target = null
     }
@@ -70,11 +75,6 @@ export class CatchUp {
 
   get #leadsAlone(): boolean {
     return this.#group.isLeader && this.#group.isSoleVoter
-  }
-
-  #hasReached(index: LogIndex): boolean {
-    const { raft } = this.#group
-    return raft.appliedIndex >= index && raft.status().persistedIndex >= index
   }
 
   #confirm(askedMs: number, nowMs: number): void {

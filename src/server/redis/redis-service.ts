@@ -364,6 +364,7 @@ export class RedisService {
       bufferedBytes: () => connection.bufferedBytes,
       endOfTurn: (run) => clock.endOfTurn(run),
       laterTurn: (run) => clock.setTimer(0, run),
+      setTimer: (delayMs, run) => clock.setTimer(delayMs, run),
       pauseChanged: (isPaused) => input.setPaused(isPaused),
       onOutput: () => order.release(),
       end: () => connection.end(),

@@ -13,10 +13,13 @@ import {
   type FailoverMilvus,
   type FailoverRedis,
 } from '../../../src/client/index.ts'
+import { MilvusHost } from '../../../src/client/milvus-host.ts'
+import { RedisHost } from '../../../src/client/redis-host.ts'
 import { PROJECT_ROOT } from '../../../tools/source-files.ts'
 import { readEndpointsJson, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'
 import { createNumbers } from './counting-load.ts'
+import { startSlowProxy } from './slow-proxy.ts'
 
 const password = 'secret'
 
@@ -254,3 +257,22 @@ async function checkArgumentShapes(milvus: FailoverMilvus, sdk: MilvusClient): P
   for (const name of withoutArguments) assert.deepEqual(await milvus[name](), await sdk[name](), name)
   assert.equal(await milvus.getPkFieldName({ collection_name }), 'id')
 }
+
+test('the failover client replaces a silent connection, keeps a busy one, and reads health reports', async (t) => {
+  const node = await startMilvusNode(t, [])
+  const proxy = await startSlowProxy(t, (await readEndpointsJson(node.directory)).redis.port)
+  const sends = t.mock.method(RedisHost.prototype, 'send').mock
+  const redis = await connectRedis({ hosts: [proxy.address], redis: { socketTimeout: 60_000 } })
+  t.after(() => redis.disconnect())
+  const plain = new Redis(proxy.address)
+  await plain.call('CLIENT', 'PAUSE', 2_000, 'WRITE').finally(() => plain.disconnect())
+  assert.equal(await redis.flushall(), 'OK')
+  proxy.silence()
+  assert.equal(await redis.incr('n'), 1)
+
+  const pings = t.mock.method(MilvusHost.prototype, 'ping').mock
+  const milvus = await connectMilvus({ hosts: [node.address] })
+  t.after(() => milvus.closeConnection())
+  for (const host of [sends.calls[0]?.this as RedisHost, pings.calls[0]?.this as MilvusHost])
+    assert.deepEqual((await host.probe(30_000))?.unserved, [])
+})

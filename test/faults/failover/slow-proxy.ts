@@ -6,6 +6,8 @@ import type { TestContext } from 'node:test'
 export type SlowProxy = {
   readonly address: string
   setDelay(delayMs: number): void
+  /** The open connections drop all replies from now on. New ones work. */
+  silence(): void
   /** Closes new connections at once. */
   setRefusing(isRefusing: boolean): void
 }
@@ -41,6 +43,9 @@ export async function startSlowProxy(t: TestContext, port: number): Promise<Slow
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     setRefusing: (value) => {
       isRefusing = value
+    },
+    silence: () => {
+      for (const socket of sockets) if (socket.remotePort === port) socket.pause()
     },
     setDelay: (ms) => {
       delayMs = ms

@@ -10,6 +10,7 @@ import { Buffer } from 'node:buffer'
 import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
 import { AccessRefused } from '../../../auth/edits.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { HealthReport } from '../../../base/health-report.ts'
 import type { MemoryLeases } from '../../../base/memory-lease.ts'
 import type { RefusalKind } from '../../../collections/catalog/change.ts'
 import { countFilterValues } from '../../../collections/filter/limits.ts'
@@ -24,7 +25,7 @@ import { failedReply } from '../../../milvus/status.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Metadata, PortContext } from '../service/call.ts'
 import { type AuthenticatedContext, type CallDispatcher, originOf } from '../service/call-dispatcher.ts'
-import type { Method } from './method.ts'
+import { type Method, OK } from './method.ts'
 import { METHODS } from './method-table.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
 
@@ -49,6 +50,9 @@ const NOT_AUTHENTICATED = new RequestError(
 )
 
 const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
+
+/** With this request ID, ListDatabases is the health probe of `holdfast/client`. The number is its time limit in milliseconds. */
+const PROBE_REQUEST_ID = /^report:(\d{1,5})$/
 
 const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   databaseNotFound: 'databaseNotFound',
@@ -77,6 +81,7 @@ export function createMilvusService(
   calls: CallDispatcher,
   access: Logins,
   logger: Pick<Logger, 'error'>,
+  healthProbe?: { report(withinMs: number): Promise<HealthReport> },
 ): MilvusService {
   const execute = (name: string, request: unknown, context: AuthenticatedContext): Promise<object> => {
     const method = methodNamed(name)
@@ -96,6 +101,11 @@ export function createMilvusService(
         const login = logIn(access, metadata('authorization'), originOf(context.address))
         const principal = principalOf(login instanceof Promise ? await login : login)
         if (principal instanceof RequestError) throw principal
+        const probe = name === 'ListDatabases' && PROBE_REQUEST_ID.exec(metadata('client-request-id') ?? '')
+        if (probe && healthProbe !== undefined) {
+          const report = JSON.stringify(await healthProbe.report(Number(probe[1])))
+          return { status: { ...OK, extra_info: { report } } }
+        }
         return await execute(name, request, {
           principal,
           metadata,

@@ -1,0 +1,49 @@
+/** An application process of busy-cluster.ts. It runs each task that it receives with the client of the checkout in its argument. */
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type * as Pool from '../../src/client/host-pool.ts'
+import type * as Library from '../../src/connect.ts'
+
+export type BusyTask = {
+  readonly call: 'update' | 'scan'
+  readonly url: string
+  readonly options: Library.ConnectOptions
+  readonly callers: number
+  /** Each caller makes at least one call. */
+  readonly durationMs: number
+}
+export type BusyResult = { readonly perSecond: number; readonly ejections: number }
+
+const load = (path: string): Promise<unknown> =>
+  import(pathToFileURL(join(process.argv[2] as string, path)).href)
+const { connect, increment } = (await load('src/connect.ts')) as typeof Library
+const { HostPool } = (await load('src/client/host-pool.ts')) as typeof Pool
+
+// `connect()` has no public events, so count the ejections where both releases make them.
+let ejections = 0
+const failed = Reflect.get(HostPool.prototype, 'failed')
+HostPool.prototype.failed = function (host, reason): void {
+  const wasEjected = this.isEjected(host)
+  failed.call(this, host, reason)
+  if (!wasEjected && this.isEjected(host)) ejections += 1
+}
+
+async function run({ call, url, options, callers, durationMs }: BusyTask): Promise<BusyResult> {
+  const db = await connect(url, { deadlineMs: 60_000, ...options })
+  const startedMs = performance.now()
+  let calls = 0
+  ejections = 0
+  const work = async (_: unknown, caller: number): Promise<void> => {
+    do {
+      if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
+      else await db.collections.get('texts').count({ filter: `body like "%of%_absent ${caller}%"` })
+      calls += 1
+    } while (performance.now() < startedMs + durationMs)
+  }
+  await Promise.all(Array.from({ length: callers }, work))
+  const perSecond = (calls / (performance.now() - startedMs)) * 1_000
+  await db.close()
+  return { perSecond, ejections }
+}
+
+process.on('message', (task: BusyTask) => void run(task).then((result) => process.send?.(result)))

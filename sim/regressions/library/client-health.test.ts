@@ -1,0 +1,123 @@
+/** Where `connect()` sends its calls, and when it keeps or replaces a connection (docs/internals/design/client-health.md). */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
+import type { SimCluster } from '../../cluster/sim-cluster.ts'
+import type { SimNode } from '../../cluster/sim-node.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const TABLE = { schema: { n: 'integer' } } as const
+const WRITES = /^(write|update|delete|change|preview|transact)/
+
+const raftOf = (node: SimNode, gid: number) => node.replicas.find(({ group }) => group === gid)?.raft
+const leaderOf = ({ nodes }: SimCluster, gid = 1): SimNode =>
+  nodes.find((node) => raftOf(node, gid)?.role === 'leader') ?? assert.fail('no leader')
+const hostOf = (call: { this: unknown } | undefined): string =>
+  (call?.this as RemoteHost | undefined)?.name.split(':')[0] ?? ''
+
+/** The nodes that receive the matching operations while `run` runs three times. */
+async function receivers(
+  { mock }: TestContext,
+  operations: RegExp,
+  run: () => Promise<unknown>,
+): Promise<string[]> {
+  const spy = mock.method(RemoteHost.prototype, 'call').mock
+  for (let round = 0; round < 3; round++) await run()
+  spy.restore()
+  return [
+    ...new Set(spy.calls.filter((call) => operations.test(call.arguments[0].operation)).map(hostOf)),
+  ].sort()
+}
+
+test('writes follow a listed leader in call order, and reads spread', (t) =>
+  runConnected({ seed: 'routes', nodes: 3 }, async ({ cluster, connect, wait }) => {
+    await wait(3_000)
+    const db = await connect()
+    const rows = await db.collections.create('rows', TABLE)
+    const write = async (): Promise<void> => {
+      await rows.upsert([{ id: 1, n: 0 }])
+      await db.transaction((tx) => tx.collection(rows).update([1], { n: 1 }))
+    }
+    const first = leaderOf(cluster)
+    assert.deepEqual(await receivers(t, WRITES, write), [first.host])
+    assert.deepEqual(await receivers(t, /aggregate/, () => rows.aggregate()), ['n1', 'n2', 'n3'])
+
+    const followers = cluster.nodes.filter((node) => node !== first)
+    const unlisted = (await connect(followers.map(({ host }) => host).join())).collections.get('rows')
+    assert.equal((await receivers(t, WRITES, () => unlisted.update([1], { n: 2 }))).length, 1)
+
+    await db.keys.set('count', 0)
+    const opens = t.mock.method(RemoteHost.prototype, 'open').mock
+    const next = followers.find((node) => node !== leaderOf(cluster, 0)) ?? assert.fail()
+    raftOf(first, 1)?.transferLeadership(raftOf(next, 1)?.id ?? assert.fail())
+    // A publish is never resent, so it would fail if the move abandoned calls in flight.
+    const calls: Promise<unknown>[] = []
+    for (let step = 0; step < 200; step++) {
+      calls.push(Promise.all([db.keys.increment('count'), db.publish('news', 'm')]))
+      await wait(10)
+    }
+    assert.deepEqual(
+      await Promise.all(calls),
+      calls.map((_, at) => [at + 1, 0]),
+    )
+    assert.deepEqual([opens.calls.map(hostOf), await receivers(t, WRITES, write)], [[next.host], [next.host]])
+  }))
+
+test("a tenant's writes go to the leader of its bucket", (t) =>
+  runConnected({ seed: 'tenants', nodes: 3, node: { dataGroups: 2 } }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    const rows = await db.collections.create('rows', {
+      schema: { tenant: 'string', n: 'integer' },
+      shardBy: 'tenant',
+    })
+    await wait(5_000)
+    await rows.upsert([{ id: 1, tenant: 'a', n: 0 }])
+    const lastIndexOf = (gid: number): number => raftOf(leaderOf(cluster, gid), gid)?.lastIndex ?? 0
+    const leaders = new Set<string>()
+    for (const tenant of 'abcdef') {
+      const before = lastIndexOf(1)
+      const hosts = await receivers(t, WRITES, async () => {
+        await rows.upsert([{ id: 1, tenant, n: 0 }])
+        await rows.update({ where: { tenant } }, { n: 1 })
+        await db.transaction((tx) => tx.collection(rows).update([{ id: 1, tenant }], { n: 2 }))
+      })
+      const { host } = leaderOf(cluster, lastIndexOf(1) - before >= 9 ? 1 : 2)
+      assert.deepEqual(hosts, [host], tenant)
+      leaders.add(host)
+    }
+    assert.equal(leaders.size, 2)
+  }))
+
+test('a sole node keeps its connections while it is slow, and loses them when they are silent', (t) =>
+  runConnected({ seed: 'silent', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const node = leaderOf(cluster)
+    const db = await connect()
+    await db.keys.set('k', 0)
+    // FLUSHDB and publish reject with `outcomeUnknown` if their connection is replaced.
+    const opens = t.mock.method(RemoteHost.prototype, 'open').mock
+    node.disk.setFaults(({ operation }) =>
+      operation === 'datasync' ? { kind: 'delay', delayMs: 3_000 } : null,
+    )
+    await db.keys.command('FLUSHDB')
+    node.disk.setFaults(null)
+    assert.equal(opens.callCount(), 0)
+    node.clock?.freeze()
+    await Promise.all([db.publish('news', 'm'), wait(3_000).then(() => node.clock?.thaw())])
+
+    cluster.network.silence(node.host, 'application', 1)
+    const startedMs = cluster.scheduler.nowMs
+    assert.deepEqual([await db.keys.increment('k'), await db.collections.list()], [1, []])
+    assert.ok(cluster.scheduler.nowMs - startedMs < 2_000)
+  }))
+
+test("writes continue when the node's clock jumps by days", (t) =>
+  runConnected({ seed: 'node clock', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const [db, other, third] = [await connect(), await connect(), await connect()]
+    const clock = leaderOf(cluster).clock ?? assert.fail()
+    const wallMs = clock.wallMs.bind(clock)
+    t.mock.method(clock, 'wallMs', () => wallMs() + 2 * 86_400_000)
+    await wait(1_000)
+    assert.deepEqual(await Promise.all([1, 2, 3].map(() => db.keys.increment('k'))), [1, 2, 3])
+    await other.transaction((tx) => tx.keys.set('other', 1))
+    assert.deepEqual(await third.atomic().command('INCR', 'other').commit(), { ok: true, replies: [2] })
+  }))

@@ -1,0 +1,111 @@
+/**
+ * Finds the group of a row write or transaction, so that the handle can send it to that group's leader.
+ *
+ * Each gateway plans its writes on the rows that it has seen, so writes to one row through several gateways conflict and
+ * repeat. The leader is the one node on which all processes agree, and it needs the fewest round trips. A route is only a
+ * preference: any node can serve any call, so a wrong or outdated route costs time and nothing else.
+ */
+import { isPlainObject } from '../../api/arguments.ts'
+import type { BatchedRead } from '../../api/operations/reads/read-batches.ts'
+import type { Statements } from '../../api/operations/transaction-operations.ts'
+import type { TablePlacement } from '../../api/wire/protocol.ts'
+import type { HealthReport } from '../../base/health-report.ts'
+import type { Route } from '../../client/host-pool.ts'
+import { bucketOf } from '../../collections/sharding.ts'
+import type { Clock } from '../../env/clock.ts'
+
+/** A table, and the rows, keys or filter of a call on it. Neither has been validated. */
+type Target = readonly [table?: unknown, selection?: unknown]
+type Cached = { placement: TablePlacement | null; readonly askedMs: number }
+
+export type WriteRoutesOptions = {
+  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly latestReport: () => HealthReport | null
+  readonly askPlacement: (table: string) => Promise<TablePlacement>
+}
+
+const TABLES_MAX = 4_096
+const PLACEMENT_AGE_MS_MAX = 10_000
+
+export class WriteRoutes {
+  readonly #options: WriteRoutesOptions
+  readonly #tables = new Map<string, Cached>()
+
+  constructor(options: WriteRoutesOptions) {
+    this.#options = options
+  }
+
+  get ofKeys(): Route {
+    return { group: this.#options.latestReport()?.keyGroup ?? null }
+  }
+
+  /** Undefined for a call that should spread over the nodes. */
+  of(operation: string, args: readonly unknown[]): Route | undefined {
+    const target = targetOf(operation, args)
+    if (target === null) return undefined
+    const [table, selection] = target
+    const groupCount = this.#options.latestReport()?.dataGroupCount ?? 1
+    const placement = groupCount > 1 && typeof table === 'string' ? this.#placementOf(table) : null
+    if (placement === null) return this.ofKeys
+    const { shardKey, groups } = placement
+    return { group: groups[shardKey === null ? 0 : bucketOfSelection(selection, shardKey)] ?? null }
+  }
+
+  /** Returns what is known now, and refreshes it in the background. */
+  #placementOf(table: string): TablePlacement | null {
+    const askedMs = this.#options.clock.monotonicMs()
+    const known = this.#tables.get(table)
+    if (known !== undefined && askedMs - known.askedMs < PLACEMENT_AGE_MS_MAX) return known.placement
+    if (this.#tables.size >= TABLES_MAX) this.#tables.clear()
+    const cached: Cached = { placement: known?.placement ?? null, askedMs }
+    this.#tables.set(table, cached)
+    // The write itself reports a missing table or an outage.
+    this.#options.askPlacement(table).then(
+      (placement) => (cached.placement = placement),
+      () => (cached.placement = null),
+    )
+    return cached.placement
+  }
+}
+
+/** Null if the call neither writes nor belongs to a transaction. A transaction stays in one group, so its first statement decides. */
+function targetOf(operation: string, args: readonly unknown[]): Target | null {
+  switch (operation) {
+    case 'write':
+      return [args[0], args[2]]
+    case 'update':
+    case 'delete':
+      return [args[0], args[1]]
+    case 'change':
+    case 'preview':
+      return targetOfStatement(args[0])
+    case 'transact':
+      return targetOfStatement((args[2] as Statements | undefined)?.[0]?.[0])
+    case 'transactGroup':
+      return targetOfStatement((args[0] as [unknown, Statements][] | undefined)?.[0]?.[1]?.[0]?.[0])
+    case 'readBatch': {
+      const preview = (args[0] as readonly BatchedRead[]).find((read) => read[0] === 'preview')
+      return preview === undefined ? null : targetOfStatement(preview[1])
+    }
+    case 'commit':
+    case 'unorderedCommand':
+      return []
+    default:
+      return null
+  }
+}
+
+function targetOfStatement(statement: unknown): Target {
+  if (!Array.isArray(statement)) return []
+  const { 0: method, 1: table, 2: selection, 3: readArguments } = statement as unknown[]
+  return [table, method === 'Query' ? (readArguments as unknown[] | undefined)?.[0] : selection]
+}
+
+/** The bucket of the first row or key, or of the tenant that a `where` names. Any other selection counts as bucket 0. */
+function bucketOfSelection(selection: unknown, shardKey: string): number {
+  const first: unknown = isPlainObject(selection) ? selection['where'] : (selection as unknown[] | null)?.[0]
+  const value = isPlainObject(first) ? first[shardKey] : first
+  return typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
+    ? bucketOf(String(value))
+    : 0
+}
