@@ -9,19 +9,16 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
 import type { Statement } from '../api/operations/transaction-statements.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
+import type { RowChange } from '../api/operations/write-operations.ts'
 import type { Matching } from '../api/where-types.ts'
+import { partsOf } from '../api/write-arguments.ts'
 import { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
 import { afterTick } from './after-tick.ts'
 import { GroupBackoff } from './commit-groups.ts'
 import { copyIfPlain } from './copy-values.ts'
+import { DeclinableReads, type PendingRead } from './declinable-reads.ts'
 import { CLOSED, type Transport } from './transport.ts'
-
-type Waiting = {
-  readonly read: BatchedRead
-  readonly resolve: (result: unknown) => void
-  readonly reject: (error: unknown) => void
-}
 
 const READ_BYTES_MAX = 16 * 1024
 
@@ -34,10 +31,14 @@ const BACKOFFS_MAX = 1_024
 /** Single reads may succeed after these: one preview is not plain data, or the batch is too large for the node's free memory. */
 const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
 const COMMITS: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
-/** Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate. */
+/**
+ * Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate.
+ * A transaction orders its own commit, with `sendEarlierReads`.
+ */
 const UNORDERED: ReadonlySet<string> = new Set([
   ...COMMITS,
   ...BATCHED_OPERATIONS,
+  ...'page scan aggregate countBy hybridSearch explain readAt'.split(' '),
   'command',
   'unorderedCommand',
 ])
@@ -45,13 +46,16 @@ const UNORDERED: ReadonlySet<string> = new Set([
 export class ReadBatches {
   /** The previews that wait for a batch, or are in one. */
   previewCount = 0
+  /** The number of reads that have waited for a batch so far. */
+  readCount = 0
+  readonly #declinable = new DeclinableReads()
   readonly #transport: Transport
   readonly #node: Transport
   readonly #send: (...read: BatchedRead) => Promise<unknown>
   /** By operation and collection. */
   readonly #backoffs = new Map<string, GroupBackoff>()
   readonly #inFlight = new InFlight<Promise<void>>()
-  #waiting: Waiting[] = []
+  #waiting: PendingRead[] = []
   #listeners: (() => void)[] = []
   readonly #closeListeners: (() => void)[] = []
   #isClosing = false
@@ -73,16 +77,26 @@ export class ReadBatches {
     if (this.#isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const read = this.#copyIfShort(call)
     if (read === null) {
-      if (!UNORDERED.has(call[0])) this.#sendOrderedReads()
+      if (!UNORDERED.has(call[0])) this.#sendReadsBefore(call)
       const result = this.#send(...call)
       return this.#queueingMs > HOLD_MS.min && COMMITS.has(call[0]) ? this.#holdUntil(result) : result
     }
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
-      const count = this.#waiting.push({ read, resolve, reject })
+      const pending = { read, number: this.readCount++, isFinal: false, resolve, reject }
+      if (read[0] !== 'preview') this.#declinable.add(pending)
+      const count = this.#waiting.push(pending)
       if (count === 1) afterTick(this.#flushOrHold)
       else if (count === BATCHED_READS_MAX) this.#flush()
     })
+  }
+
+  /** Call before a write. `end` is the `readCount` when its caller began it. A read that is also in a batch takes the first reply. */
+  sendEarlierReads(end: number, isWritten: (table: unknown) => boolean): void {
+    const earlier = this.#declinable.take(end, isWritten)
+    if (earlier.length === 0) return
+    this.#waiting = this.#waiting.filter(({ isFinal }) => !isFinal)
+    for (const { read, resolve, reject } of earlier) this.#send(...read).then(resolve, reject)
   }
 
   /** Calls `listener` once, after `previewCount` has fallen and the callers of those previews have continued. */
@@ -158,10 +172,15 @@ export class ReadBatches {
   }
 
   /** Each goes alone, because a batch may decline a read, which would then follow the caller's write. */
-  #sendOrderedReads(): void {
+  #sendReadsBefore(call: readonly unknown[]): void {
+    this.sendEarlierReads(this.readCount, (table) => namesTable(call, table))
+    // A read that still waits costs no second call, so it goes first whatever its table.
     for (const one of this.#waiting.splice(0))
       if (one.read[0] === 'preview') this.#waiting.push(one)
-      else one.resolve(this.#send(...one.read))
+      else {
+        this.#declinable.finish(one)
+        one.resolve(this.#send(...one.read))
+      }
   }
 
   #flush(): void {
@@ -172,7 +191,7 @@ export class ReadBatches {
     this.#repliesInHold = 0
     if (batch.length === 0) return
     if (batch.length === 1) {
-      const result = this.#send(...(batch[0] as Waiting).read)
+      const result = this.#send(...(batch[0] as PendingRead).read)
       return this.#settle(batch, [this.#holdUntil(result, 1)])
     }
     const sent = this.#transport
@@ -199,13 +218,19 @@ export class ReadBatches {
     void this.#holdUntil(sent, batch.length)
   }
 
-  #settle(batch: readonly Waiting[], results: readonly unknown[]): void {
-    for (const [at, { read, resolve }] of batch.entries()) resolve(results[at] ?? this.#send(...read))
+  #settle(batch: readonly PendingRead[], results: readonly unknown[]): void {
+    for (const [at, { read, resolve, isFinal }] of batch.entries()) {
+      const result = results[at] ?? null
+      if (result !== null) resolve(result)
+      else if (!isFinal) resolve(this.#send(...read))
+    }
     this.#answered(batch)
   }
 
-  #answered(batch: readonly Waiting[]): void {
-    for (const { read } of batch) if (read[0] === 'preview') this.previewCount -= 1
+  #answered(batch: readonly PendingRead[]): void {
+    for (const one of batch)
+      if (one.read[0] === 'preview') this.previewCount -= 1
+      else this.#declinable.finish(one)
     for (const listener of this.#listeners.splice(0)) afterTick(listener)
   }
 
@@ -216,6 +241,12 @@ export class ReadBatches {
     if (!isAnswered && !this.#backoffs.has(kind)) this.#backoffs.set(kind, new GroupBackoff())
     this.#backoffs.get(kind)?.record(isAnswered)
   }
+}
+
+function namesTable(call: readonly unknown[], table: unknown): boolean {
+  if (call[0] !== 'commit' && call[0] !== 'change') return call.includes(table, 1)
+  const changes = (call[0] === 'commit' ? call[3] : [call[1]]) as readonly RowChange[]
+  return changes.some((change) => partsOf(change).collection === table)
 }
 
 function kindOfRead([operation, first]: BatchedRead): string {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { ShardView } from '../../../src/collections/view/shard-view.ts'
+import { afterTick } from '../../../src/library/after-tick.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
 import { ShardFeed } from '../../../src/server/collections/feeds/shard-feed.ts'
@@ -257,4 +258,28 @@ scenario('a write does not overtake a large read of the same tick', async ({ db,
       sent: ['get', 'count', 'delete'],
     },
   )
+})
+
+scenario('no form of write overtakes a large read whose batch is in flight', async ({ connect, batch }) => {
+  const [text, row] = ['x'.repeat(200_000), { id: 1, text: 'new' }]
+  const writes: Record<string, (db: Database) => Promise<unknown>> = {
+    write: (db) => db.collections.get('a').upsert([row]),
+    change: (db) => db.collections.get('a').upsert([row], { returning: true }),
+    commit: (db) => db.atomic().upsertRows('a', [row]).commit(),
+    transact: (db) => db.transaction((tx) => tx.collection('a').upsert([row])),
+    drop: (db) => db.collections.drop('a'),
+  }
+  for (const [operation, write] of Object.entries(writes)) {
+    const db = await connect()
+    // After this transaction, the next one commits without a preview.
+    await db.transaction((tx) => tx.collection('a').upsert([row]))
+    await db.collections.get('a').update([1], { text })
+    const { results, sent } = await batch(() => [
+      read(db, 'a').then((found) => found === text),
+      read(db, 'b'),
+      new Promise<void>(afterTick).then(() => write(db)),
+    ])
+    assert.deepEqual(sent, ['readBatch', 'get', operation])
+    assert.deepEqual(results.slice(0, 2), [true, 'b'], operation)
+  }
 })

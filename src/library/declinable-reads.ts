@@ -1,0 +1,53 @@
+/**
+ * A node may decline a read in a batch, and the handle then sends it again. If the caller has written in the meantime, that second
+ * call would return the later rows. So the handle tracks each read until its batch is answered, and sends it alone before a
+ * write to its table. The write waits for nothing.
+ *
+ * Tables are compared by the names in the calls, because a handle does not resolve aliases.
+ */
+
+import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
+import { Queue } from '../base/containers/queue.ts'
+
+export type PendingRead = {
+  readonly read: BatchedRead
+  /** The position among the handle's batched reads. */
+  readonly number: number
+  /** The read has been answered or sent alone, so the handle will not send it again. */
+  isFinal: boolean
+  readonly resolve: (result: unknown) => void
+  readonly reject: (error: unknown) => void
+}
+
+export class DeclinableReads {
+  /** In call order. Batches may be answered out of order, so a queue can hold final reads behind its first one. */
+  readonly #byTable = new Map<unknown, Queue<PendingRead>>()
+
+  add(pending: PendingRead): void {
+    const table = pending.read[1]
+    const queue = this.#byTable.get(table) ?? new Queue()
+    if (queue.length === 0) this.#byTable.set(table, queue)
+    queue.push(pending)
+  }
+
+  finish(pending: PendingRead): void {
+    pending.isFinal = true
+    const table = pending.read[1]
+    const queue = this.#byTable.get(table)
+    while (queue?.first?.isFinal === true) queue.shift()
+    if (queue?.length === 0) this.#byTable.delete(table)
+  }
+
+  /** Finishes and returns the reads of the written tables whose numbers are below `end`. */
+  take(end: number, isWritten: (table: unknown) => boolean): PendingRead[] {
+    const taken: PendingRead[] = []
+    for (const [table, queue] of this.#byTable) {
+      if (!isWritten(table)) continue
+      for (let next = queue.first; next !== undefined && next.number < end; next = queue.first) {
+        taken.push(next)
+        this.finish(next)
+      }
+    }
+    return taken
+  }
+}
