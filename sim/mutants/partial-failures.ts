@@ -19,7 +19,7 @@ const CASES = [
     name: 'slow-disk-is-offered-leadership',
     source: 'A node that has handed over its groups leads the fewest, so the balancer prefers it',
     edits: [edit(GROUP, 'this.#world.disks?.isSlowOn(peer) === true', 'false')],
-    test: HANDOVER,
+    test: { file: SLOW_DISK, title: 'neither the balancer nor a stopping leader' },
   },
   {
     name: 'slow-disk-campaigns-first',

@@ -49,23 +49,35 @@ const hasAlert = ({ running }: SimNode): boolean =>
 for (const fault of ['slowSyncs', 'hungDisk'] as const)
   test(`a node hands over all leadership within a second, and delays no more writes: ${fault}`, async () => {
     const run = await begin()
-    const { scenario, cluster, victim, peer, write, lines } = run
+    const { scenario, cluster, victim, write, lines } = run
     FAULTS[fault](run)
     await write(1_000)
     assert(!leads(victim), 'the node with the faulty disk still leads')
-    // The balancer must now move one group, and the victim leads the fewest.
-    await moveLeader(scenario, 1, peer)
-    const before = electionsOn(peer)
     await write(1_000)
     assert((await write(POLL_MS)) < 100, 'a write through a healthy node waited')
     assert(
       (await write(300, await connectScenarioClient(scenario, victim))) < 100,
       'a call waited for the faulty disk',
     )
-    assert(electionsOn(peer) <= before + 1 && !leads(victim), 'leadership returned to the faulty node')
     assert.deepEqual(cluster.nodes.map(hasAlert), [true, false, false])
     assert.equal(lines.filter((line) => line.includes('the disk is slow or hung')).length, 1)
   })
+
+test('neither the balancer nor a stopping leader offers leadership to a slow node that has caught up', async () => {
+  const run = await begin()
+  const { scenario, cluster, victim, peer, third, write } = run
+  FAULTS.slowSyncs(run)
+  await write(1_500)
+  for (const group of [0, 1, 2]) await moveLeader(scenario, group, third)
+  const campaigns = (): boolean => victim.replicas.some(({ raft }) => raft.role === 'candidate')
+  await cluster.runUntil('the balancer moves a group', () => campaigns() || leads(peer), 20_000)
+  assert(!campaigns(), 'the balancer chose the slow node')
+  await cluster.run(1_000)
+  // The victim is the next voter in ring order.
+  void third.running?.stop()
+  await cluster.runUntil('the leader hands over', () => campaigns() || !leads(third), 1_000)
+  assert(!campaigns(), 'the stopping leader chose the slow node')
+})
 
 test('a node with a slow disk lets another win the election, and recovers while idle', async () => {
   const run = await begin()
