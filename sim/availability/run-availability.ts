@@ -4,9 +4,10 @@
  *
  * A run injects one fault (partial-faults.ts) into a cluster of three data nodes, with the default timeouts on the nodes and the clients. No call
  * may fail or wait longer than `WAIT_MS_MAX`, during the fault or after its repair. In a control run, no leader may change and no
- * node may become unready.
+ * node may become unready or be ejected.
  */
 import assert from 'node:assert/strict'
+import type { Emit } from '../../src/client/host-pool.ts'
 import { type Scenario, startScenarioOn } from '../cluster/scenario.ts'
 import { leaderOf } from '../cluster/scenario-client.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
@@ -159,7 +160,10 @@ async function connectAll(
         : (cluster.nodes[DATA_NODES] ?? healthy),
     ],
   }
-  const connect = attachApplication(cluster, () => false)
+  const emit: Emit = (name, { host }) => {
+    if (name === 'eject' && fault in CONTROLS) experience.failures.push(`a client ejected ${host}`)
+  }
+  const connect = attachApplication(cluster, () => false, [], undefined, emit)
   const world = { clock: createSimClock(cluster.scheduler), random: cluster.random.fork('calls'), experience }
   return Promise.all(
     Object.entries(lists).map(async ([name, nodes]) => {

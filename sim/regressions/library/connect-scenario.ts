@@ -1,6 +1,7 @@
 /** Runs a script that uses the real `connect()` client on a simulated cluster, while virtual time passes. */
 import type { Socket } from 'node:net'
 import type { ConnectOptions, Database } from '../../../src/api/api.ts'
+import type { Emit } from '../../../src/client/host-pool.ts'
 import { type Clock, sleep } from '../../../src/env/clock.ts'
 import { randomHex } from '../../../src/env/random.ts'
 import { connectDatabase } from '../../../src/library/remote/connect.ts'
@@ -62,6 +63,7 @@ export function attachApplication(
   losesData: () => boolean,
   delays: Delay[] = [],
   skewMs: () => number = () => 0,
+  emit: Emit = () => {},
 ): ConnectScenario['connect'] {
   const clock = createSimClock(scheduler)
   const wallMs = clock.wallMs.bind(clock)
@@ -71,6 +73,7 @@ export function attachApplication(
   return (hosts = nodes.map(({ host }) => host).join(), options = {}) =>
     connectDatabase(`holdfast://${hosts}`, options, {
       env,
+      emit,
       openSocket: (address) => withDelays(openSimSocket(sockets, address), clock, delays),
     })
 }
