@@ -13,7 +13,7 @@ export async function checkTimeouts(shell: Shell): Promise<void> {
   const program = `import { once } from 'node:events'
 import net from 'node:net'
 import { connect, HoldfastError, open } from 'holdfast'
-const node = await open({ dataDir: ':memory:', listen: { redis: 0 } })
+const node = await open({ dataDir: 'timeouts', listen: { redis: 0 } })
 let isStalled = false
 const proxy = net.createServer((client) => {
   const server = net.connect(node.endpoints.redis)
