@@ -1,5 +1,6 @@
 /** The library's row writes. Single calls, commits and transactions describe them in one form, the `RowChange`. */
 
+import { isDate } from 'node:util/types'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Compared } from '../../collections/executor/program.ts'
@@ -298,6 +299,7 @@ function matchingOf(rows: readonly Row[], { by = [], generated = [] }: ChangeOpt
     by,
     generated,
     given: rows.map((row) => Object.keys(row).filter((name) => row[name] !== undefined)),
+    hasDate: (at, name) => isDate(rows[at]?.[name]),
   }
 }
 

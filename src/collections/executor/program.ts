@@ -73,6 +73,8 @@ export type RowOperation = { readonly draft: number } & (
       Placement & {
         readonly kind: 'upsertBy'
         readonly by: readonly number[]
+        /** For each row, the timestamps in `by` that match any stored time within their millisecond. */
+        readonly truncated?: readonly (readonly number[])[] | undefined
         readonly assigned: readonly (readonly number[])[]
         readonly firstKey: number | undefined
       })

@@ -153,19 +153,22 @@ export function* rowsWithValues(
   return found
 }
 
+/** A row's value as a filter takes it. */
+export function operandOf(row: RowVersion, field: Field): ScalarValue {
+  return field.type === DataType.bool ? row.cell(field) === 1 : (row.cell(field) as Key)
+}
+
 function equalToAny(table: Table, rows: readonly RowVersion[], fields: readonly Field[]): RowFilter {
   const values: [string, TemplateValue][] = []
   const bind = (value: TemplateValue): string => `{v${values.push([`v${values.length}`, value]) - 1}}`
-  const operand = (row: RowVersion, field: Field): ScalarValue =>
-    field.type === DataType.bool ? row.cell(field) === 1 : (row.cell(field) as Key)
   const [first] = fields as [Field]
   const expression =
     fields.length === 1 && rows.length > 1
-      ? `${first.name} in ${bind(rows.map((row) => operand(row, first)))}`
+      ? `${first.name} in ${bind(rows.map((row) => operandOf(row, first)))}`
       : rows
           .map(
             (row) =>
-              `(${fields.map((field) => `${field.name} == ${bind(operand(row, field))}`).join(' and ')})`,
+              `(${fields.map((field) => `${field.name} == ${bind(operandOf(row, field))}`).join(' and ')})`,
           )
           .join(' or ')
   return everyRow(table, expression, values)

@@ -1,15 +1,18 @@
 /** Executes an upsert by a unique constraint or by the key. The draft watches the values and the matched rows. */
 
+import { compileFilter } from '../filter/parse-filter.ts'
+import type { Field, ScalarValue } from '../schema.ts'
 import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
+import { narrow } from '../values/exact-json.ts'
 import { slotOfField } from '../values/row-block.ts'
 import type { Draft } from './draft.ts'
 import { mergeObjects, partitionFor } from './kept-values.ts'
 import type { Effect, OperationOf } from './program.ts'
-import { KeyTaken } from './rejection.ts'
+import { KeyTaken, Rejection } from './rejection.ts'
 import { blockOfVersions, type RowVersion, STEP_ROWS, versionsOf } from './row-version.ts'
-import { fieldIn, type Table } from './table.ts'
-import { rivalsOf, tupleOf, violation } from './unique-rows.ts'
+import { fieldIn, type Table, withKeyField } from './table.ts'
+import { everyRow, operandOf, rivalsOf, tupleOf, violation } from './unique-rows.ts'
 
 type UpsertBy = OperationOf<'upsertBy'>
 
@@ -18,6 +21,9 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
   const { firstKey, returned } = operation
   const fields = operation.by.map((id) => fieldIn(table, id))
   const given = versionsOf(operation.rows, operation.partition)
+  for (const [at, truncated] of operation.truncated?.entries() ?? [])
+    if (truncated.length > 0)
+      given[at] = yield* withStoredTimes(draft, given[at] as RowVersion, fields, truncated)
   const keysOf = (rows: readonly RowVersion[]): Set<Key> => new Set(rows.map((row) => row.keyIn(table)))
   // A transaction may hold duplicates until it commits. Sorting makes its preview and its commit match the same one.
   const keys = [...keysOf(yield* rivalsOf(draft, given, fields))].sort((left, right) =>
@@ -41,6 +47,46 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
   const rows = given.map((row) => byValues.get(tupleOf(row, fields)) as RowVersion)
   draft.write([...new Set(rows)], () => true)
   return { result: firstKey ?? rows.length, rows: returned && blockOfVersions(table, rows, returned) }
+}
+
+/**
+ * A `Date` that was read from a row lacks the row's microseconds, but must still match that row. Returns `row` with the exact
+ * times of the stored row that it matches to the millisecond, if there is one. An exact match takes precedence.
+ */
+function* withStoredTimes(
+  draft: Draft,
+  row: RowVersion,
+  fields: readonly Field[],
+  truncated: readonly number[],
+): Task<RowVersion> {
+  const { table } = draft
+  const values: [string, ScalarValue][] = []
+  const bind = (value: ScalarValue): string => `{v${values.push([`v${values.length}`, value]) - 1}}`
+  const terms = fields.map((field) => {
+    const value = operandOf(row, field)
+    return truncated.includes(field.id)
+      ? `${field.name} >= ${bind(value)} and ${field.name} <= ${bind(narrow(BigInt(value) + 999n))}`
+      : `${field.name} == ${bind(value)}`
+  })
+  const filter = everyRow(table, terms.join(' and '), values)
+  // The write must conflict with a concurrent insert anywhere in that millisecond.
+  draft.reads.addFilter(
+    compileFilter(filter.expression, table.schema, new Map(values)).condition,
+    table.schema,
+  )
+  const found = (yield* draft.matches(filter, withKeyField(table, fields))).flatMap((block) =>
+    versionsOf(block),
+  )
+  const [match] = found
+  if (match === undefined || found.some((one) => tupleOf(one, fields) === tupleOf(row, fields))) return row
+  if (found.length > 1)
+    throw new Rejection(
+      'parameterInvalid',
+      `a Date in by matches ${found.length} rows of '${table.name}' that differ only in their microseconds; update them by ID`,
+    )
+  const changes: Cell[] = []
+  for (const id of truncated) changes[slotOfField(id)] = match.cell(fieldIn(table, id))
+  return row.changed(changes, row.partition)
 }
 
 function updated(table: Table, match: RowVersion, given: RowVersion, operation: UpsertBy): RowVersion {

@@ -11,6 +11,7 @@ import {
   dynamicFieldOf,
   type Field,
   fieldNamed,
+  hasMicroseconds,
   primaryKeyOf,
   type Schema,
 } from '../../../collections/schema.ts'
@@ -36,6 +37,8 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
   readonly given: readonly Names[]
   /** The fields of each row that only an insert sets. */
   readonly generated: readonly Names[]
+  /** Whether a row gives a field as a `Date`, which has no microseconds. */
+  readonly hasDate: (row: number, name: string) => boolean
 }
 
 export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
@@ -84,6 +87,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
           firstKey,
           returned,
           by,
+          truncated: truncatedFields(fields, options, positions),
           keepsPartitions: !hasPartitionKey && partitions.length > 1,
           assigned:
             positions === undefined ? assigned : Array.from(positions, (at) => assigned[at] as number[]),
@@ -107,6 +111,18 @@ function constraintOn(collection: Collection, fields: readonly Field[]): readonl
     ids.length === wanted.size && ids.every((id) => wanted.has(id))
   if (matches(idsOfFields(declaredSchema(schema).fields.filter(isKeyField)))) return [primaryKeyOf(schema).id]
   return constraintsOf(collection).unique.find((one) => one.isValid && matches(one.fields))?.fields
+}
+
+/** For each row of a shard, the fields of `by` that store microseconds and that the row gives as a `Date`. */
+function truncatedFields(
+  fields: readonly Field[],
+  { by, given, hasDate }: UpsertByOptions,
+  positions: Iterable<number> | undefined,
+): number[][] | undefined {
+  if (!fields.some(hasMicroseconds)) return undefined
+  return Array.from(positions ?? given.keys(), (row) =>
+    idsOfFields(fields.filter((field, at) => hasMicroseconds(field) && hasDate(row, by[at] as string))),
+  )
 }
 
 function assignedFields(schema: Schema, given: Names, generated: Names): number[] {
