@@ -1,6 +1,7 @@
 /**
- * The generated and validated fields of a typed handle: `onUpdate`, `validate` and the functions in `defaults`. The node receives
- * only the resulting values, so a retry of a request sends the same ones.
+ * A typed handle can generate and validate fields, with `onUpdate`, `validate` and the functions in `defaults`. These
+ * rules are application code, which a node cannot run. The handle therefore applies them before it sends a write, and a
+ * retry of the request sends the same values.
  *
  * Failure model: an invalid value throws before any row of the call is sent.
  */
@@ -25,7 +26,9 @@ type Issue = {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[]
 }
 type Verdict = { readonly value?: unknown; readonly issues?: readonly Issue[] }
-type Check = (value: unknown) => Verdict | Promise<Verdict>
+type Check = (value: unknown) => Verdict
+/** A part of a value that a validator has changed. `again` is that part after a second pass over the validator's output. */
+type Conversion = { readonly input: unknown; readonly output: unknown; readonly again: unknown }
 
 export function hasRules(options: HandleOptions | undefined): boolean {
   return (
@@ -40,8 +43,10 @@ export class FieldRules {
   readonly #generators: Readonly<Record<Write, Generators>>
   readonly #checks: ReadonlyMap<string, Check>
   readonly #optional: ReadonlySet<string>
+  /** The declared fields that have no validator. */
+  readonly #unchecked: readonly string[]
 
-  /** `names` also has the fields that `id`, `dimension` and `analyzer` declare. */
+  /** `fields` are those of `schema`. `names` lists all fields, including `id`, `vector` and `text`. */
   constructor(options: HandleOptions, fields: readonly SchemaField[], names: readonly string[]) {
     const { onUpdate = {}, validate = {}, ...others } = options
     const { defaults = {}, ...withoutDefaults } = others
@@ -67,8 +72,10 @@ export class FieldRules {
         return [name, Array.isArray(rule) ? listCheck(name, rule, type) : validatorCheck(name, rule)]
       }),
     )
+    this.#unchecked = names.filter((name) => !this.#checks.has(name))
     this.#optional = new Set(fields.filter(({ isOptional }) => isOptional).map(({ name }) => name))
-    // A rebuild is identified by its options, so a new rule must leave them unchanged, including the order of their keys.
+    // A rebuild without a key is identified by the JSON of these options. Adding a rule must not change that text, or the
+    // rebuild would run again.
     this.storedOptions =
       initial.length > 0 && initial.length === given.length
         ? withoutDefaults
@@ -91,26 +98,44 @@ export class FieldRules {
   }
 
   /**
-   * Like `apply`, for the result of a migration's function, which often spreads the `stored` row. It refuses a stored value that its
-   * validator changes on every pass, as a hash or a change of unit does.
+   * Like `apply`, for the result of a backfill's or rebuild's function. That result often contains values of the `stored` row,
+   * which have been through their validator before. A second pass must not damage them, so this method keeps the JSON keys that
+   * a validator strips, and refuses a value that it converts on every pass, as a hash or a change of unit does.
    */
   applyToStored(write: 'Insert' | 'Update', result: Row, what: string, stored: Row): Row {
     const row = this.apply(write, result, what, write === 'Insert' ? stored : undefined)
+    // The function may have moved a value to another field. One from a field without a validator is still raw input.
+    const isStored = ({ input }: Conversion): boolean =>
+      Object.entries(stored).some(
+        ([name, value]) => !this.#unchecked.includes(name) && contains(value, input),
+      )
     for (const [name, check] of this.#checks) {
-      const [input, output] = [ownValue(result, name) ?? null, ownValue(row, name) ?? null]
-      if (input === null || output === null) continue
-      if (isDeepStrictEqual(input, output) || !isDeepStrictEqual(input, stored[name])) continue
-      const again = check(output) as Verdict
-      if (!again.issues && !isDeepStrictEqual(again.value, output))
+      const [given, validated] = [ownValue(result, name) ?? null, ownValue(row, name) ?? null]
+      if (given === null || validated === null || isDeepStrictEqual(given, validated)) continue
+      const all = conversionsOf(given, validated, secondPass(check, validated))
+      const added = all.filter(({ input }) => input === undefined).map(({ output }) => output)
+      // A value that reappears under another key was moved, not stripped.
+      const strips = all.some(
+        (one) => one.output === undefined && isStored(one) && !contains(added, one.input),
+      )
+      if (strips && all.every(({ output }) => output === undefined)) row[name] = given
+      else if (strips)
         throw fieldError(
           name,
-          `of ${what} has its stored value, which its validator would convert again; omit the field from the result, or migrate without that validator`,
+          `of ${what} has stored keys that its validator would remove; omit the field from the result, remove the keys in the function, or let the validator keep them`,
+        )
+      else if (all.some((one) => isRepeated(one) && isStored(one)))
+        throw fieldError(
+          name,
+          `of ${what} has a stored value, which its validator would convert again; omit the field from the result, or migrate without that validator`,
         )
     }
     return row
   }
 
-  /** As with a constant default, null is a value only in an optional field. */
+  /**
+   * Whether the row needs a generated value. As with a constant default, null counts as a value only in an optional field.
+   */
   #lacks(row: Row, name: string): boolean {
     const value = ownValue(row, name)
     return value === undefined || (value === null && !this.#optional.has(name))
@@ -127,11 +152,6 @@ export class FieldRules {
           'has a validator, which cannot check the result of increment(); read and set the value in a transaction',
         )
       const verdict = check(value)
-      if ('then' in verdict) {
-        // A rejection of the abandoned promise would end the process.
-        void Promise.allSettled([verdict])
-        throw fieldError(name, 'needs a synchronous validator, but its validator returned a promise')
-      }
       const { issues } = verdict
       if (issues) throw fieldError(name, `of ${what} is invalid${describeIssue(issues[0])}`, issues)
       row[name] = verdict.value ?? null
@@ -173,7 +193,64 @@ function validatorCheck(name: string, rule: unknown): Check {
   const standard = (rule as Partial<Validator> | undefined)?.['~standard']
   if (typeof standard?.validate !== 'function')
     throw invalidArgument(`validate.${name} must be a list of strings or a Standard Schema validator`)
-  return (value) => standard.validate(value) as ReturnType<Check>
+  return (value) => {
+    const verdict = standard.validate(value) as Verdict | Promise<Verdict>
+    if (!('then' in verdict)) return verdict
+    // A rejection of the abandoned promise would end the process.
+    void Promise.allSettled([verdict])
+    throw explainPromise(name, rule as object, value)
+  }
+}
+
+/** Zod returns a promise for an asynchronous rule, but also for one that throws. Its `safeParse` throws the original error. */
+function explainPromise(
+  name: string,
+  rule: { safeParse?: (value: unknown) => unknown },
+  value: unknown,
+): Error {
+  try {
+    rule.safeParse?.(value)
+  } catch (error) {
+    if (!String(error).includes('during synchronous parse'))
+      return fieldError(name, `is invalid: its validator threw ${String(error)}`, error)
+  }
+  return fieldError(name, 'needs a synchronous validator, but its validator returned a promise')
+}
+
+/** Passes a validator its own output. Returns undefined if the validator does not accept it, whether it reports that or throws. */
+function secondPass(check: Check, output: unknown): unknown {
+  try {
+    const { issues, value } = check(output)
+    return issues ? undefined : value
+  } catch {
+    return undefined
+  }
+}
+
+/** Lists the innermost parts in which a validator's output differs from its input. */
+function conversionsOf(input: unknown, output: unknown, again: unknown): Conversion[] {
+  const hasParts = Array.isArray(input)
+    ? Array.isArray(output) && input.length === output.length
+    : isPlainObject(input) && isPlainObject(output)
+  if (!hasParts) return isDeepStrictEqual(input, output) ? [] : [{ input, output, again }]
+  const [before, after] = [input as Row, output as Row]
+  return Object.keys({ ...before, ...after }).flatMap((key) =>
+    conversionsOf(ownValue(before, key), ownValue(after, key), (again as Row | undefined)?.[key]),
+  )
+}
+
+/**
+ * Whether the conversion may be the second of its value. Lower-casing is harmless, because another pass changes nothing. So is a
+ * change of type that the validator cannot repeat, such as parsing a string: its input was not its own output.
+ */
+function isRepeated({ input, output, again }: Conversion): boolean {
+  return again === undefined ? typeof input === typeof output : !isDeepStrictEqual(again, output)
+}
+
+/** Whether `part` equals `value`, or one of its members at any depth. */
+function contains(value: unknown, part: unknown): boolean {
+  const members = Array.isArray(value) || isPlainObject(value) ? Object.values(value) : []
+  return isDeepStrictEqual(value, part) || members.some((member) => contains(member, part))
 }
 
 function describeIssue(issue: Issue | undefined): string {
@@ -182,10 +259,10 @@ function describeIssue(issue: Issue | undefined): string {
   return `${path.length === 0 ? '' : ` at ${path.join('.')}`}: ${issue.message}`
 }
 
-function fieldError(name: string, problem: string, issues?: readonly Issue[]): HoldfastError {
+function fieldError(name: string, problem: string, cause?: unknown): HoldfastError {
   return new HoldfastError(
     { code: 'parameterInvalid', message: `field '${name}' ${problem}`, fields: [name] },
-    issues && { cause: issues },
+    cause === undefined ? undefined : { cause },
   )
 }
 

@@ -22,6 +22,7 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
 import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
 import { queueControlsMissing } from '../reply-error.ts'
+import { warnOfAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
 import { guardOptions } from '../unknown-options.ts'
@@ -130,7 +131,10 @@ function createQueue(
     retry: async (id) => (await call('qretry', checkText('the ID', id))) === 1,
     remove: async (id) => (await call('qremove', checkText('the ID', id))) === 1,
     stats: async (options) => parseStats(await reader(options)('qstats')),
-    schedule: (name, options) => schedule(call, name, options),
+    async schedule(name, options) {
+      await schedule(call, name, options)
+      warnOfAbbreviation(transport.policy, options.timeZone)
+    },
     unschedule: async (name) => (await call('qunschedule', checkText('the name', name))) === 1,
     async schedules(options) {
       const found = []

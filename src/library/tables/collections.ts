@@ -9,8 +9,9 @@ import type { ChangeResult, RowChange } from '../../api/operations/write-operati
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
 import { partsOf } from '../../api/write-arguments.ts'
 import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
-import type { HandleTransport } from '../handle-policy.ts'
+import type { HandlePolicy, HandleTransport } from '../handle-policy.ts'
 import { createRebuild } from '../migrations/rebuild.ts'
+import { warnOfAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { guardOptions } from '../unknown-options.ts'
 import { type Declaration, declarationOf, splitOptions, UNTYPED } from './declaration.ts'
@@ -24,11 +25,17 @@ import { checkingReads, equalTo } from './strict-conditions.ts'
 /** The last argument of a read, which lets the node answer with packed rows. */
 const MAY_PACK = true
 
-const schemas = new WeakMap<object, Declaration>()
+/**
+ * A handle holds the key of its declaration in this property, so that a copy or a Proxy of the handle has the key too. The key is
+ * a symbol, which a Proxy cannot wrap.
+ */
+const DECLARATION = Symbol('declaration')
+const declarations = new WeakMap<symbol, Declaration>()
 
-/** The fields that a handle's schema declares. A collection's name declares none. */
+/** The fields and rules that a handle declares. A table's name declares none, nor does a copy of a handle with another name. */
 export function declaredFields(collection: string | object): Declaration {
-  return schemas.get(collection as object) ?? UNTYPED
+  const { name, [DECLARATION]: key } = collection as { name?: string; [DECLARATION]?: symbol }
+  return (key !== undefined && key.description === name ? declarations.get(key) : undefined) ?? UNTYPED
 }
 
 export function createCollections(thread: HandleTransport): Collections {
@@ -39,8 +46,9 @@ export function createCollections(thread: HandleTransport): Collections {
         ? declared
         : { follower: new SchemaFollower(thread, name, declared.fields), ...declared }
     const handle = traced('collection', createCollection(thread, name, fields), name)
-    schemas.set(handle, fields)
-    return handle
+    const key = Symbol(name)
+    declarations.set(key, fields)
+    return Object.assign(handle, { [DECLARATION]: key })
   }
   const create = async (
     name: string,
@@ -122,7 +130,7 @@ export function createCollection(
         cursor = page.next
       } while (cursor !== null)
     },
-    ...createCounts(thread, name, declaration),
+    ...createCounts(thread, policy, name, declaration),
     search: async (vector, options = {}) =>
       hits(abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK), options),
     async hybridSearch(queries, options = {}) {
@@ -141,17 +149,18 @@ export function createCollection(
 
 function createCounts(
   thread: Pick<HandleTransport, 'call'>,
+  policy: HandlePolicy,
   name: string,
   { fields }: Declaration,
 ): Pick<Collection, 'count' | 'aggregate' | 'countBy'> {
   return {
     count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
-    aggregate: async (options?: object) =>
-      decodeAggregates(
-        name,
-        fields,
-        await abortable(thread, options).call('aggregate', name, sent(options ?? {})),
-      ) as never,
+    async aggregate(options?: object) {
+      const result = await abortable(thread, options).call('aggregate', name, sent(options ?? {}))
+      for (const group of [(options as Row | undefined)?.['groupBy']].flat())
+        if (isPlainObject(group)) warnOfAbbreviation(policy, group['timeZone'])
+      return decodeAggregates(name, fields, result) as never
+    },
     countBy: async (field, options = {}) =>
       decodeGroups(
         name,

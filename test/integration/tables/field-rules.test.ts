@@ -5,6 +5,7 @@ import { randomUUID } from 'node:crypto'
 import { after, describe, it } from 'node:test'
 import { z } from 'zod'
 import {
+  type Collection,
   connect,
   type Database,
   type HoldfastError,
@@ -12,6 +13,7 @@ import {
   type MigrationStep,
   type NewRowOf,
   open,
+  type Row,
   type RowOf,
   type TypedCollection,
 } from '../../../src/index.ts'
@@ -241,6 +243,140 @@ it('a migration does not convert a stored value twice', async () => {
     { name, run: ({ backfill }) => backfill(table, (row) => Object.assign(row, { cents: 4 })) },
   ])
   assert.deepEqual(await table.get([1]), [{ id: 1, cents: 400, email: 'a' }])
+})
+
+const hashed = z
+  .string()
+  .max(8)
+  .transform((text) => `hash of ${text}`)
+const ZIP = z.object({ zip: z.string().length(5).toUpperCase() })
+for (const [what, type, rule, value, change, expected] of [
+  ['keeps other JSON keys', 'json', ZIP, { zip: '12345', city: 'Ulm' }, (row: Row) => row, null],
+  ['keeps nested JSON keys', 'json', z.array(ZIP), [{ zip: '12345', city: 'Ulm' }], (row: Row) => row, null],
+  [
+    'refuses to strip JSON that it converts',
+    'json',
+    ZIP,
+    { zip: 'abcde', city: 'Ulm' },
+    (row: Row) => row,
+    /would remove/,
+  ],
+  [
+    'refuses a bounded conversion',
+    'integer',
+    z
+      .number()
+      .max(10_000)
+      .transform((n) => 100 * n),
+    500,
+    (row: Row) => row,
+    /convert again/,
+  ],
+  [
+    'refuses a hash inside edited JSON',
+    'json',
+    z.object({ secret: hashed, n: z.number() }),
+    { secret: 'f00d', n: 1 },
+    (row: Row) => ({ value: { ...(row['value'] as Row), n: 2 } }),
+    /convert again/,
+  ],
+] as const)
+  it(`a migration ${what}`, async () => {
+    const [name, options] = [newName(), { schema: { value: type }, validate: { value: rule } } as never]
+    const table = await local.collections.create(name, options)
+    const raw = local.collections.get(name)
+    await raw.insert([{ id: 1, value }])
+    for (const call of [
+      () => local.collections.rebuild(name, options, change as never, { allowLoss: [] }),
+      () => local.migrate([{ name, run: ({ backfill }) => backfill(table, change as never) }]),
+    ]) {
+      await (expected === null ? call() : assert.rejects(call, expected))
+      assert.deepEqual(await raw.get([1]), [{ id: 1, value }])
+    }
+  })
+
+it('a rebuild does not hash a renamed hash, but converts a value of another type', async () => {
+  const old = await local.collections.create(newName(), { schema: { secret: 'string' } })
+  await old.insert([{ id: 1, secret: '42' }])
+  const move = (row: { secret: string }) => ({ moved: row.secret })
+  await assert.rejects(
+    local.collections.rebuild(old.name, { schema: { moved: 'string' }, validate: { moved: hashed } }, move),
+    /convert again/,
+  )
+  const options = { schema: { moved: 'integer' }, validate: { moved: z.string().transform(Number) } } as const
+  assert.deepEqual(await (await local.collections.rebuild(old.name, options, move)).get([1]), [
+    { id: 1, moved: 42 },
+  ])
+})
+
+it('a copy or Proxy of a handle has its rules', async () => {
+  const orders = await local.collections.create(newName(), ORDERS)
+  await orders.insert([{}])
+  for (const handle of [{ ...orders }, new Proxy(orders, {}), Object.create(orders) as Orders])
+    for (const write of Object.values(UPDATES)) await assertRefusals((values) => write(local, handle, values))
+})
+
+it('a transform that throws is named as the cause', async () => {
+  const cause = new Error('no such currency')
+  const validate = { code: z.string().transform((): string => assert.fail(cause)) }
+  const table = await local.collections.create(newName(), { schema: { code: 'string' }, validate })
+  await assert.rejects(table.insert([{ id: 1, code: 'x' }]), {
+    message: /no such currency/,
+    cause,
+    fields: ['code'],
+  })
+})
+
+it('a lookup takes the output of a converting validator, as the guide says', async () => {
+  const email = z.email().toLowerCase()
+  const table = await local.collections.create(newName(), {
+    schema: { email: 'string' },
+    validate: { email },
+  })
+  await table.insert([{ id: 1, email: 'Ada@Example.com' }])
+  assert.equal((await table.getBy({ email: email.parse('Ada@Example.com') }))?.id, 1)
+})
+
+for (const shardBy of [undefined, 'sensor'] as const)
+  it(`an upsert by a Date matches a time with microseconds (shardBy: ${shardBy})`, async () => {
+    const [name, by] = [newName(), ['sensor', 'at']] as const
+    const schema = { sensor: 'string', at: 'date', n: 'integer' } as const
+    const options = { id: 'auto', schema, unique: [by], ...(shardBy && { shardBy }) } as const
+    await local.collections.create(name, options)
+    await local.collections.alterField(name, 'at', { microseconds: true })
+    const [raw, typed] = [
+      local.collections.get(name),
+      remote.collections.get(name, options) as never as Collection,
+    ]
+    const at = '2026-01-01T00:00:00.123456Z'
+    const rows = (n: number, time: unknown = new Date(at)) =>
+      ['a', 'b'].map((sensor) => ({ sensor, at: time, n }))
+    const ids = await raw.insert(rows(0, at))
+    assert.deepEqual(await typed.upsert(rows(1), { by }), ids)
+    await Promise.all(
+      rows(2).map((row) => local.transaction((tx) => tx.collection(raw).upsert([row], { by }))),
+    )
+    assert.deepEqual(
+      [await raw.countBy('n'), await raw.count({ where: { at } })],
+      [[{ value: 2, count: 2 }], 2],
+    )
+    await raw.insert(rows(3, at.replace('456', '789')))
+    await assert.rejects(typed.upsert(rows(4), { by }), /differ only in their microseconds/)
+    // A text is exact, and so is a Date that equals a stored time.
+    const exact = await raw.upsert(rows(5, at.replace('456', '')), { by })
+    assert.deepEqual([await typed.upsert(rows(6), { by }), await raw.count()], [exact, 6])
+  })
+
+it('an abbreviated time zone causes a warning', async () => {
+  const warnings: string[] = []
+  await using db = await connect(`holdfast://127.0.0.1:${local.endpoints.redis?.port}`, {
+    onLog: ({ message }) => warnings.push(message),
+  })
+  const table = await db.collections.create(newName(), { schema: { at: 'date' } })
+  for (const timeZone of ['UTC', 'GMT', 'Europe/London', 'BST'])
+    await table.aggregate({ groupBy: { field: 'at', unit: 'day', timeZone } })
+  await db.queues.get('zones').schedule('daily', { cron: '0 6 * * *', timeZone: 'IST', data: 1 })
+  assert.match(warnings.join('\n'), /^.*'BST'.*Asia\/Dhaka\n.*'IST'.*$/)
 })
 
 it('a new rule does not repeat a rebuild', async () => {
