@@ -58,6 +58,7 @@ export type {
   RebuildOptions,
   RowProgress,
   RowTransform,
+  StepTransactionOptions,
 } from './api/migration-types.ts'
 export type {
   BatchOptions,

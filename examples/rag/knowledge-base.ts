@@ -54,7 +54,7 @@ export class KnowledgeBase {
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
-    await db.migrate(migrationsOf(db))
+    await db.migrate(migrationsOf(db), { requireNames: true })
     return new KnowledgeBase(db, models)
   }
 

@@ -52,18 +52,24 @@ export function migrationsOf(db: Database): Migration[] {
     },
     {
       name: 'rag: shard by owner',
-      async run() {
+      async run({ once }) {
         const documents = await db.collections.rebuild('rag_documents', DOCUMENTS, undefined, {
+          key: 'by owner',
           allowLoss: ['hashTag'],
         })
-        await db.collections.rebuild('rag_chunks', CHUNKS, undefined, { allowLoss: ['hashTag'] })
+        await db.collections.rebuild('rag_chunks', CHUNKS, undefined, {
+          key: 'by owner',
+          allowLoss: ['hashTag'],
+        })
         const originals = await db.collections.create('rag_originals', ORIGINALS)
-        for await (const { owner, id } of documents.scan()) {
-          const text = await db.keys.get(originalKey(id))
-          // An interrupted run of this step may have moved the text.
-          if (text !== null) await originals.upsert([{ owner, id, text }])
-          await db.keys.delete(originalKey(id))
-        }
+        await once('move originals', async () => {
+          for await (const { owner, id } of documents.scan()) {
+            const text = await db.keys.get(originalKey(id))
+            // An interrupted run of this step may have moved the text.
+            if (text !== null) await originals.upsert([{ owner, id, text }])
+            await db.keys.delete(originalKey(id))
+          }
+        })
       },
     },
   ]

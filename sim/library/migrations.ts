@@ -1,12 +1,14 @@
 /**
  * Two applications run a growing list of migration steps, and are killed in their rebuilds and backfills. A third, with the first
- * schema, writes and reads meanwhile. Each step must change each row once, each write must apply as its reply says, and no read may
+ * schema, writes and reads meanwhile. Each step must change each row once and commit its transaction once, each write
+ * must apply as its reply says, and no read may
  * see part of a rebuild.
  */
 
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
+import { increment } from '../../src/api/increment.ts'
 import type { Migration, MigrationProgress } from '../../src/api/migration-types.ts'
 import { sleep } from '../../src/env/clock.ts'
 import {
@@ -22,6 +24,9 @@ const OPTIONS = {
   id: 'auto',
   schema: { serial: 'integer?', rebuilds: 'integer?', backfills: 'integer?', views: 'integer?' },
 } as const
+/** Each step's transaction increments the one row of this table. */
+const TALLY = 'migrated_tally'
+const TALLY_OPTIONS = { schema: { steps: 'integer' }, hashTag: 'tally' } as const
 const SEEDED_ROWS = 70
 const SEEDED = { where: { serial: null } } as const
 const INTERRUPTED = new HoldfastError({ code: 'cancelled', message: 'the step was interrupted' })
@@ -77,6 +82,11 @@ export class Migrations implements LibraryWorkload {
     const extra = rows.reduce((sum, { views }) => sum + (views ?? 0), -this.#updates.applied)
     assert(extra >= 0 && extra <= this.#updates.unknown, 'an update was lost or repeated')
     const { collections } = await this.#user.db
+    assert.deepEqual(
+      await this.#user.retry(() => collections.get(TALLY, TALLY_OPTIONS).get([0])),
+      [{ id: 0, steps: this.#steps }],
+      "a step's transaction did not commit once",
+    )
     await assert.rejects(collections.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED)))
     await assert.doesNotReject(table.delete([0]), 'an aborted rebuild left the collection frozen')
     await this.#dieInRebuild()
@@ -159,14 +169,22 @@ function stepOf({ collections }: Database, number: number): Migration {
     ...OPTIONS,
     schema: { ...OPTIONS.schema, views: number % 2 === 0 ? 'integer?' : 'number?' },
   } as const
+  // Every other step names all of its changes.
+  const name = number % 2 === 0 ? undefined : `change ${number}`
   return {
     name: `step ${number}`,
-    async run({ backfill }) {
-      const table = await collections.rebuild(NAME, options, (row: { rebuilds: number }) => ({
-        ...row,
-        rebuilds: row.rebuilds + 1,
-      }))
-      await backfill(table, ({ backfills }) => ({ backfills: (backfills ?? 0) + 1 }), SEEDED)
+    async run({ backfill, transaction }) {
+      const tally = await collections.create(TALLY, TALLY_OPTIONS)
+      await transaction(
+        async (tx) => {
+          await tx.collection(tally).insert([{ id: 0, steps: 0 }], { onConflict: 'ignore' })
+          await tx.collection(tally).update([0], { steps: increment(1) })
+        },
+        { name, hashTag: TALLY_OPTIONS.hashTag },
+      )
+      const transform = (row: { rebuilds: number }) => ({ ...row, rebuilds: row.rebuilds + 1 })
+      const table = await collections.rebuild(NAME, options, transform, { key: name })
+      await backfill(table, ({ backfills }) => ({ backfills: (backfills ?? 0) + 1 }), { ...SEEDED, name })
     },
   }
 }

@@ -45,7 +45,17 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
   ]),
   bug('backfill-restarts', 'a step that runs again resumes its backfill', [
     'src/library/migrations/backfill.ts',
-    '{entry.number}',
-    '{transport.env.uniqueId()}',
+    'keyOf(entry.number ?? label)',
+    'keyOf(entry.number ? transport.env.uniqueId() : label)',
+  ]),
+  bug('named-backfill-restarts', 'a step that runs again finds the position of a backfill by its name', [
+    'src/library/migrations/backfill.ts',
+    'keyOf(entry.number ?? label)',
+    'keyOf(entry.number ?? transport.env.uniqueId())',
+  ]),
+  bug('transaction-repeated', 'a step that runs again skips the transaction that has committed', [
+    'src/library/migrations/journal.ts',
+    '.getBy(key)) !== null',
+    '.getBy(key)) === undefined',
   ]),
 ]

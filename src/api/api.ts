@@ -7,60 +7,31 @@ import type {
   SnapshotDetails,
   SnapshotInfo,
 } from '../server/collections/snapshots/snapshot-info.ts'
-import type { Aggregates } from './aggregate-types.ts'
 import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { BackupInfo, BackupOptions } from './backup-types.ts'
+import type { Collection } from './collection-types.ts'
 import type { Keys } from './key-types.ts'
 import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
 import type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-types.ts'
 import type {
   IfDates,
-  Indexes,
   KeyedRowOf,
-  OrderBy,
-  PageOptions,
-  RowPage,
-  Selection,
   ShardedCollection,
   ShardedOptions,
   TypedCollection,
   TypedOptions,
 } from './schema-types.ts'
-import type {
-  ReadOnlyCollection,
-  TransactionCollection,
-  TransactionCommands,
-  TransactionOptions,
-} from './transaction-types.ts'
-import type {
-  Argument,
-  CollectionOptions,
-  Hit,
-  HybridSearchOptions,
-  Id,
-  QueryOptions,
-  ReadOptions,
-  Row,
-  RowKey,
-  SearchOptions,
-  SearchQuery,
-} from './value-types.ts'
-import type { FieldValues, GroupCount, Matching } from './where-types.ts'
-import type {
-  Changes,
-  InsertOptions,
-  LimitOptions,
-  Returning,
-  UpsertOptions,
-  WriteOptions,
-} from './write-types.ts'
+import type { ReadOnlyTransaction, Transaction, TransactionOptions } from './transaction-types.ts'
+import type { Argument, CollectionOptions, ReadOptions, Row } from './value-types.ts'
 
 export type { BackupInfo, BackupOptions } from './backup-types.ts'
+export type { Collection } from './collection-types.ts'
 export type { CommandOptions, KeyReplies, Keys, SetOptions } from './key-types.ts'
 export type { ConnectOptions, LogEntry, OpenOptions, TlsOptions } from './open-types.ts'
 export type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-types.ts'
+export type { ReadOnlyTransaction, Transaction } from './transaction-types.ts'
 export type {
   Argument,
   CollectionOptions,
@@ -176,20 +147,6 @@ export interface Database extends AsyncDisposable {
    * process.once('SIGTERM', () => db.close())
    */
   close(): Promise<void>
-}
-
-/** One attempt of `db.transaction()`. Its reads see its own writes, which nobody else sees before the commit. */
-export interface Transaction extends TransactionCommands {
-  /** The collection of a handle or name, inside the transaction. */
-  collection<C extends { readonly name: string }>(handle: C): TransactionCollection<C>
-  collection<R extends object = Row>(name: string): TransactionCollection<Collection<R>>
-}
-
-/** A snapshot of the collections of one group. */
-export interface ReadOnlyTransaction {
-  /** The collection of a handle or name, in the snapshot. */
-  collection<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
-  collection<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
 }
 
 /** `code` is that of a `HoldfastError`, such as `diskFull` or `deadlineExceeded`. */
@@ -344,170 +301,6 @@ export interface Collections extends SchemaChanges {
   dropAlias(alias: string): Promise<void>
   /** Maps each alias to the name of its collection. */
   aliases(options?: ReadOptions): Promise<Record<string, string>>
-}
-
-/** A read sees every write that resolved before it started. */
-export interface Collection<R extends object = Row> extends Aggregates, Indexes {
-  readonly name: string
-  /** Resolves with the inserted rows, in the order of `rows`. */
-  insert(rows: readonly R[], options: WriteOptions & InsertOptions & Returning): Promise<R[]>
-  /** Resolves with the keys of the rows that were not skipped. */
-  insert(rows: readonly R[], options: (InsertOptions & WriteOptions) | undefined): Promise<Id[]>
-  /**
-   * Resolves with the primary keys. A row replaces any row with the same key.
-   *
-   * @example
-   * const [id] = await books.insert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', year: 2010 }])
-   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
-   * budget.
-   */
-  insert(rows: readonly R[]): Promise<Id[]>
-  /** Resolves with the stored rows, in the order of `rows`. */
-  upsert(rows: readonly R[], options: WriteOptions & Partial<UpsertOptions> & Returning): Promise<R[]>
-  /** With `by`, updates the rows that have the same unique values, and inserts the others. */
-  upsert(rows: readonly R[], options: (WriteOptions & Partial<UpsertOptions>) | undefined): Promise<Id[]>
-  /**
-   * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
-   *
-   * @example
-   * await books.upsert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', year: 2010 }])
-   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
-   * budget.
-   */
-  upsert(rows: readonly R[]): Promise<Id[]>
-  /** Resolves with the rows as the update has left them, ordered by key. */
-  update(
-    rows: Selection<RowKey, Row>,
-    changes: Changes<R>,
-    options: WriteOptions & LimitOptions & Returning,
-  ): Promise<R[]>
-  /** With `limit`, updates only the selected rows with the lowest keys. */
-  update(
-    rows: Selection<RowKey, Row>,
-    changes: Changes<R>,
-    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
-  ): Promise<number>
-  /**
-   * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
-   * field. It rewrites up to 128 MiB of rows per shard in one atomic step.
-   *
-   * @example
-   * const changed = await books.update([1], { year: 2011 })
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
-   * key or a value that does not fit.
-   */
-  update(rows: Selection<RowKey, Row>, changes: Changes<R>): Promise<number>
-  /**
-   * The rows that exist among `ids`, ordered by key.
-   *
-   * @example
-   * const [row] = await books.get([1], { fields: ['year'] })
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released.
-   */
-  get(ids: readonly RowKey[], options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R[]>
-  /**
-   * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
-   *
-   * @example
-   * const row = await books.getBy({ year: 2010 })
-   * @throws The errors of `get`; `parameterInvalid` if a value is null, undefined, an array or an object other than a Date.
-   */
-  getBy(values: FieldValues<R>, options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R | null>
-  /**
-   * Matching rows, ordered by `orderBy` and then by key. Requires a filter or a limit.
-   *
-   * @example
-   * const rows = await books.query({ filter: 'year >= {min}', values: { min: 2010 }, orderBy: { year: 'desc' }, limit: 10 })
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter or a
-   * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
-   */
-  query(options: QueryOptions & Matching & { readonly orderBy?: OrderBy }): Promise<R[]>
-  /**
-   * One page of the matching rows, ordered by `orderBy` and then by key.
-   *
-   * @example
-   * const first = await books.page({ orderBy: { year: 'desc' }, limit: 20 })
-   * if (first.next !== null) await books.page({ orderBy: { year: 'desc' }, limit: 20, after: first.next })
-   * @throws The errors of `query`; `parameterInvalid` for a cursor that is malformed or belongs to another order.
-   */
-  page(options?: Matching & Pick<QueryOptions, 'fields' | 'signal'> & PageOptions): Promise<RowPage<R>>
-  /**
-   * Iterates over any number of rows in key order. It sees concurrent writes to keys that it has not reached yet.
-   *
-   * @example
-   * for await (const row of books.scan({ fields: ['text'] })) console.log(row)
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
-   */
-  scan(options?: Matching & Pick<QueryOptions, 'fields' | 'signal'>): AsyncIterable<R>
-  /**
-   * The number of matching rows.
-   *
-   * @example
-   * const total = await books.count({ filter: 'year > 2010' })
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter.
-   */
-  count(options?: Matching & ReadOptions): Promise<number>
-  /**
-   * Counts the matching rows for each value of a field or JSON path, largest count first. A row counts once for each distinct
-   * item of an array.
-   *
-   * @example
-   * const groups = await books.countBy('year', { limit: 10 })
-   * @throws The errors of `count`; `parameterInvalid` above 100,000 distinct values.
-   */
-  countBy(
-    field: string,
-    options?: Matching & ReadOptions & { readonly limit?: number },
-  ): Promise<GroupCount[]>
-  /**
-   * The nearest rows, best first. The default limit is 10.
-   *
-   * @example
-   * const similar = await books.search([1, 0.2], { filter: 'year > 2010', limit: 5 })
-   * const matching = await books.search('electing leaders')
-   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter, a query
-   * that fits no field or a `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
-   */
-  search(query: SearchQuery, options?: SearchOptions & Matching): Promise<Hit<R>[]>
-  /**
-   * Runs several searches and fuses their hits into one list.
-   *
-   * @example
-   * const hits = await books.hybridSearch([[1, 0.2], 'electing leaders'], { weights: [0.7, 0.3] })
-   * @throws The errors of `search`.
-   */
-  hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
-  /** Resolves with the deleted rows, ordered by key. */
-  delete(rows: Selection<RowKey, Row>, options: WriteOptions & LimitOptions & Returning): Promise<R[]>
-  /** With `limit`, deletes only the selected rows with the lowest keys. */
-  delete(
-    rows: Selection<RowKey, Row>,
-    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
-  ): Promise<number | null>
-  /**
-   * Resolves with the number of rows deleted. Keys without a row do not count. A delete by ID also works while the
-   * collection is not in memory (released, loading or too large), and then resolves with null.
-   *
-   * @example
-   * const isDeleted = (await books.delete([7])) === 1
-   * await books.delete({ filter: 'year < 2010' })
-   * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
-   * filter or key.
-   */
-  delete(rows: Selection<RowKey, Row>): Promise<number | null>
-  /**
-   * Loads a collection that was released, or that a Milvus client never loaded.
-   *
-   * @throws `collectionNotFound`.
-   */
-  load(): Promise<void>
-  /**
-   * Frees the collection's memory on every node. Its rows stay stored, and reads reject with `collectionNotLoaded` until `load()`
-   * or `create()`.
-   *
-   * @throws `collectionNotFound`.
-   */
-  release(): Promise<void>
 }
 
 export interface Snapshots {

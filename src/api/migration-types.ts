@@ -1,5 +1,7 @@
 /** The types of `db.migrate()` and `collections.rebuild()`. Part of the public API: see docs/guide/migrations.md. */
+import type { Added } from './added-members.ts'
 import type { RowOfHandle } from './schema-types.ts'
+import type { Transaction } from './transaction-types.ts'
 import type { Where } from './where-types.ts'
 
 /** `rows` of about `total` have been processed. */
@@ -28,7 +30,7 @@ export type RowTransform<Old, New> = (row: Old) => Partial<New> | Promise<Partia
 export type Migration = {
   /** The database records the step under this name, so never change it. */
   readonly name: string
-  /** Runs again from its start if it is interrupted. */
+  /** Makes one change, or several that have names. It runs again from its start if it is interrupted. */
   readonly run: (step: MigrationStep) => unknown
 }
 
@@ -47,10 +49,32 @@ export type MigrationStep = {
   readonly backfill: <C extends string | { readonly name: string }>(
     collection: C,
     change: (row: RowOfHandle<C>) => NewValues<C> | null | Promise<NewValues<C> | null>,
-    options?: { readonly where?: Where<RowOfHandle<C>> },
+    options?: {
+      /** Identifies the backfill in a step that makes several changes. */
+      readonly name?: string | undefined
+      readonly where?: Where<RowOfHandle<C>>
+    },
   ) => Promise<void>
-  /** Calls `run`, unless it has finished in an earlier run of this step. Use it for writes that must not be repeated. */
+} & Added<{
+  /** Calls `run`, unless it has finished in an earlier run of this step. If it is interrupted, it runs again. */
   readonly once: (name: string, run: () => unknown) => Promise<void>
+  /**
+   * Runs a transaction that commits together with its record in the journal, so its writes apply exactly once. As in
+   * `db.transaction()`, the callback runs again after a conflict.
+   */
+  readonly transaction: (
+    callback: (tx: Transaction) => unknown,
+    options?: StepTransactionOptions,
+  ) => Promise<void>
+}>
+
+export type StepTransactionOptions = {
+  /** Identifies the transaction in a step that makes several changes. */
+  readonly name?: string | undefined
+  /** Required for sharded tables: the value of the shard key that the transaction covers. */
+  readonly tenant?: string | number | bigint | undefined
+  /** Required if the key slots are split over several groups: the hash tag of the transaction's tables and keys. */
+  readonly hashTag?: string | undefined
 }
 
 /** `waiting`: another process holds the migration lock. A `running` step reports the rows of its rebuilds and backfills. */
@@ -61,6 +85,8 @@ export type MigrationProgress = {
 
 export type MigrateOptions = {
   readonly onProgress?: ((progress: MigrationProgress) => void) | undefined
+  /** Refuses a step's second unnamed change before it is applied. By default, such a step runs with a warning. */
+  readonly requireNames?: boolean | undefined
   /** For development: the name of a completed step to run again, on all rows. Nothing is undone first. */
   readonly redo?: string | undefined
   /** Stops the wait, or the running rebuild or backfill. */

@@ -1,7 +1,9 @@
 /** The types of `db.transaction()`. Part of the public API: see docs/guide/transactions.md. */
+import type { Added } from './added-members.ts'
+import type { Collection } from './collection-types.ts'
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { Json } from './schema-types.ts'
-import type { Argument } from './value-types.ts'
+import type { Argument, Row } from './value-types.ts'
 
 export type TransactionOptions = {
   /** No further attempt starts after this long. Default: 30,000. A read-only transaction ends after this long, and has no default. */
@@ -19,9 +21,9 @@ export type ReadOnlyCollection<C> = Pick<
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'aggregate' | 'insert' | 'upsert' | 'update' | 'delete') &
-    keyof C
->
+  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') & keyof C
+> &
+  Added<Pick<C, 'aggregate' & keyof C>>
 
 /** As the methods of `db.keys`. Reads see the transaction's own writes. */
 export interface TransactionKeys {
@@ -59,4 +61,22 @@ export interface TransactionCommands {
   ): void
   /** Completes the job of a handler in the commit. If its lease is lost, the transaction rejects with `leaseLost`. */
   complete(job: Job<unknown>): void
+}
+
+/** One attempt of `db.transaction()`. Its reads see its own writes, which nobody else sees before the commit. */
+export interface Transaction extends TransactionCommands {
+  /** The collection of a handle or name, inside the transaction. */
+  collection<C extends { readonly name: string }>(
+    handle: C,
+  ): TransactionCollection<C> & Pick<C, 'aggregate' & keyof C>
+  collection<R extends object = Row>(
+    name: string,
+  ): TransactionCollection<Collection<R>> & Pick<Collection<R>, 'aggregate'>
+}
+
+/** A snapshot of the collections of one group. */
+export interface ReadOnlyTransaction {
+  /** The collection of a handle or name, in the snapshot. */
+  collection<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
+  collection<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
 }

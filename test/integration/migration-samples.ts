@@ -8,8 +8,7 @@ export const TABLE = { id: 'auto', schema: { price: 'integer', note: 'string?', 
 const TEXT_PRICES = { schema: { price: 'string' } } as const
 
 /** The tables `a` and `b` exist and have rows, and `table` is `a`. The name `c` is free. */
-export type Scene = MigrationStep &
-  Database &
+export type Scene = Omit<MigrationStep, 'transaction'> & { readonly step: MigrationStep } & Database &
   Readonly<Record<'a' | 'b' | 'c', string>> & { readonly db: Database; readonly table: Collection }
 export type Sample = {
   readonly run: (scene: Scene) => Promise<unknown>
@@ -100,6 +99,18 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
       ),
     ),
     ...transact,
+    step(({ step: { transaction }, a }) =>
+      transaction(async (tx) => {
+        await tx.collection(a).insert([{ price: 9 }])
+        await tx.keys.increment(a)
+        tx.enqueue(`${a}_jobs`, 1)
+      }),
+    ),
+    step(async ({ step: { transaction }, collections, a }) => {
+      await collections.drop(a)
+      await collections.create(a, TABLE)
+      await transaction((tx) => tx.collection(a).insert([{ price: 9 }]))
+    }),
     thenRename(({ backfill, a }) => backfill(a, cents).then(() => backfill(a, cents))),
     step(
       ({ backfill, a }) => backfill(a, cents),

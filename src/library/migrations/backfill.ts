@@ -1,8 +1,13 @@
 /**
- * The backfill of a migration step. Each batch is a transaction that also advances the backfill's position in the journal, so
- * it overwrites no concurrent write, and neither a repeated step nor a second process updates a row again.
+ * A backfill updates a table that the application is using, and may be interrupted at any point. It passes over the rows
+ * in key order. Each batch is a transaction that also advances the backfill's position in the journal, so it overwrites no
+ * concurrent write, and neither a repeated step nor a second process updates a row again.
+ *
+ * While a step is interrupted, rows with random keys arrive behind the position. A resumed backfill therefore ends with a
+ * catch-up pass over the rows that still lack its values.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { Collection, Id, Row, RowKey, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { isIncrement } from '../../api/increment.ts'
@@ -22,11 +27,12 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { declaredFields } from '../tables/collections.ts'
 import { OutsideWriteError } from '../transactions/outside-writes.ts'
-import { entryOf } from './function-calls.ts'
-import { type Journal, keyInBucket, type MigratedDatabase, type Position } from './journal.ts'
-import { historyOf } from './recorded-calls.ts'
+import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
+import { reserveName } from './named-changes.ts'
+import { changedStep, entryOf, refuseSecondPass } from './replay/function-calls.ts'
+import { historyOf, isUnreadable, restoreNames } from './replay/recorded-calls.ts'
 import { currentStep, keepPrecision, mapRows, outsideStep, type RunningStep } from './running-step.ts'
-import { DESTRUCTIVE, digestOf, type Entry, isInDoubt } from './step-record.ts'
+import { DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
 
 type Context = {
   readonly transport: HandleTransport
@@ -53,10 +59,7 @@ const CALLBACKS_MS = 50
 export function createBackfill(context: Context): MigrationStep['backfill'] {
   return (collection, change, options = {}) => {
     const step = currentStep() ?? context.step
-    if (step.calls.hasEnded)
-      context.transport.policy.warnOnce(
-        `the step '${step.name}' started a backfill after it had ended; await every call of a step`,
-      )
+    if (step.calls.hasEnded) step.warn('started a backfill after it had ended; await every call of a step')
     return step.calls.require(
       outsideStep(() => backfill({ ...context, step }, collection, change as Request['change'], options)),
     )
@@ -67,11 +70,11 @@ async function backfill(
   context: Context,
   collection: unknown,
   change: Request['change'],
-  options: object,
+  options: { readonly name?: string | undefined; readonly where?: unknown },
 ): Promise<void> {
   const { db, journal, step, transport } = context
   const { record } = step
-  checkOptions('backfill()', options, ['where'])
+  checkOptions('backfill()', options, ['name', 'where'])
   const handle =
     typeof collection === 'string' ? db.collections.get(collection) : (collection as Request['handle'] | null)
   if (typeof handle?.name !== 'string' || typeof change !== 'function')
@@ -79,42 +82,107 @@ async function backfill(
   const { name } = handle
   const conditions = 'where' in options ? [options.where as Where] : []
   const filter = toWideJson(conditions)
-  // A finished backfill continues with the rows that were added since, but only with its filter and the fields that it has read.
-  const isSuperseded = (entry: Entry): boolean =>
-    !entry.digest.endsWith(digestOf(filter)) ||
-    record
-      .appliedAfter(entry)
-      .some(
-        (later) =>
-          later.name === name &&
-          record.unclaimed.has(later) &&
-          (DESTRUCTIVE.includes(later.call) || later.token !== undefined),
-      )
-  const entry = await entryOf(step, {
-    call: 'backfill',
-    name,
-    code: String(change),
-    options: filter,
-    differsFrom: (earlier, isSameCode) => setsOtherFields(db, handle, change, earlier, isSameCode),
-  })
+  const label = options.name
+  if (label !== undefined) reserveName(step, 'backfill', label, name)
+  const differsFrom = setsOtherFields.bind(null, db, handle, change)
+  const given = { call: 'backfill', name, label, code: String(change), options: filter, differsFrom } as const
+  const [entry, isEdited] = await entryOf(step, given)
+  if (entry.isDone && label === undefined)
+    step.warn(`skips the rows that backfill ${entry.number} of '${name}' has already passed`)
   if (entry.isDone && record.isDisplaced(entry)) return
   const history = await historyOf(transport, name)
-  // The position does not cover a collection that has been created again.
-  const key = `backfill ${name} ${entry.number} ${step.scope} ${history?.createdMs ?? 0}`
+  // The key includes the table's creation time, so the backfill restarts if the step has created the table again.
+  const target = history?.createdMs ?? 0
+  const keyOf = (id: unknown): string => `backfill ${name} ${JSON.stringify(id)} ${step.scope} ${target}`
+  const key = keyOf(entry.number ?? label)
   const position = await journal.position(key)
-  // Release 0.7 wrote no entries, so the calls that followed its backfill are unknown.
+  // Release 0.7 wrote positions but no entries. Its backfill must not restart under a name. If it has finished, it is
+  // sealed, because the calls that followed it are unknown.
+  const hasUnnamed = record.entries.some((one) => one.call === 'backfill' && one.name === name && one.number)
+  if (!hasUnnamed && (await journal.hasStarted(keyOf(1)))) throw changedStep(step, { ...entry, number: 1 })
   const isSealed = position.isDone && (entry.isSealed === true || entry.target === null)
-  await record.save(entry, { target: history?.createdMs ?? 0, isSealed })
+  if (isSealed) step.warn(`skips a finished backfill of '${name}', also for the rows that were added since`)
+  const isResumed = entry.sample !== undefined || (await journal.hasStarted(key))
+  if (isEdited)
+    entry.editedAfter ??=
+      position.after === null ? 'its first rows' : `${position.rows} rows, up to ID ${position.after}`
+  await record.save(entry, { target, isSealed })
+
+  // A finished backfill takes newer rows too, unless the step went on to drop or rebuild what its function may read.
+  const later = record.appliedAfter(entry).filter((one) => one.name === name && record.unclaimed.has(one))
+  const hasLostSource = later.some(({ call, token }) => token ?? [...DISPLACING, 'dropField'].includes(call))
+  const mayRun = !isSealed && !(position.isDone && hasLostSource)
   const request = { handle, change, conditions, renamed: [], hasNamedPartitions: false, ...history }
-  if (!isSealed && !(position.isDone && isSuperseded(entry)))
-    await new Backfill(context, request, key, entry).run({ ...position, isDone: false })
-  await record.save(entry, { isDone: true })
-  // A backfill that selects the rows without its value cannot mistake a row in the new format for an old one.
-  if (!entry.sample?.fields.some((field) => (conditions[0] as Row | undefined)?.[field] === null))
-    step.rows.unsealed.add(entry)
+  const continues =
+    mayRun && (!position.isDone || label !== undefined || entry.digest.endsWith(digestOf(filter)))
+  const { rows } = continues
+    ? await new Backfill(context, request, key, entry).run({ ...position, isDone: false })
+    : position
+  // If a later backfill has changed the same fields, their values no longer show which rows this one has missed.
+  const isOverwritten = later.some(({ sample }) =>
+    sample?.fields.some((one) => entry.sample?.fields.includes(one)),
+  )
+  await finish(context, request, entry, isResumed ? { rows, mayCatchUp: mayRun && !isOverwritten } : null)
 }
 
-/** Calls the function for the entry's sample row. Equal code is suspect only if it does not name its fields, as in a loop over them. */
+/**
+ * Records a backfill as finished. A resumed one first catches up with the rows that it has missed. If it cannot, it reports them,
+ * and the step may no longer drop anything from the table.
+ */
+async function finish(
+  context: Context,
+  request: Request,
+  entry: Entry,
+  resumed: { readonly rows: number; readonly mayCatchUp: boolean } | null,
+): Promise<void> {
+  const [{ db, step, transport }, { name, sample }] = [context, entry]
+  const count = (and: readonly Where[]): Promise<number> =>
+    db.collections
+      .get(name)
+      .count({ where: { and } })
+      .catch((error: Error) => (isUnreadable(error) ? 0 : Promise.reject(error)))
+  // A row lacks the backfill's values if it still has the value that `where` selects in a field that the function changes,
+  // as in `{ slug: null }`. Without such a condition, it lacks them if all of the function's fields are null.
+  const selected = Object.entries(request.conditions[0] ?? {}).filter(
+    ([field, value]) => sample?.fields.includes(field) && (value === null || typeof value !== 'object'),
+  )
+  const lacking = selected.length > 0 ? selected : (sample?.fields ?? []).map((one) => [one, null] as const)
+  const conditions = [...request.conditions, Object.fromEntries(lacking) as Where]
+  const unfilled = lacking.length === 0 ? 0 : await count(conditions)
+  const total = await count([])
+  // The step's own later calls may have cleared values too, so more unfilled rows count only if rows were added or removed.
+  const { counts = { total, unfilled } } = entry
+  const hasNewUnfilled = unfilled > counts.unfilled && total !== counts.total
+  if (resumed?.mayCatchUp && unfilled > 0) {
+    // A result that leaves the row lacking may have been applied in the first pass, so it is discarded.
+    const change = async (row: Row): Promise<unknown> => {
+      const result = (await request.change(row)) as Row | null
+      return lacking.some(([field, value]) => result?.[field] !== undefined && result[field] !== value)
+        ? result
+        : null
+    }
+    const key = `catch-up ${transport.env.uniqueId()}`
+    await new Backfill(context, { ...request, conditions, change }, key, entry).run(START)
+    entry.hasCaughtUp = true
+    entry.counts = { total, unfilled: await count(conditions) }
+  } else if (
+    hasNewUnfilled ||
+    (resumed?.mayCatchUp && !entry.hasCaughtUp && (await count(request.conditions)) > resumed.rows)
+  ) {
+    step.warn(`cannot backfill all rows that were added to '${name}' while it was interrupted`)
+    step.rows.uncopied.push([name, '*'])
+  } else entry.counts = { total, unfilled }
+  await step.record.save(entry, { isDone: true })
+  step.rows.unsealed.set(
+    entry,
+    selected.flatMap(([field, value]) => (value === null ? field : [])),
+  )
+}
+
+/**
+ * Whether `change` sets other fields in the entry's sample row than the entry's function did. Null if that is unknown. Equal
+ * code is checked only if it does not name its fields, as in a loop over field names.
+ */
 async function setsOtherFields(
   db: MigratedDatabase,
   handle: Request['handle'],
@@ -125,18 +193,22 @@ async function setsOtherFields(
   if (!sample?.fields.length || (isSameCode && sample.fields.some((field) => String(change).includes(field))))
     return null
   const table = 'get' in handle ? (handle as Collection) : db.collections.get(handle.name)
-  // The row has been converted since, so an error is no evidence.
+  // The row has been converted since, so even the same function may throw for it.
   const [outcome] = await Promise.allSettled([table.get([sample.key]).then(([row]) => row && change(row))])
   const fields = outcome.status === 'fulfilled' ? Object.keys(outcome.value ?? {}) : []
   return fields.length === 0 ? null : !fields.some((field) => sample.fields.includes(field))
 }
 
+/** One pass over the matching rows. */
 class Backfill {
   readonly #context: Context
   readonly #request: Request
   readonly #key: string
   readonly #entry: Entry
-  /** Its rows are as they are stored, so a write of one keeps the fields that the application's handle lacks. */
+  /**
+   * A handle without a schema. It reads whole stored rows, so writing them back keeps the fields that the application's
+   * handle lacks.
+   */
   readonly #untyped: Collection
   #batchRows = FIRST_BATCH_ROWS
 
@@ -148,7 +220,7 @@ class Backfill {
     this.#untyped = context.db.collections.get(request.handle.name)
   }
 
-  async run(from: Position): Promise<void> {
+  async run(from: Position): Promise<Position> {
     const { journal, step, transport } = this.#context
     const { name } = this.#untyped
     let position = from
@@ -168,7 +240,7 @@ class Backfill {
           position = await journal.relocate(this.#key, await transport.call('hashTagOf', name))
         else if (limit > 1 && isTooLarge(error)) this.#batchRows = Math.ceil(limit / 4)
         else {
-          // A backfill that has changed no row does not restrict the edits of its step.
+          // No row has changed, so the author may replace this backfill with any other.
           if (!hadProgress && position.rows === 0 && !isInDoubt(error))
             await Promise.allSettled([
               step.record.save(this.#entry, { sample: undefined, supersedes: undefined }),
@@ -178,6 +250,7 @@ class Backfill {
       }
       step.report({ collection: name, rows: position.rows, total: Math.max(total, position.rows) })
     }
+    return position
   }
 
   #remaining({ after }: Position): Where {
@@ -186,7 +259,7 @@ class Backfill {
 
   async #batch(from: Position, limit: number): Promise<Position> {
     const { db, journal, step } = this.#context
-    // A range that the transaction read itself would conflict with every insert.
+    // Find the IDs outside the transaction. If it read the range itself, it would conflict with every insert.
     const found = await this.#untyped.query({ where: this.#remaining(from), fields: ['id'], limit })
     const ids = found.map(({ id }) => id as Id)
     const to = {
@@ -205,7 +278,10 @@ class Backfill {
     return db.transaction(commit, { signal: step.signal })
   }
 
-  /** Each bucket has its own position. A repeated step starts at the first bucket, and skips ahead to each position that it finds. */
+  /**
+   * Runs one batch on a sharded table. A transaction cannot span buckets, so each bucket stores its own position. A
+   * repeated step starts at the first bucket, and skips ahead to each position that it finds.
+   */
   async #bucketBatch(from: Position, limit: number, shardBy: string): Promise<Position> {
     const { db, journal, step, transport } = this.#context
     const cursor = from.after === null ? null : { after: from.after, limit, shardBy }
@@ -232,12 +308,10 @@ class Backfill {
     return db.transaction(commit, { signal: step.signal })
   }
 
-  /** Also chooses the size of the next batch. */
+  /** Applies the function to those of `found` that still match, and chooses the size of the next batch. */
   async #update(tx: Transaction, found: readonly Row[]): Promise<void> {
-    const {
-      transport: { env },
-      step,
-    } = this.#context
+    const { transport, step } = this.#context
+    const { env } = transport
     const { handle, change, conditions, hasNamedPartitions, shardBy = 'id' } = this.#request
     const keyOf = (row: Row): RowKey =>
       shardBy === 'id' ? (row['id'] as Id) : { id: row['id'], [shardBy]: row[shardBy] }
@@ -253,22 +327,20 @@ class Backfill {
       ? typed.get(ids)
       : typed.query({ where: { and: [listed, ...conditions] } }))
     const originals = rows.map((row) => byId.get(storedKey(row, shardBy)) ?? row)
+    await restoreNames(step.record, transport, handle.name, rows)
     const startedMs = env.clock.monotonicMs()
-    const changes = await mapRows(env, rows, step.signal, (row) => change({ ...row }))
+    const changes = await mapRows(env, rows, step.signal, (row) =>
+      change(Object.defineProperties({}, Object.getOwnPropertyDescriptors(row))),
+    )
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
       changes[at] === null ? [] : [withChanges(row, rows[at] as Row, changes[at], this.#request)],
     )
-    const at = Math.max(
-      0,
-      changes.findIndex((one) => one !== null),
+    const changedFields = originals.map((row, at) => fieldsChangedBy(changes[at] as Row | null, row))
+    await this.#recordFields(
+      changedFields.flat(),
+      keyOf(originals.find((_, at) => changedFields[at]?.length) ?? (found[0] as Row)),
     )
-    const { sample, supersedes = step.rows.supersededBy('backfill', handle.name) } = this.#entry
-    if (sample === undefined || (sample.fields.length === 0 && changed.length > 0))
-      await step.record.save(this.#entry, {
-        supersedes,
-        sample: { key: keyOf(originals[at] ?? (found[0] as Row)), fields: Object.keys(changes[at] ?? {}) },
-      })
     const growth = Math.min(
       tx.attempt > 1 ? 0.5 : 2,
       CALLBACKS_MS / spentMs,
@@ -281,6 +353,24 @@ class Backfill {
         await untyped.update([keyOf(row)], { ...row, id: undefined, [shardBy]: undefined })
     else await untyped.upsert(changed)
   }
+
+  /** Adds the fields that a batch changes to the entry, before the batch commits. `key` names a row that it changes. */
+  async #recordFields(changed: readonly string[], key: RowKey): Promise<void> {
+    const { step } = this.#context
+    const { name, sample, supersedes = step.rows.supersededBy('backfill', name) } = this.#entry
+    const fields = [...new Set([...(sample?.fields ?? []), ...changed])].slice(0, FIELDS_MAX)
+    if (fields.length === sample?.fields.length) return
+    refuseSecondPass(step, this.#entry, fields)
+    await step.record.save(this.#entry, { supersedes, sample: { key, fields } })
+  }
+}
+
+/** The fields in which a function's result differs from the stored row. A function that spreads its row returns the others too. */
+function fieldsChangedBy(result: Row | null, stored: Row): string[] {
+  return Object.entries(result ?? {}).flatMap(([field, value]) => {
+    const old = value instanceof Date ? new Date(stored[field] as string) : stored[field]
+    return value === undefined || isDeepStrictEqual(value, old) ? [] : field
+  })
 }
 
 function storedKey(row: Row, shardBy: string): Id {
@@ -290,7 +380,9 @@ function storedKey(row: Row, shardBy: string): Id {
   return compositeKey(row['id'] as Id, row[shardBy] as Id)
 }
 
-/** `decoded` is the stored row as the function received it. */
+/**
+ * Validates the function's result, and merges it into the stored row. `decoded` is that row as the function received it.
+ */
 function withChanges(
   stored: Row,
   decoded: Row,
@@ -320,7 +412,10 @@ function withChanges(
   return row
 }
 
-/** A strict handle tells a transaction's callback to use `tx`, which the function of a backfill does not receive. */
+/**
+ * Rewords a strict handle's refusal of a write inside a transaction. It says to use `tx`, which a backfill's function
+ * lacks.
+ */
 function explainOutsideWrite(error: unknown): unknown {
   if (!(error instanceof OutsideWriteError)) return error
   return invalidArgument(
@@ -328,6 +423,7 @@ function explainOutsideWrite(error: unknown): unknown {
   )
 }
 
+/** Whether a smaller batch may succeed where this one has failed. */
 function isTooLarge(error: unknown): boolean {
   if (hasCode(error, 'parameterInvalid')) return /result size limit|split it/.test(error.message)
   return hasCode(error, 'transactionConflict') || hasCode(error, 'memoryExhausted')

@@ -1,17 +1,23 @@
 /**
- * The collection in which a database records its migrations: the completed steps, the calls of unfinished ones, the position of each backfill, and a lock.
- * The lock needs no synchronized clocks: its holder counts up, and another process takes it once the count has stalled.
+ * The journal is the table in which a database records its migrations: the completed steps, the calls of unfinished ones,
+ * the position of each backfill, and a lock.
+ *
+ * Several processes may start at once, and the lock lets one of them run the steps. It needs no synchronized clocks: its
+ * holder increments a counter, and another process takes the lock once the counter has stalled. A stalled holder may wake
+ * up later, so progress is recorded in transactions that check the lock or the previous progress.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database, Id, Transaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { increment } from '../../api/increment.ts'
+import type { StepTransactionOptions } from '../../api/migration-types.ts'
 import type { TypedCollection } from '../../api/schema-types.ts'
 import { MIGRATION_JOURNAL } from '../../base/ids.ts'
 import { fromWideJson, toWideJson } from '../../base/json/wide-json.ts'
 import type { ClientEnv } from '../../client/client-env.ts'
 import { BUCKET_JOURNAL, bucketOf } from '../../collections/sharding.ts'
+import { outsideStep } from './running-step.ts'
 import { digestOf, type Entry, StepRecord } from './step-record.ts'
 
 export type MigratedDatabase = Pick<Database, 'collections' | 'transaction'>
@@ -26,8 +32,13 @@ export type Position = {
 type JournalRow = { readonly id: string; readonly value: string; readonly count: number }
 
 const OPTIONS = { id: 'string', schema: { value: 'string', count: 'integer' } } as const
+const BY_TENANT = {
+  id: 'string',
+  schema: { ...OPTIONS.schema, tenant: 'string' },
+  shardBy: 'tenant',
+} as const
 const LOCK = 'lock'
-const START: Position = { after: null, rows: 0, isDone: false }
+export const START: Position = { after: null, rows: 0, isDone: false }
 const LOCK_TIMEOUT_MS = 15_000
 
 export class LockLost extends Error {}
@@ -59,6 +70,7 @@ export class Journal {
     return steps.filter(({ name }) => !done.has(`step ${name}`))
   }
 
+  /** Takes the lock if it is free, or if its holder has died or stalled. */
   async tryLock(): Promise<boolean> {
     const [held] = await this.#rows.get([LOCK])
     const value = this.#owner
@@ -75,7 +87,7 @@ export class Journal {
     )
   }
 
-  /** False if another process has taken the lock. */
+  /** Shows that the holder is alive. Returns false if another process has taken the lock. */
   async renew(): Promise<boolean> {
     return (
       (await this.#rows.update({ where: { id: LOCK, value: this.#owner } }, { count: increment(1) })) === 1
@@ -95,7 +107,7 @@ export class Journal {
     )
   }
 
-  /** Makes a completed step pending, under a scope that has no progress. */
+  /** Makes a completed step pending again, for `redo`. The step gets a new scope, so it finds none of its old progress. */
   async reopen(name: string): Promise<void> {
     const row = { id: `scope ${name}`, value: `${name} ${this.#env.uniqueId()}`, count: 0 }
     if ((await this.pending([{ name }])).length === 0) await this.#writeLocked([row], [`step ${name}`])
@@ -105,7 +117,10 @@ export class Journal {
     return (await this.#rows.get([`scope ${name}`]))[0]?.value ?? name
   }
 
-  /** The record stores nothing once `hasEnded` returns true. */
+  /**
+   * Loads the entries of a step's earlier runs. Once `hasEnded` returns true, the record ignores writes, which would leave
+   * orphans.
+   */
   async recordOf(name: string, hasEnded: () => boolean): Promise<StepRecord> {
     const [prefix, entries] = [`call ${digestOf(name)}`, [] as Entry[]]
     for await (const { value } of this.#rows.scan({ where: { id: { gt: prefix, lt: `${prefix}!` } } }))
@@ -121,7 +136,8 @@ export class Journal {
       )
         throw new LockLost(`another process has taken over the step '${name}'`)
     }
-    // Bound, because these calls belong neither to the step nor to a transaction whose callback causes them.
+    // These functions keep the present async context. Otherwise their calls would count as calls of the step, or of a
+    // transaction's callback.
     const store = {
       write: AsyncLocalStorage.bind(write),
       overwrite: AsyncLocalStorage.bind((entry: Entry) => this.#rows.upsert([toRow(entry)])),
@@ -143,12 +159,47 @@ export class Journal {
     })
   }
 
+  /**
+   * Runs `callback` in a transaction that also writes the row `id`, unless that row exists. A transaction cannot span groups,
+   * so with a tenant or a hash tag, the row goes to a journal table that is stored with that data.
+   */
+  async commitOnce(
+    id: string,
+    callback: (tx: Transaction) => unknown,
+    { tenant, hashTag }: StepTransactionOptions,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const key = { id, ...(tenant !== undefined && { tenant: String(tenant) }) }
+    const { name } = await outsideStep(async () => {
+      if (tenant !== undefined) return this.#db.collections.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
+      return hashTag === undefined ? this.#rows : this.#createTagged(hashTag)
+    })
+    const commit = async (tx: Transaction): Promise<void> => {
+      if ((await tx.collection(name).getBy(key)) !== null) return
+      await tx.collection(name).upsert([{ ...key, value: '', count: 0 }])
+      await callback(tx)
+    }
+    await this.#db.transaction(commit, { signal })
+  }
+
+  #createTagged(hashTag: string): Promise<{ readonly name: string }> {
+    // A hash tag may have characters that the name of a table cannot have.
+    const suffix = /^\w{1,200}$/.test(hashTag) ? hashTag : digestOf(hashTag)
+    return this.#db.collections.create(`${MIGRATION_JOURNAL}_${suffix}`, { ...OPTIONS, hashTag })
+  }
+
+  /** Whether a backfill has stored a position. One of a sharded table stores its shard key first. */
+  async hasStarted(key: string): Promise<boolean> {
+    return (await this.#rows.get([key, `${key} shardBy`])).length > 0
+  }
+
+  /** Returns the latest position of a backfill, also if it was relocated. */
   async position(key: string): Promise<Position> {
     const found = await this.current(key, START)
     return found.journal === undefined ? found : this.current(key, found)
   }
 
-  /** Reads the collection that holds the successors of `known`. */
+  /** Reads a backfill's position from the journal table that `known` names. Returns `known` if none is stored there. */
   async current(key: string, known: Position, tx?: Transaction): Promise<Position> {
     const rows = this.#db.collections.get(known.journal ?? MIGRATION_JOURNAL, OPTIONS)
     const [row] = await (tx?.collection(rows) ?? rows).get([key])
@@ -164,7 +215,10 @@ export class Journal {
     await tx.collection(name).upsert([{ id: key, value: toWideJson(position), count: position.rows }])
   }
 
-  /** Positions follow the order of a scan, so an interrupted backfill cannot continue after `shardBy` has changed. */
+  /**
+   * Refuses to continue a backfill after the table's `shardBy` has changed. A position follows the order of a scan, which
+   * depends on the shard key.
+   */
   async requireOrder(key: string, shardBy: string | undefined, { after }: Position): Promise<void> {
     const id = `${key} shardBy`
     if (shardBy !== undefined && after === null)
@@ -184,12 +238,12 @@ export class Journal {
     return this.#db.transaction((tx) => this.advance(key, { after: null, rows, isDone: true }, tx))
   }
 
-  /** Continues a backfill's positions in the slot of its collection, because a transaction cannot span groups. */
+  /**
+   * Moves a backfill's position to a journal table in the slot of the backfilled table, because a transaction cannot span
+   * groups.
+   */
   async relocate(key: string, hashTag: string): Promise<Position> {
-    const { name: journal } = await this.#db.collections.create(`${MIGRATION_JOURNAL}_${hashTag}`, {
-      ...OPTIONS,
-      hashTag,
-    })
+    const { name: journal } = await this.#createTagged(hashTag)
     await this.#db.transaction(async (tx) =>
       this.advance(key, { journal, ...(await this.current(key, START, tx)) }, tx, MIGRATION_JOURNAL),
     )

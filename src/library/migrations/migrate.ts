@@ -1,20 +1,27 @@
 /**
- * `db.migrate()`: runs the steps that the journal lacks, under its lock.
+ * `db.migrate()`: every process of an application calls it at startup, but each step must run once. The process that holds the
+ * journal's lock runs the steps that the journal lacks, and the others wait until those are recorded.
  *
  * Failure model: a step is recorded only after it has returned, so a failed or interrupted one runs again.
  */
 import type { Database } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
-import type { MigrateOptions, Migration, MigrationProgress } from '../../api/migration-types.ts'
+import type {
+  MigrateOptions,
+  Migration,
+  MigrationProgress,
+  MigrationStep,
+} from '../../api/migration-types.ts'
 import { delay } from '../../client/client-env.ts'
 import { signalOf } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createBackfill } from './backfill.ts'
 import { Journal, LockLost, type MigratedDatabase } from './journal.ts'
+import { runOnce, runTransaction } from './named-changes.ts'
 import { PendingCalls } from './pending-calls.ts'
 import { afterOtherRebuilds } from './rebuild.ts'
-import { historyOf, isApplied, targetOf } from './recorded-calls.ts'
-import { StepRows } from './row-calls.ts'
+import { resolveInterrupted } from './replay/recorded-calls.ts'
+import { StepRows } from './replay/row-calls.ts'
 import { currentStep, POLL_MS, type RunningStep, runningStep, whileRenewing } from './running-step.ts'
 import type { StepRecord } from './step-record.ts'
 
@@ -24,10 +31,11 @@ type Run = {
   readonly journal: Journal
   readonly signal: AbortSignal
   readonly onProgress: (progress: MigrationProgress) => void
+  readonly requireNames: boolean
 }
 
 const NAME_CHARS_MAX = 255
-/** Twice the lease of a rebuild. */
+/** How long a step waits for another caller's rebuild: twice the lease of a rebuild. */
 const REBUILD_TIMEOUT_MS = 30_000
 
 export function createMigrate(
@@ -37,8 +45,9 @@ export function createMigrate(
 ): Database['migrate'] {
   return async (steps, options: MigrateOptions = {}) => {
     checkSteps(steps)
-    checkOptions('migrate()', options, ['onProgress', 'signal', 'redo'])
-    const { onProgress = () => {} } = options
+    checkOptions('migrate()', options, ['onProgress', 'signal', 'redo', 'requireNames'])
+    const { onProgress = () => {}, requireNames = false } = options
+    if (typeof requireNames !== 'boolean') throw invalidArgument('requireNames must be a boolean')
     if (typeof onProgress !== 'function') throw invalidArgument('onProgress must be a function')
     let { redo } = options
     if (redo !== undefined && !steps.some(({ name }) => name === redo))
@@ -48,13 +57,14 @@ export function createMigrate(
     const signal = signalOf(options) ?? new AbortController().signal
     const journal = new Journal(db, transport.env, nodeId)
     await journal.create()
+    const run = { transport, db, journal, signal, onProgress, requireNames }
     const applied: string[] = []
     for (let awaited: Migration | undefined; ; ) {
       signal.throwIfAborted()
       const [next = steps.find(({ name }) => name === redo)] = await journal.pending(steps)
       if (next === undefined) return applied
       if (await journal.tryLock()) {
-        applied.push(...(await runLocked({ transport, db, journal, signal, onProgress }, steps, redo)))
+        applied.push(...(await runLocked(run, steps, redo)))
         redo = undefined
       } else {
         if (next !== awaited) onProgress({ step: next.name, state: 'waiting' })
@@ -65,7 +75,10 @@ export function createMigrate(
   }
 }
 
-/** Returns the names of the steps that it has recorded. It ends early if another process takes the lock. */
+/**
+ * Runs the pending steps, and returns the names of those that it has recorded. It ends early if another process takes the
+ * lock.
+ */
 async function runLocked(run: Run, steps: readonly Migration[], redo?: string): Promise<string[]> {
   const { transport, journal, onProgress } = run
   const lost = new AbortController()
@@ -111,76 +124,40 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
   const { name } = migration
   const calls = new PendingCalls()
   const record = await journal.recordOf(name, () => calls.hasEnded)
-  await resolveInterrupted(run, record)
+  await resolveInterrupted(transport, record)
+  const warn: RunningStep['warn'] = (message, hint) =>
+    transport.policy.warnOnce(`the step '${name}' ${message}`, hint === undefined ? {} : { hint })
   const step: RunningStep = {
     name,
     scope: await journal.scopeOf(name),
     source: String(migration.run),
     block: '',
-    blocks: new Set(),
+    names: new Set(),
+    unnamed: { count: 0 },
+    requiresNames: run.requireNames,
+    warn,
     record,
-    rows: new StepRows(record, (message) =>
-      transport.policy.warnOnce(`the repeated step '${name}' ${message}`),
-    ),
+    rows: new StepRows(record, warn),
     calls,
     signal,
     report: (progress) => onProgress({ step: name, state: 'running', ...progress }),
   }
   const backfill = createBackfill({ transport, db, journal, step })
-  const once = (block: string, work: () => unknown): Promise<void> => {
+  // Inside a `once` block, the current step is a copy that has the block's name.
+  const inBlock = (call: (outer: RunningStep) => Promise<void>): Promise<void> => {
     const outer = currentStep() ?? step
-    return outer.calls.require(runOnce(outer, block, work))
+    return outer.calls.require(call(outer))
   }
-  await calls.run(() => runningStep.run(step, () => migration.run({ signal, backfill, once })))
+  const once: MigrationStep['once'] = (...args) => inBlock((outer) => runOnce(outer, ...args))
+  const transaction: MigrationStep['transaction'] = (...args) =>
+    inBlock((outer) => runTransaction(outer, journal, ...args))
+  await calls.run(() => runningStep.run(step, () => migration.run({ signal, backfill, once, transaction })))
   const { awaited } = step.rows
   if (awaited.length === 0) return record
-  // The step no longer makes these calls, so the row calls that it skipped were not the ones before them.
+  // This run skipped writes because they seemed to precede these calls, but it never made the calls, as a conditional step
+  // may not. The skipped writes were therefore later ones: run the step again without skipping them.
   for (const entry of awaited) await record.store.overwrite({ ...entry, supersedes: undefined })
   return runStep(run, migration)
-}
-
-/** Settles the calls during which the previous run ended. */
-async function resolveInterrupted({ transport }: Run, record: StepRecord): Promise<void> {
-  for (const entry of record.entries.filter(({ isDone }) => isDone !== true)) {
-    const { call, name, to = '', token } = entry
-    if (token !== undefined) {
-      // If the abort fails, the lease expires, and the rebuild's key still prevents a repetition.
-      const [aborted] = await Promise.allSettled([transport.call('rebuild.abort', name, token)])
-      if (aborted.status === 'fulfilled')
-        await record.save(
-          entry,
-          aborted.value ? { token: undefined, supersedes: undefined } : { isDone: true },
-        )
-    }
-    if (
-      (call === 'drop' || call === 'rename') &&
-      !(await isApplied(transport, record, entry, await targetOf(transport, name)))
-    )
-      entry.supersedes = undefined
-    // While the field exists, the step must copy the values that were written since. A later call may have added it again.
-    if (
-      (call === 'dropField' || call === 'renameField') &&
-      !record.after(entry).some((later) => later.name === name && later.isDone) &&
-      (await historyOf(transport, name))?.fields?.includes(to)
-    )
-      await record.erase([entry])
-  }
-}
-
-async function runOnce(step: RunningStep, name: string, work: () => unknown): Promise<void> {
-  if (typeof name !== 'string' || typeof work !== 'function')
-    throw invalidArgument('once() takes a name and a function')
-  const { record } = step
-  const block = step.block + JSON.stringify(name)
-  if (step.blocks.has(block)) throw invalidArgument(`the step '${step.name}' calls once('${name}') twice`)
-  step.blocks.add(block)
-  if (record.claim((entry) => entry.call === 'once' && entry.block === block) !== undefined) {
-    for (const entry of record.unclaimed) if (entry.block.startsWith(block)) record.unclaimed.delete(entry)
-    return
-  }
-  const calls = new PendingCalls()
-  await calls.run(() => runningStep.run({ ...step, block, calls }, work))
-  await record.save(record.append({ call: 'once', name: '', digest: '', target: null, block, isDone: true }))
 }
 
 function checkSteps(steps: unknown): void {

@@ -1,9 +1,18 @@
-/** The calls that a step has started. The step ends when they have, also if it did not await them. */
+/**
+ * A step may start a call and forget to await it. If the step were recorded then, the next step could drop a field that
+ * the call still needs. A step therefore ends only when all of its calls have ended.
+ */
 
-/** Enough for a result to pass through nested async functions to their next call. Fake timers would stop a timer. */
+/**
+ * The microtasks to wait for a further call after the last one has ended: enough for a result to pass through nested async
+ * functions. A timer is no alternative, because an application's tests may use fake timers.
+ */
 const QUIET_MICROTASKS = 64
 
-/** `await` calls `then` only on a subclass. */
+/**
+ * A promise that knows whether the application has awaited it. `await` bypasses `then` on a plain promise, but not on a
+ * subclass.
+ */
 class ObservedPromise<Result> extends Promise<Result> {
   isObserved = false
 
@@ -20,13 +29,13 @@ export class PendingCalls {
   readonly #failures: { readonly error: unknown; readonly isHandled: () => boolean }[] = []
   #hasReturned = false
 
-  /** An error that the application ignores remains an unhandled rejection. */
+  /** Makes the step wait for the call. If the application ignores the call's error, it remains an unhandled rejection. */
   track<Result>(call: Promise<Result>): Promise<Result> {
     this.#pending.add(call)
     return call.finally(() => this.#pending.delete(call))
   }
 
-  /** As `track`, but an error that the step cannot have handled fails it. */
+  /** Makes the step wait for the call, and fail with its error unless the step was awaiting it and could handle it. */
   require<Result>(call: Promise<Result>): Promise<Result> {
     if (this.hasEnded) return call
     const result = new ObservedPromise<Result>((resolve) => resolve(this.track(call)))
@@ -38,6 +47,7 @@ export class PendingCalls {
     return result
   }
 
+  /** Runs `work`, and then waits for its calls and for the calls that those start. */
   async run<Result>(work: () => Result): Promise<Awaited<Result>> {
     const [outcome] = await Promise.allSettled([(async () => work())()])
     this.#hasReturned = true

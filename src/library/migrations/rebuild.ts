@@ -1,5 +1,6 @@
 /**
- * `collections.rebuild()`: copies a frozen collection through the application's transform, and switches to the copy
+ * `collections.rebuild()`: some changes, such as a field's type, cannot be made in place. A rebuild freezes the table against
+ * writes, copies its rows through the application's transform into a staging table, and switches to the copy atomically
  * (docs/internals/design/collections/rebuilds.md).
  *
  * Failure model: any error aborts the rebuild, which makes the original writable again. If this process dies, its lease expires.
@@ -22,7 +23,7 @@ import type { FieldRules } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { splitOptions } from '../tables/declaration.ts'
-import { entryOf } from './function-calls.ts'
+import { entryOf } from './replay/function-calls.ts'
 import {
   currentStep,
   keepPrecision,
@@ -61,7 +62,7 @@ type Copy = {
 }
 
 const TOKEN_CHARS = 16
-/** Rows without a schema can have any number of different keys. */
+/** Bounds the losses in a warning, because rows without a schema can have any number of different keys. */
 const LOSSES_MAX = 1_024
 /** Bounds the time for which a batch occupies the event loops of the application and the node. */
 const BATCH_ROWS_MAX = 2_048
@@ -96,21 +97,16 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
     currentStep()?.calls.require(call(...args)) ?? call(...args)) as Collections['rebuild']
 }
 
+/** Records the rebuild in its step. Without a key, it gets one from the step's name, so a repeated step skips it. */
 async function rebuildInStep(request: Request, key: string | undefined, step: RunningStep): Promise<void> {
-  const [{ name, options, transform, token }, { record, block }, call] = [request, step, 'rebuild' as const]
-  const entry =
-    key === undefined
-      ? await entryOf(step, {
-          call,
-          name,
-          code: String(transform ?? 'no transform'),
-          options: toWideJson([options]),
-        })
-      : (record.claim((one) => one.call === call && one.name === name && one.digest === key) ??
-        record.append({ call, name, digest: key, block, target: null }))
+  const [{ name, options, transform, token }, { record }, call] = [request, step, 'rebuild' as const]
+  const code = String(transform ?? 'no transform')
+  const [entry] = await entryOf(step, { call, name, label: key, code, options: toWideJson([options]) })
+  if (entry.isDone && key === undefined)
+    step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
   if (entry.isDone && record.isDisplaced(entry)) return
   await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(call, name) })
-  await rebuild(request, key ?? `rebuild ${name} ${entry.number} ${step.scope}`, step)
+  await rebuild(request, entry.number ? `rebuild ${name} ${entry.number} ${step.scope}` : key, step)
   await record.save(entry, { isDone: true })
 }
 
@@ -137,13 +133,15 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
   }
   await underLease(transport, plan, token, async () => {
     lose(...(plan.losses ?? []))
+    const dropped = (plan.losses ?? []).flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? [])
+    for (const field of dropped) step?.rows.requireCopied(name, field)
     const { indexes = [], unique = [] } = options
     await transport.call('create', staging, {
       ...options,
       indexes: [...plan.indexes, ...indexes],
       unique: [...plan.unique, ...unique],
     })
-    // This read waits for the source's view while writes still continue.
+    // Count before the freeze: the first read may wait for the table to load, and writes can continue meanwhile.
     const total = await transport.call('count', source, {})
     const report = (rows: number): void => {
       const progress: RowProgress = { collection: source, rows, total: Math.max(rows, total) }
@@ -161,9 +159,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       signal,
       report,
       lose,
-      omitted: (allowLoss ?? [])
-        .filter((loss) => plan.losses?.includes(loss))
-        .flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? []),
+      omitted: allowLoss === undefined ? [] : dropped,
     })
     const stored = await transport.call('count', staging, {})
     if (stored !== copied && !plan.hasExpiry)
@@ -194,7 +190,7 @@ function requireAllowed(
     )
 }
 
-/** Repeats `call` until no rebuild is in its way. One whose caller has died ends with its lease. */
+/** Repeats `call` while another rebuild blocks it. If that rebuild's caller has died, it ends when its lease expires. */
 export async function afterOtherRebuilds<Result>(
   { env }: HandleTransport,
   signal: AbortSignal,
@@ -211,6 +207,10 @@ export async function afterOtherRebuilds<Result>(
   }
 }
 
+/**
+ * Renews the rebuild's lease during `work`. On an error, it aborts the rebuild, and reports the error under the source's
+ * name.
+ */
 async function underLease(
   transport: HandleTransport,
   { source, staging }: RebuildPlan,
@@ -222,6 +222,7 @@ async function underLease(
   } catch (error) {
     // If the abort fails too, the lease expires.
     const [aborted] = await Promise.allSettled([transport.call('rebuild.abort', source, token)])
+    // The rebuild has already switched, and only the reply was lost.
     if (aborted.status === 'fulfilled' && !aborted.value) return
     if (!(error instanceof HoldfastError)) throw error
     const { code, message, hint, fields } = error
@@ -280,7 +281,7 @@ async function transformRows(
     for (const name of plan.dateFields) if (row[name] !== null) row[name] = new Date(row[name] as string)
     return row
   }
-  // Stored values are not validated again, because a validator may convert its input.
+  // Only the fields that the transform returns are validated. The others are already a validator's output.
   const withRules = (result: Row, stored: Row): Row =>
     rules?.applyToStored('Insert', result, `the row with ${describeRow(plan, stored)}`, withDates(stored)) ??
     result
@@ -310,7 +311,10 @@ async function transformRows(
   })
 }
 
-/** Rows with one ID differ only in their shard key, so they collide if the rebuild removes or changes it. */
+/**
+ * Refuses rows that would overwrite each other. Tenants may share an ID, so their rows can collide if the shard key
+ * changes.
+ */
 async function refuseCollisions(
   { plan, options: { shardBy = 'id' }, transform, target }: Copy,
   rows: readonly Row[],
@@ -324,7 +328,7 @@ async function refuseCollisions(
     throw invalidArgument(`rows with different values of '${plan.shardBy}' would get the same key`)
 }
 
-/** Tenants may share an ID, so the ID alone does not name a row of a sharded table. */
+/** Names a row in an error: by its ID, and in a sharded table also by its tenant. */
 function describeRow({ shardBy = 'id' }: RebuildPlan, row: Row = {}): string {
   const id = `ID ${String(row['id'])}`
   return shardBy === 'id' || row[shardBy] === undefined
@@ -332,7 +336,7 @@ function describeRow({ shardBy = 'id' }: RebuildPlan, row: Row = {}): string {
     : `${id} of ${shardBy} ${showValue(row[shardBy])}`
 }
 
-/** Bisects a refused batch, to name the invalid row or to fit the node's memory. */
+/** Writes a batch to the copy. If the node refuses it, bisects it to find the invalid row or to fit the node's memory. */
 async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
   try {
     await refuseCollisions(copy, rows)

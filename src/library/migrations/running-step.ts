@@ -1,36 +1,52 @@
-/** What the long calls of a migration share: the step that they run in, lease renewal and cooperative scheduling. */
+/**
+ * A step calls the ordinary methods of its `Database`, which take no step as an argument. Those methods therefore find the
+ * running step in the async context. This file holds that context, and the helpers that backfills and rebuilds share.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RowProgress } from '../../api/migration-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import type { PendingCalls } from './pending-calls.ts'
-import type { StepRows } from './row-calls.ts'
+import type { StepRows } from './replay/row-calls.ts'
 import type { StepRecord } from './step-record.ts'
 
 export type RunningStep = {
   readonly name: string
-  /** Ends the keys of the step's progress: its name, and after `redo` a random suffix. */
+  /** Identifies the step in the keys of its progress. It is the step's name, plus a random suffix after `redo`. */
   readonly scope: string
-  /** The code of its `run`. */
+  /** The source code of the step's `run` function. */
   readonly source: string
-  /** The path of the enclosing `once` blocks. */
+  /** The names of the `once` blocks around the current call, concatenated. Empty outside any block. */
   readonly block: string
-  readonly blocks: Set<string>
+  /** The names that this run has given to its changes. */
+  readonly names: Set<string>
+  readonly unnamed: { count: number }
+  readonly requiresNames: boolean
   readonly record: StepRecord
   readonly rows: StepRows
   readonly calls: PendingCalls
   readonly signal: AbortSignal
   readonly report: (progress: RowProgress) => void
+  /** Logs a warning. The message continues "the step 'NAME' …". */
+  readonly warn: (message: string, hint?: string) => void
+}
+
+/** The error that stops a step. `problem` continues "the step 'NAME' …", and `hint` says how to go on. */
+export function stepError({ name }: Pick<RunningStep, 'name'>, problem: string, hint: string): HoldfastError {
+  return new HoldfastError({ code: 'parameterInvalid', message: `the step '${name}' ${problem}`, hint })
 }
 
 export const runningStep: AsyncLocalStorage<RunningStep | undefined> = new AsyncLocalStorage()
 
-/** A timer that a step has started keeps its context after the step has ended. */
+/**
+ * Returns the step that makes the current call. A timer keeps its context after its step has ended, and then has no step.
+ */
 export function currentStep(): RunningStep | undefined {
   const step = runningStep.getStore()
   return step?.calls.hasEnded === false ? step : undefined
 }
 
-/** Runs work whose calls are not the step's own. */
+/** Runs `work` without a current step, so that its calls are neither recorded nor skipped. */
 export function outsideStep<Result>(work: () => Result): Result {
   return runningStep.getStore() === undefined ? work() : runningStep.run(undefined, work)
 }
@@ -45,7 +61,10 @@ export const POLL_MS = 250
 const RENEWAL_MS = 2_000
 const SLICE_MS = 10
 
-/** Calls `renew` periodically during `work`. The next renewal repeats a failed one, and a lost lease fails the work's own commit. */
+/**
+ * Calls `renew` periodically during `work`. A failed renewal is not reported: the next one tries again, and if the lease
+ * is lost, the work's own commit fails.
+ */
 export async function whileRenewing<Result>(
   env: ClientEnv,
   renew: () => Promise<unknown>,
@@ -84,7 +103,10 @@ export async function mapRows<Row>(
   return results
 }
 
-/** Returns the stored text for a Date that the application has left unchanged, because a Date lacks its microseconds. */
+/**
+ * Returns the value to write back to a field. A `Date` has no microseconds, so a date that the application has left
+ * unchanged is replaced with its stored text.
+ */
 export function keepPrecision(value: unknown, stored: unknown): unknown {
   return value instanceof Date &&
     typeof stored === 'string' &&

@@ -1,51 +1,80 @@
 /**
- * The ordered record of an unfinished step's calls (docs/internals/design/collections/migrations.md). Each call of a repeated step claims the
- * entry that an earlier run wrote for it.
+ * A repeated step needs to know what its earlier runs did. The journal therefore keeps an ordered list of entries for each
+ * unfinished step: one for each schema change, backfill, rebuild and named block. When the step makes a call again, the
+ * call claims its entry. An unclaimed entry is thus a call that lies ahead of this run, but may already have been applied
+ * (docs/internals/design/collections/migrations.md).
  *
- * Failure model: an entry is stored before its call is sent, so a call without an entry has had no effect.
+ * Failure model: an entry is stored before its call is sent, so such a call without an entry has had no effect.
  */
 import { createHash } from 'node:crypto'
 import type { RowKey } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 
-/** For each kind of row call and table, such as `Insert users`: how many have succeeded, and the results of the first ones. */
-export type RowCalls = Record<string, { count: number; readonly results: unknown[] }>
+/** Bounds the field names in an entry, because rows without a schema can have any number of different keys. */
+export const FIELDS_MAX = 512
+
+/** A summary of a step's successful calls of one kind on one table. Release 0.8 stored only `count` and `results`. */
+export type CallSummary = {
+  count: number
+  /** The counts and IDs that the first calls returned, in call order. */
+  readonly results: unknown[]
+  /** Reads: a checksum of the values of each field, which is 0 if all were null. */
+  values?: Record<string, number>
+  /** Writes: a checksum of their arguments. */
+  checksum?: number
+  /** Writes: the fields that they set or filter by. `*` stands for all fields. */
+  fields?: readonly string[]
+  /** Writes: whether a second run leaves the same rows, as an upsert does and an increment does not. */
+  isRepeatable?: boolean
+}
+/** A key is the kind of call, its `once` blocks and the table, such as `Insert users`. */
+export type RowCalls = Record<string, CallSummary>
 
 export type Entry = {
   readonly index: number
-  /** An operation, `backfill`, `rebuild` or `once`. */
+  /** The name of an operation, or `backfill`, `rebuild` or `once`. A step's `transaction` is recorded as `once`. */
   readonly call: string
+  /** The table or alias that the call changes. */
   readonly name: string
-  /** Covers the arguments, or the code of a backfill or rebuild. */
+  /** Identifies the call: a digest of its arguments or of its function's code, or the name that the application gave it. */
   digest: string
   /** The creation time of the collection that had `name` before the call. Null if there was none. */
   target: number | null
-  /** The path of the enclosing `once` blocks. */
+  /** The `once` blocks around the call; see `RunningStep.block`. */
   block: string
-  /** The second argument, if it is a name. */
+  /** The call's second argument, if it is a name: the field of a `dropField`, or the new name in a `rename`. */
   to?: string
   isDone?: boolean
   result?: unknown
-  /** The earlier row calls that would have another effect after this call. */
+  /** The reads and writes that the step made before this call. After it, they may have another effect. */
   supersedes?: RowCalls | undefined
-  /** This and the next members describe a backfill or rebuild. `number` is part of the key of its progress. */
+  /** For the drop of a table that the step had read: a checksum of the first later write to each key. */
+  laterWrites?: Record<number, number>
+  /** The position of an unnamed backfill or rebuild among those of its table, from 1. It takes the place of a name. */
   number?: number
-  /** The digest and the shape of each version of the function that has run. */
+  /** The digests of each version of the function that has run; see replay/function-calls.ts. */
   fingerprints?: readonly string[]
-  /** A short digest of each token in the shape of the latest such version. */
-  tokens?: readonly string[]
-  /** A row that the backfill has passed, and the fields that its function returned for it. */
+  /** Set if an edited function has continued this unnamed backfill: how far the previous function had come. */
+  editedAfter?: string | undefined
+  /** The number of rows in the table when the backfill finished, and of those that still lacked its values. */
+  counts?: { readonly total: number; readonly unfilled: number }
+  /** Set after a catch-up pass, whose rows the backfill's position does not count. */
+  hasCaughtUp?: boolean
+  /** A row that the backfill has passed, and the fields that the backfill has changed in any row. */
   sample?: { readonly key: RowKey; readonly fields: readonly string[] } | undefined
-  /** Newer rows may be in the new format, so the backfill must not continue. */
+  /**
+   * Set if the step wrote to the table after this backfill. The backfill must not run again, or it would convert those
+   * rows.
+   */
   isSealed?: boolean
-  /** Names the latest attempt of a rebuild that may have switched. */
+  /** The lease token of a rebuild's latest attempt, if that attempt may have switched to its copy. */
   token?: string | undefined
 }
 
 export type EntryStore = {
-  /** Rejects if another process has taken the lock. */
+  /** Stores and deletes entries in one transaction. Rejects if another process has taken the lock. */
   readonly write: (saved: readonly Entry[], erased: readonly Entry[]) => Promise<void>
-  /** Sends the write at once, without checking the lock. */
+  /** Stores an entry without checking the lock. It is sent at once, and so precedes the step's next write. */
   readonly overwrite: (entry: Entry) => Promise<unknown>
   /** Reads and writes the markers by which release 0.7 recognizes a finished schema change. */
   readonly has: (key: string) => Promise<boolean>
@@ -76,20 +105,21 @@ export class StepRecord {
     return this.#entries.filter((entry) => entry.index > index)
   }
 
-  /** Omits a drop or rename that the catalog has shown to be unapplied. */
+  /** Returns the later entries, except a drop or rename that the catalog has shown to be unapplied. */
   appliedAfter(entry: Entry): Entry[] {
     return this.after(entry).filter(
       ({ call, isDone, target }) => isDone === true || target === null || !['drop', 'rename'].includes(call),
     )
   }
 
+  /** Takes the first matching entry out of `unclaimed`, and returns it. */
   claim(matches: (entry: Entry) => boolean): Entry | undefined {
     const entry = [...this.unclaimed].find(matches)
     if (entry !== undefined) this.unclaimed.delete(entry)
     return entry
   }
 
-  /** The entry is not stored until `save`. */
+  /** Adds the entry of a new call, in memory. `save` stores it. */
   append(call: Omit<Entry, 'index'>): Entry {
     const entry = { ...call, index: this.#nextIndex++ }
     this.#entries.push(entry)
@@ -106,7 +136,7 @@ export class StepRecord {
     return this.store.write([], erased)
   }
 
-  /** Whether a later call has taken the entry's name from its collection. */
+  /** Whether a later call has dropped or renamed the entry's table, so that its name now means another table or none. */
   isDisplaced(entry: Entry): boolean {
     return this.appliedAfter(entry).some(({ call, name }) => name === entry.name && DISPLACING.includes(call))
   }
@@ -117,6 +147,7 @@ export function hasProgress({ sample, token }: Entry): boolean {
   return (sample ?? token) !== undefined
 }
 
+/** After these calls, a name no longer refers to the same table. */
 export const DISPLACING: readonly string[] = ['drop', 'rename', 'setAlias', 'dropAlias']
 /** After these calls, the step can no longer read what it read before them. */
 export const DESTRUCTIVE: readonly string[] = [...DISPLACING, 'dropField', 'renameField']

@@ -24,7 +24,7 @@ export function mayWriteKeys([name = '']: readonly ByteString[]): boolean {
   return !NON_WRITING_COMMANDS.has(name.toLowerCase())
 }
 
-function isWrite(operation: string, first: unknown): boolean {
+export function isWrite(operation: string, first: unknown): boolean {
   if (operation === 'command') return mayWriteKeys(first as ByteString[])
   return operation === 'transaction'
     ? (first as ByteString[][]).some(mayWriteKeys)

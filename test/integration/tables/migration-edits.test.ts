@@ -66,7 +66,7 @@ for (const [what, before, edited] of [
     const { deploy, interrupt, backfills, values } = await setUp()
     for (const change of before) await interrupt(backfills(change))
     for (const _ of [1, 2]) await assert.rejects(deploy(backfills(...edited)), REFUSED)
-    await deploy(backfills(cents, taxed))
+    await deploy(backfills(before[0] === viaCents ? viaCents : cents, taxed))
     assert.deepEqual([await values(), await values('tax')], [[500], [1]])
   })
 
@@ -106,20 +106,17 @@ test('a new backfill runs first inside once(), or if the old one has changed no 
 
 test('a corrected function and a new bundle resume', async () => {
   const { deploy, interrupt, backfills, values } = await setUp()
-  await interrupt(backfills(breaks, surcharge))
+  await interrupt(backfills(breaks, taxed))
+  await interrupt(backfills(cents))
+  await deploy(backfills(bundled, taxed))
+  assert.deepEqual([await values(), await values('tax')], [[500], [1]])
+})
+
+test('two backfills of one field resume in a new bundle', async () => {
+  const { deploy, interrupt, backfills, values } = await setUp()
   await interrupt(backfills(cents))
   await deploy(backfills(bundled, surcharge))
   assert.deepEqual(await values(), [501])
-})
-
-test('after an edit of a finished backfill, a new one of its field runs inside once()', async () => {
-  const { deploy, interrupt, backfills, values } = await setUp()
-  await interrupt(backfills(cents))
-  await deploy(async (step) => {
-    await backfills(rounded, taxed, () => ({}))(step)
-    await step.once('surcharge', () => backfills(surcharge)(step))
-  })
-  assert.deepEqual([await values(), await values('tax')], [[501], [1]])
 })
 
 for (const [what, before, edited, price] of [
@@ -129,7 +126,7 @@ for (const [what, before, edited, price] of [
   ['is extended, and the next has its old shape', cents, [rounded, bundled], 50_000],
 ] as const)
   for (const call of ['backfill', 'rebuild'])
-    test(`another ${call} follows a finished one that ${what}`, async () => {
+    test(`a finished ${call} needs a name if it ${what}`, async () => {
       const { name, deploy, interrupt, values } = await setUp()
       const run =
         (...changes: (typeof cents)[]) =>
@@ -138,8 +135,18 @@ for (const [what, before, edited, price] of [
             await (call === 'backfill' ? backfill(name, change) : collections.rebuild(name, PRICES, change))
         }
       await interrupt(run(before))
-      await interrupt(run(...edited))
-      await deploy(run(...edited))
+      await assert.rejects(deploy(run(...edited)), REFUSED)
+      const named = async (step: MigrationStep) => {
+        for (const [change, label] of [
+          [edited[0], 'unnamed 1'],
+          [edited[1], 'next'],
+        ] as const)
+          await (call === 'backfill'
+            ? step.backfill(name, change, { name: label })
+            : collections.rebuild(name, PRICES, change, { key: label }))
+      }
+      await interrupt(named)
+      await deploy(named)
       assert.deepEqual(await values(), [price])
     })
 

@@ -1,6 +1,7 @@
 /**
  * Each call of a migration step ends as if it had run once. Every sample runs undisturbed, and then with a step that throws at its
  * end and with a process that dies after each of its writes, including those to the journal. All must end in the same state.
+ * The live samples do the same while the application writes between the two runs.
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -15,6 +16,7 @@ import { createDatabase } from '../../../src/library/handles.ts'
 import { resolveSettings } from '../../../src/library/remote/connect-options.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { CLOSED, type Transport } from '../../../src/library/transport.ts'
+import { LIVE_SAMPLES, setUpLive } from '../live-migration-samples.ts'
 import { type Sample, type Scene, STEP_SAMPLES, TABLE } from '../migration-samples.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'holdfast-replay-'))
@@ -85,7 +87,7 @@ async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | num
   const name = `t${++trials}_`
   const [a, b, c] = [`${name}a`, `${name}b`, `${name}c`]
   const sceneOf = (db: Database, step?: MigrationStep) =>
-    ({ ...db, ...step, db, a, b, c, table: db.collections.get(a) }) as Scene
+    ({ ...step, ...db, step, db, a, b, c, table: db.collections.get(a) }) as Scene
   for (const [table, price] of [
     [a, 5],
     [b, 7],
@@ -130,6 +132,36 @@ describe('a repeated step ends as if it had run once', () => {
           assert.deepEqual({ stop, state: (await runTrial(sample, stop)).state }, { stop, state })
       })
 })
+
+describe('with writes between its runs, a step ends as if it had run once after them', () => {
+  for (const [title, sample] of Object.entries(LIVE_SAMPLES))
+    for (const keys of ['rising', 'random'] as const)
+      test(`${title}, with ${keys} keys`, async () => {
+        const setUp = () => setUpLive(root, `t${++trials}_`, sample, keys)
+        const reference = await setUp()
+        await reference.write()
+        await reference.finish(startProcess([]))
+        const expected = await reference.takeRows()
+        // The first run dies after each of its writes in turn, until it gets to throw its own error.
+        for (let writes = 3, hasThrown = false; !hasThrown; writes++) {
+          const { a, interrupt, write, finish, takeRows } = await setUp()
+          hasThrown = /interrupted/.test(await interrupt(startProcess([], writes)).then(String, String))
+          await write()
+          const outcome = await finish(startProcess([])).then(() => 'finished', String)
+          if (sample.mayStop && outcome.includes('stops before it drops')) {
+            assert.equal(await a.count({ where: { name: { ne: null } } }), 6)
+            await takeRows()
+          } else assert.deepEqual([writes, outcome, await takeRows()], [writes, 'finished', expected])
+        }
+      })
+})
+
+for (const [title, sample] of Object.entries(LIVE_SAMPLES).filter(([, { mayStop }]) => mayStop))
+  test(`without writes between its runs, a step does not stop: ${title}`, async () => {
+    const { interrupt, finish } = await setUpLive(root, `t${++trials}_`, sample, 'random')
+    await assert.rejects(interrupt(root), /interrupted/)
+    assert.equal((await finish(root)).length, 1)
+  })
 
 for (const unsent of ['dropField', 'rename'] as const)
   test(`a ${unsent} that was recorded but never sent supersedes no write`, async () => {

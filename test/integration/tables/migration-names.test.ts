@@ -1,0 +1,307 @@
+/** Named changes of a step, and the points at which a step with unnamed changes stops. */
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { after, test } from 'node:test'
+import { increment, type MigrateOptions, type MigrationStep, open, type Row } from '../../../src/index.ts'
+
+type Call = (step: MigrationStep) => Promise<unknown>
+
+const warnings: string[] = []
+const db = await open({ dataDir: ':memory:', strict: true, onLog: ({ message }) => warnings.push(message) })
+const { collections } = db
+after(() => db.close())
+let tables = 0
+
+const cents = (row: Row): Row => ({ price: Number(row['price']) * 100 })
+const breaks = (row: Row): Row => (row['id'] === 'k60' ? assert.fail('interrupted') : cents(row))
+const surcharge = (row: Row): Row => ({ price: Number(row['price']) + 1 })
+const taxed = (row: Row): Row => ({ ...row, tax: row['price'] })
+
+/** A table of 100 rows with the price 5, and a step of the same name that makes the given calls. */
+async function setUp(shardBy?: 'tenant', options?: MigrateOptions) {
+  const name = `t${++tables}`
+  const schema = { tenant: 'string', price: 'integer?', tax: 'integer?', note: 'string?' } as const
+  await collections.create(name, { id: 'string', schema, ...(shardBy && { shardBy }) })
+  const table = collections.get(name)
+  const add = (length: number, idOf: (at: number) => string = () => randomUUID()) =>
+    table.insert(Array.from({ length }, (_, at) => ({ id: idOf(at), tenant: `t${at % 2}`, price: 5 })))
+  await add(100, (at) => `k${String(at).padStart(2, '0')}`)
+  const deploy = (...calls: Call[]) => {
+    const run: Call = async (step) => {
+      for (const call of calls) await call(step)
+    }
+    return db.migrate([{ name, run }], options)
+  }
+  return {
+    name,
+    table,
+    add,
+    deploy,
+    interrupt: (...calls: Call[]) =>
+      assert.rejects(
+        deploy(...calls, () => assert.fail('interrupted')),
+        /interrupted/,
+      ),
+    pass:
+      (change: (row: Row) => Row | null, settings?: object): Call =>
+      ({ backfill }) =>
+        backfill(name, change, settings),
+    counts: async (field = 'price') =>
+      Object.fromEntries((await table.countBy(field)).map(({ value, count }) => [value, count])) as Row,
+    logged: () => warnings.filter((one) => one.includes(`step '${name}'`)),
+  }
+}
+
+test('named backfills may be edited, reordered and removed', async () => {
+  const { deploy, interrupt, pass, counts, logged } = await setUp(undefined, { requireNames: true })
+  await interrupt(pass(surcharge, { name: 'surcharge' }), pass(breaks, { name: 'cents' }))
+  await deploy(
+    pass(() => ({ tax: 1 }), { name: 'tax' }),
+    pass(cents, { name: 'cents' }),
+  )
+  assert.deepEqual([await counts(), await counts('tax'), logged()], [{ 600: 100 }, { 1: 100 }, []])
+})
+
+test('a name cannot be used twice, and does not restart an unnamed backfill', async () => {
+  const { deploy, interrupt, pass, counts } = await setUp()
+  await interrupt(pass(breaks))
+  for (const _ of [1, 2])
+    await assert.rejects(deploy(pass(cents, { name: 'cents' })), { hint: /name: 'unnamed 1'/ })
+  const adopted = pass(cents, { name: 'unnamed 1' })
+  await assert.rejects(deploy(adopted, adopted), /calls backfill\('unnamed 1'\) twice/)
+  assert.deepEqual(await counts(), { 500: 100 })
+})
+
+for (const place of [{}, { tenant: 't0' }, { hashTag: 'my-app' }])
+  test(`a transaction applies once, with its job: ${JSON.stringify(place)}`, async () => {
+    const { name, table, deploy, interrupt, counts } = await setUp('tenant' in place ? 'tenant' : undefined)
+    const raise =
+      (last = (): void => {}): Call =>
+      ({ transaction }) =>
+        transaction(async (tx) => {
+          await tx.collection(table).update({ where: { tenant: 't0' } }, { price: increment(1) })
+          tx.enqueue(name, 1)
+          last()
+        }, place)
+    await interrupt(raise(() => assert.fail('interrupted')))
+    await interrupt(raise())
+    await deploy(raise())
+    assert.deepEqual([await counts(), (await db.queues.get(name).stats()).waiting], [{ 5: 50, 6: 50 }, 1])
+    await db.migrate([{ name, run: raise() }], { redo: name })
+    assert.deepEqual(await counts(), { 5: 50, 7: 50 })
+  })
+
+test('a second unnamed change causes one warning, and requireNames refuses it', async () => {
+  const lax = await setUp()
+  await lax.deploy(lax.pass(cents), lax.pass(surcharge), lax.pass(taxed))
+  assert.match(lax.logged().join('\n'), /^the step '\w+' makes several unnamed changes.*$/)
+  const { name, table, deploy, pass, counts } = await setUp(undefined, { requireNames: true })
+  const changes: Call[] = [
+    pass(surcharge),
+    () => table.delete(['k00']),
+    () => collections.dropField(name, 'price'),
+    () => collections.rebuild(name, { id: 'string' }),
+    () => db.keys.set(name, 1),
+    () => db.queues.get(name).add(1),
+    () => db.atomic().set(name, 1).commit(),
+    () => db.transaction((tx) => tx.keys.set(name, 1)),
+    ({ transaction }) => transaction((tx) => tx.keys.set(name, 1)),
+  ]
+  for (const change of changes) await assert.rejects(deploy(pass(cents), change), /second unnamed change/)
+  await deploy(
+    pass(cents),
+    () => table.createIndex('tax'),
+    () => db.transaction((tx) => tx.keys.get(name)),
+  )
+  assert.deepEqual([await counts(), await db.keys.has(name)], [{ 500: 100 }, false])
+})
+
+test('the attempts of a transaction count as one change', async () => {
+  const { table, deploy, counts } = await setUp(undefined, { requireNames: true })
+  const hasRead = Promise.withResolvers<void>()
+  const conflict = hasRead.promise.then(() => table.update(['k00'], { price: 6 }))
+  await deploy(() =>
+    db.transaction(async (tx) => {
+      const [row = {}] = await tx.collection(table).get(['k00'])
+      hasRead.resolve()
+      await conflict
+      await tx.collection(table).update(['k00'], cents(row))
+    }),
+  )
+  assert.deepEqual(await counts(), { 5: 99, 600: 1 })
+})
+
+for (const order of ['before', 'after'])
+  test(`a key keeps the rows that the step saved ${order} it dropped their table`, async () => {
+    const [{ name, table, deploy, interrupt, logged }, copy] = [await setUp(), await setUp()]
+    const run = async (): Promise<void> => {
+      const rows = await table.query({ limit: 100 })
+      await copy.table.upsert(rows)
+      if (order === 'after') await collections.drop(name)
+      await db.keys.setJson(name, rows)
+      await db.transaction((tx) => tx.keys.setJson(`${name}:tx`, rows))
+      if (order === 'before') await collections.drop(name)
+    }
+    await interrupt(run)
+    await (order === 'before' ? deploy(run) : assert.rejects(deploy(run), /would now write other values/))
+    for (const key of [name, `${name}:tx`]) assert.equal((await db.keys.getJson<Row[]>(key))?.length, 100)
+    assert.match(
+      logged().join(),
+      order === 'before' ? /skips its transactions, jobs and writes to keys/ : /skips its reads/,
+    )
+  })
+
+test('a constant is written again after the drop of a copied table', async () => {
+  const [{ name, table, deploy, interrupt }, copy] = [await setUp(), await setUp()]
+  const calls = [
+    async () => copy.table.upsert(await table.query({ limit: 9 })),
+    () => collections.drop(name),
+    () => db.keys.set(name, 'done'),
+  ]
+  await interrupt(...calls)
+  assert.deepEqual(await deploy(...calls), [name])
+})
+
+for (const shardBy of [undefined, 'tenant'] as const) {
+  test(`a resumed backfill fills the rows behind its position (shardBy: ${shardBy})`, async () => {
+    const { name, add, deploy, interrupt, pass, counts } = await setUp(shardBy)
+    await interrupt(pass(taxed, { where: { tax: null, tenant: 't1' } }))
+    await add(50)
+    await deploy(pass(taxed, { where: { tax: null } }), () => collections.dropField(name, 'price'))
+    assert.deepEqual(await counts('tax'), { 5: 150 })
+  })
+
+  test(`a skipped write returns its rows (shardBy: ${shardBy})`, async () => {
+    const { table, deploy, interrupt, pass, counts } = await setUp(shardBy)
+    const seed = async (): Promise<void> => {
+      const [row] = await table.insert([{ id: randomUUID(), tenant: 't0', price: 7 }], { returning: true })
+      assert.equal(row?.['tenant'], 't0')
+    }
+    await interrupt(seed, pass(cents))
+    await deploy(seed, pass(cents))
+    assert.deepEqual(await counts(), { 500: 100, 700: 1 })
+  })
+}
+
+test('a catch-up does not repeat a result that leaves its row selected', async () => {
+  const { deploy, interrupt, pass, counts } = await setUp()
+  const call = pass((row) => ({ ...cents(row), tax: row['tenant'] === 't0' ? 1 : null }), {
+    where: { tax: null },
+  })
+  await interrupt(call)
+  await deploy(call)
+  assert.deepEqual(await counts(), { 500: 100 })
+})
+
+test('a step stops before a drop if its backfill cannot find the rows that it has missed', async () => {
+  const { name, add, deploy, interrupt, pass } = await setUp()
+  await collections.alterField(name, 'tax', { default: 0 })
+  await interrupt(pass(taxed))
+  await add(50)
+  for (const _ of [1, 2])
+    await assert.rejects(
+      deploy(pass(taxed), () => collections.dropField(name, 'price')),
+      /stops before it drops/,
+    )
+  assert.deepEqual(await deploy(pass(taxed)), [name])
+})
+
+test('a conversion in place, an increment and an insert are not repeated after a rename', async () => {
+  for (const [kind, expected] of [
+    ['convert', { 5: 99, 500: 1 }],
+    ['add', { 5: 99, 6: 1 }],
+    ['insert', { 5: 101 }],
+  ] as const) {
+    const { name, table, add, deploy, interrupt, counts } = await setUp()
+    const write = {
+      convert: async () => table.update(['k00'], cents((await table.get(['k00']))[0] as Row)),
+      add: () => table.update(['k00'], { price: increment(1) }),
+      insert: () => add(1),
+    }[kind]
+    const rename = () => collections.renameField(name, 'note', 'remark')
+    await interrupt(write, rename)
+    await deploy(write, rename)
+    assert.deepEqual(await counts(), expected)
+  }
+})
+
+test('values that the step itself has cleared do not stop it', async () => {
+  const { name, table, deploy, interrupt, pass, counts } = await setUp()
+  const calls = [pass(taxed, { where: { tax: null } }), () => table.update(['k00'], { tax: null })]
+  await interrupt(...calls)
+  await deploy(...calls, () => collections.dropField(name, 'price'))
+  assert.equal((await counts('tax'))[5], 99)
+})
+
+test('a loop of skipped writes ends with an error', async () => {
+  const { table, deploy, interrupt, pass } = await setUp()
+  const write = () => table.update(['k00'], { price: 7 })
+  await interrupt(write, pass(cents))
+  const loop = async (): Promise<never> => {
+    for (;;) await table.update(['k01'], { price: 7 })
+  }
+  await assert.rejects(deploy(loop, pass(cents)), /does not get past its writes/)
+})
+
+test('a step that has skipped a copying transaction drops no further field', async () => {
+  const { name, table, deploy, interrupt } = await setUp()
+  const copy = () =>
+    db.transaction(async (tx) => tx.keys.setJson(name, await tx.collection(table).get(['k00'])))
+  const drop = (field: string) => () => collections.dropField(name, field)
+  await interrupt(copy, drop('note'))
+  await table.update(['k00'], { price: 6 })
+  await assert.rejects(deploy(copy, drop('note'), drop('price')), /stops before it drops/)
+})
+
+test('a step that no longer makes its applied rename reads the new name', async () => {
+  const { name, table, deploy, interrupt } = await setUp()
+  await interrupt(() => collections.renameField(name, 'price', 'cost'))
+  const typed = collections.get(name, { id: 'string', schema: { cost: 'integer?' } })
+  await deploy(async () => {
+    assert.deepEqual(await typed.get(['k00']), [{ id: 'k00', cost: 5 }])
+    assert.equal((await table.get(['k00']))[0]?.['cost'], 5)
+  })
+})
+
+test('a backfill does not take the place of an applied one that was deleted', async () => {
+  const { name, deploy, interrupt, pass, counts } = await setUp()
+  await interrupt(pass(cents))
+  await assert.rejects(deploy(pass(surcharge)), /already applied a backfill/)
+  await assert.rejects(
+    db.migrate([{ name, run: pass(surcharge) }], { redo: name }),
+    /already applied a backfill/,
+  )
+  await deploy((step) => step.once('surcharge', () => pass(surcharge)(step)))
+  assert.deepEqual(await counts(), { 501: 100 })
+})
+
+test('a fill that is put before an edited backfill converts no row twice', async () => {
+  const { deploy, interrupt, pass, counts } = await setUp()
+  const fill = ({ price }: Row): Row | null => (price === null ? { price: 0 } : null)
+  await interrupt(pass(breaks))
+  await assert.rejects(
+    deploy(pass(fill, { where: { price: null } }), pass(cents)),
+    /already applied a backfill/,
+  )
+  const refusal = await deploy(pass(fill), pass(cents)).catch(String)
+  const [, last] = /up to ID (k\d+), and another function/.exec(String(refusal)) ?? assert.fail('not refused')
+  await assert.rejects(deploy(pass(fill), pass(cents)), /another function/)
+  await deploy(pass(fill), pass(cents, { name: 'cents', where: { id: { gt: last } } }))
+  assert.deepEqual(await counts(), { 500: 100 })
+})
+
+test('a backfill of fields of every type resumes', async () => {
+  const values = { json: { a: 1 }, bytes: new Uint8Array(2), list: ['a'], at: new Date(1), vector: [1, 0] }
+  const schema = { json: 'json?', bytes: 'bytes?', list: 'string[]?', at: 'date?' } as const
+  for (const [field, value] of Object.entries(values)) {
+    const { deploy, interrupt, name } = await setUp()
+    await collections.create(`${name}_all`, { schema, dimension: 2, optionalVector: true })
+    const table = collections.get(`${name}_all`)
+    const call: Call = ({ backfill }) => backfill(table, () => ({ [field]: value }))
+    await table.insert([{ id: 2 }])
+    await interrupt(call)
+    await table.insert([{ id: 1 }])
+    await deploy(call)
+    assert.notEqual((await table.get([1]))[0]?.[field], null, field)
+  }
+})
