@@ -88,6 +88,16 @@ groups:
             them.
           action: Restart the node with `password-file`. Until then, `CONFIG SET requirepass` protects new
             connections.
+      - alert: HoldfastClockSetBack
+        expr: holdfast_clock_offset_seconds > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The host's clock was set back
+          description: The clock is wrong now, or was ahead before. The value is the offset in seconds. TTLs,
+            delays and leases keep their remaining time.
+          action: Check the host's clock, and correct it if it is wrong. Once it is right, run `holdfast
+            cluster accept-clock`.
       - alert: HoldfastBackupFailed
         expr: holdfast_backup_failed > 0
         labels:

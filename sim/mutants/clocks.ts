@@ -20,4 +20,30 @@ const BUGS: readonly Mutant[] = [
   },
 ]
 
-export const CLOCK_MUTANTS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, extra: 'leaps' }))
+const SOLE_NODE_BUGS: readonly Mutant[] = [
+  {
+    name: 'logical-time-stalls',
+    source: 'Holdfast: after a clock is set back, no TTL or delay ends until it catches up',
+    edits: [edit('src/replica/logical-clock.ts', 'this.decidesOffset() ? offsetMs :', 'false ? offsetMs :')],
+  },
+  {
+    name: 'clock-correction-counts-as-elapsed',
+    source: 'Correcting a clock that was behind must not expire keys',
+    edits: [edit('src/replica/logical-clock.ts', 'this.#offsetMs -= correctedMs', '')],
+  },
+  {
+    name: 'clock-offset-lost-at-restart',
+    source: 'Durations must elapse while a node with a clock offset is down',
+    edits: [edit('src/server/control/clock-recorder.ts', 'start(catalog?.clock,', 'start(undefined,')],
+  },
+  {
+    name: 'archive-ignores-clock-jump',
+    source: 'Holdfast: a restore reports its time as reached, but lacks every write since a jump',
+    edits: [edit('src/server/archive/archive-writer.ts', 'followsClockJump ? null : previous', 'previous')],
+  },
+]
+
+export const CLOCK_MUTANTS: readonly Mutant[] = [
+  ...BUGS.map((bug): Mutant => ({ ...bug, extra: 'leaps' })),
+  ...SOLE_NODE_BUGS.map((bug) => ({ ...bug, isDirectedOnly: true })),
+]

@@ -79,8 +79,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/feeds/shard-feed.ts',
-        '    this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
-        '    if (this.#run === 1) this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
+        '    this.#world.views.open(this.shard, this.#viewDefinition())\n    this.#isOpen',
+        '    if (this.#run === 1) this.#world.views.open(this.shard, this.#viewDefinition())\n    this.#isOpen',
       ),
     ],
   },

@@ -17,6 +17,7 @@ const RECEIPTS = 'sim/regressions/library/commit-receipts.test.ts'
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
 const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
 const READ_ONLY = 'sim/regressions/library/read-only.test.ts'
+const SOLE_CLOCK = 'sim/regressions/library/sole-clock.test.ts'
 const PINNED = 'sim/regressions/library/pinned-slots.test.ts'
 const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
 
@@ -36,6 +37,13 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'atomic-grant-check-skipped': {
     file: 'sim/regressions/cluster/atomic-commits.test.ts',
     title: 'needs the grant of each row change',
+  },
+  'logical-time-stalls': { file: SOLE_CLOCK, title: 'also after a restart' },
+  'clock-correction-counts-as-elapsed': { file: SOLE_CLOCK, title: 'no key expires early' },
+  'clock-offset-lost-at-restart': { file: SOLE_CLOCK, title: 'also after a restart' },
+  'archive-ignores-clock-jump': {
+    file: 'sim/seeds/archive-scenarios.test.ts',
+    title: 'the only clock was wrong',
   },
   'atomic-rollback-skipped': {
     file: 'src/kv/transactions/execute-atomic.test.ts',

@@ -146,8 +146,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/proposer.ts',
-        'this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, this.#clock.wallMs())',
-        'this.#lastStampMs = this.#clock.wallMs()',
+        'this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, logicalNowMs(this.#clock))',
+        'this.#lastStampMs = logicalNowMs(this.#clock)',
       ),
       edit(
         'src/replica/apply/applier.ts',

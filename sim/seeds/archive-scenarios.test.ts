@@ -1,4 +1,5 @@
 /** The log archive of simulated clusters: one scenario for each way in which it could lose or repeat a write. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
@@ -7,6 +8,7 @@ import type { ArchiveStatus } from '../../src/server/archive/archive-status.ts'
 import { planRestore, type RestorePlan } from '../../src/server/archive/replay-plan.ts'
 import { Standby } from '../../src/server/archive/standby.ts'
 import { type ArchiveOptions, NO_SCHEDULE } from '../../src/server/backup/backup-options.ts'
+import { newestBackup } from '../../src/server/backup/backup-order.ts'
 import { restoreNode } from '../../src/server/backup/restore-node.ts'
 import { RestoredState } from '../../src/server/backup/restored-state.ts'
 import { startNode } from '../../src/server/node.ts'
@@ -330,3 +332,43 @@ test('a group that is added, and receives slots, is archived from its first entr
   assert.equal((await periods()).length, 1)
   assert.equal(await restored(LATEST, 'DBSIZE'), 60)
 })
+
+for (const [errorMs, wrongMs] of [
+  [HOUR_MS / 2, 0],
+  [2 * HOUR_MS, 2_500],
+  [-20_000, 0],
+  [-2 * HOUR_MS, 2_500],
+] as const) {
+  test(`a restore reaches the times around ${wrongMs} ms in which the only clock was wrong by ${errorMs} ms`, async () => {
+    const { scenario, cluster, source, archive, clock, call } = await begin({ keepMs: 9 * HOUR_MS })
+    const node = cluster.nodes[0] as SimNode
+    const increment = async (): Promise<number> => {
+      await call('INCR n')
+      await cluster.run(2_000)
+      const atMs = clock.wallMs()
+      await cluster.run(3_000)
+      return atMs
+    }
+    const beforeMs = await increment()
+    node.clock?.jump(errorMs)
+    await call('INCR n')
+    const duringMs = clock.wallMs() + 1
+    await cluster.run(wrongMs)
+    if (wrongMs > 0) await scenario.settle('a backup', node.running?.backup(null, false) ?? assert.fail())
+    node.clock?.jump(-errorMs)
+    const afterMs = await increment()
+    await increment()
+    const backups = async () => manifestsOf(await listBackups(source.store), archive.clusterId)
+    const restore = async (atMs: number) => {
+      const plan = (await planRestore(archive, await backups(), atMs)) ?? assert.fail('no plan')
+      assert(plan.reachedMs <= clock.wallMs())
+      return [await askRestored(source, plan, 'GET n'), plan.reachedMs === atMs]
+    }
+    assert.deepEqual(await restore(beforeMs), ['1', true])
+    assert.notDeepEqual(await restore(duringMs), ['1', true])
+    assert.deepEqual(await restore(afterMs), ['3', true])
+    assert.deepEqual(await restore(LATEST), ['4', false])
+    const last = await scenario.settle('a backup', node.running?.backup(null, false) ?? assert.fail())
+    assert.equal(newestBackup(await backups(), LATEST)?.name, last.name)
+  })
+}

@@ -145,4 +145,6 @@ export const FEATURE_VERSIONS = {
   replacements: 9,
   /** A restored collection is marked `loadsOnUse`. */
   loadsOnUse: 9,
+  /** Entries that carry a clock offset, and its record in the catalog. */
+  clockOffset: 9,
 } as const

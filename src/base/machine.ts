@@ -188,6 +188,8 @@ export type Walk<Reply> = {
 export type Context = {
   /** The group's logical time. The leader stamps it into the log, and it never decreases. */
   readonly timeMs: number
+  /** How far `timeMs` is ahead of the wall clock (clock-offset.ts). The leader stamps it into the log. Absent means 0. */
+  readonly clockOffsetMs?: number | undefined
   /** An unsigned 32-bit seed drawn by the leader. All randomness of the command derives from it. */
   readonly seed: number
   /** The version that every replica has agreed to run. Only a log entry raises it. */
@@ -205,7 +207,7 @@ export type Context = {
   readonly wantsEvents?: boolean
 }
 export type QueryContext = Context & {
-  /** The reader's local clock. It may trigger `needTime`, but must never affect a result. */
+  /** The reader's local clock, in logical time. It may trigger `needTime`, but must never affect a result. */
   readonly clockMs: number
 }
 

@@ -6,6 +6,7 @@
 import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../base/buckets.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { type ClockRecord } from '../base/clock-offset.ts'
 import { rememberLast } from '../base/containers/remember-last.ts'
 import { FORMAT_VERSIONS, type VersionRange } from '../base/format-versions.ts'
 import {
@@ -119,6 +120,8 @@ export type Catalog = {
   readonly isBalancingPaused?: true
   /** Names two keys or collections in different slots that one library call has used (key-slots.ts). */
   readonly crossSlotCall?: string
+  /** Absent until the wall clock is first set back. */
+  readonly clock?: ClockRecord
 }
 
 /** A command's effect on the catalog, or why it was rejected. */

@@ -129,6 +129,13 @@ export type ClusterCommand =
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
   /** Pins the key slots, so that a command moves them only if it `isForced`. Null unpins them. */
   | { readonly kind: 'recordCrossSlotCall'; readonly example: string | null }
+  /** Stores the clock offset as of the logical time `timeMs`. `isAccepted` makes the offset permanent. */
+  | {
+      readonly kind: 'recordClock'
+      readonly offsetMs: number
+      readonly timeMs: number
+      readonly isAccepted: boolean
+    }
   | { readonly kind: 'read' }
   /** A read-only query for an earlier slot assignment, by its number. */
   | { readonly kind: 'readConfiguration'; readonly configuration: number }
@@ -278,11 +285,25 @@ function decide(catalog: Catalog, command: Change): Decision {
       return { catalog: replicaDeleted(catalog, command.group, command.move) }
     case 'recordCrossSlotCall':
       return { catalog: recordCrossSlotCall(catalog, command.example) }
+    case 'recordClock':
+      return { catalog: recordClock(catalog, command) }
     case 'pauseBalancing':
       return { catalog: pauseBalancing(catalog, command.isPaused) }
     default:
       return unreachable(command)
   }
+}
+
+function recordClock(catalog: Catalog, command: Change & { readonly kind: 'recordClock' }): Catalog {
+  const { revision = 0, acceptedMs = 0 } = catalog.clock ?? {}
+  const offsetMs = Math.max(command.offsetMs, acceptedMs)
+  const clock = {
+    revision: revision + 1,
+    offsetMs,
+    acceptedMs: command.isAccepted ? offsetMs : acceptedMs,
+    timeMs: command.timeMs,
+  }
+  return { ...catalog, clock }
 }
 
 function write(catalog: Catalog): Done<ClusterReply> {

@@ -19,6 +19,27 @@ export interface Clock {
   endOfTurn(run: () => void): void
   /** Only the clock of a node has them. Use `setPollTimer`. */
   readonly polls?: PollTimers
+  /** Only the clock of a node has it. Use `logicalNowMs` and `clockOffsetOf`. */
+  readonly logical?: LogicalTime
+}
+
+/** The time in which data groups store their deadlines (replica/logical-clock.ts). */
+export interface LogicalTime {
+  nowMs(): number
+  /** Logical time minus wall time, as of the last call of `nowMs`. */
+  readonly offsetMs: number
+  /** Reports that the last result of `nowMs` enters a log, so that logical time cannot return to before it. */
+  onStamped(): void
+}
+
+export function logicalNowMs(clock: Pick<Clock, 'wallMs' | 'logical'>): number {
+  return clock.logical?.nowMs() ?? clock.wallMs()
+}
+
+/** The current logical time minus the wall time. */
+export function clockOffsetOf({ logical }: Pick<Clock, 'logical'>): number {
+  logical?.nowMs()
+  return logical?.offsetMs ?? 0
 }
 
 /** The timers of background polls, which share one tick while the node is idle (idle-tick.ts). */

@@ -1,5 +1,5 @@
 /**
- * Converts expiry arguments (seconds or milliseconds, from now or since 1970) into absolute milliseconds,
+ * Converts expiry arguments (seconds or milliseconds, from now or since 1970) into logical time,
  * with Redis' errors.
  *
  * Redis stores 64-bit times and Holdfast 53 bits (until the year 287,396). A later time that Redis accepts is
@@ -8,6 +8,7 @@
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { type HasClockOffset, toLogicalMs } from '../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { invalidExpireTime, NOT_AN_INTEGER } from './errors.ts'
 import { parseInteger, type RedisInteger } from './numbers/integers.ts'
@@ -17,7 +18,7 @@ const TIME_MIN = -0x8000_0000_0000_0000n
 const FAR_PAST_MS = -Number.MAX_SAFE_INTEGER
 const FAR_FUTURE_MS = Number.MAX_SAFE_INTEGER
 
-export type Now = { readonly timeMs: number; readonly machineVersion: number }
+export type Now = HasClockOffset & { readonly timeMs: number; readonly machineVersion: number }
 
 export type ExpireUnit = {
   readonly isSeconds: boolean
@@ -65,11 +66,17 @@ export function parseExpireMs(
   return absoluteMs(value, unit, now) ?? invalidExpireTime(commandName)
 }
 
-function absoluteMs(value: RedisInteger, unit: ExpireUnit, { timeMs, machineVersion }: Now): number | null {
+/** The logical time from which an expiry argument counts: that of the Unix epoch, or the present. */
+export function expiryBaseMs(isAbsolute: boolean, now: Now): number {
+  return isAbsolute ? toLogicalMs(0, now) : now.timeMs
+}
+
+function absoluteMs(value: RedisInteger, unit: ExpireUnit, now: Now): number | null {
+  const { timeMs, machineVersion } = now
   assert(Number.isSafeInteger(timeMs) && timeMs >= 0)
   if (typeof value === 'number') {
     const milliseconds = unit.isSeconds ? value * 1000 : value
-    const absolute = unit.isAbsolute ? milliseconds : milliseconds + timeMs
+    const absolute = milliseconds + expiryBaseMs(unit.isAbsolute, now)
     if (Number.isSafeInteger(absolute)) return absolute
   }
   const milliseconds = unit.isSeconds ? BigInt(value) * 1000n : BigInt(value)

@@ -92,6 +92,7 @@ type DraftWrite = {
 
 export class KvTransaction {
   readonly timeMs: number
+  readonly clockOffsetMs: number
   readonly seed: number
   readonly machineVersion: number
   /** The selected database. */
@@ -139,6 +140,7 @@ export class KvTransaction {
     this.scope = context.scope === '' ? null : scopeOf(context.scope)
     this.#view = view
     this.timeMs = context.timeMs
+    this.clockOffsetMs = context.clockOffsetMs ?? 0
     this.seed = context.seed
     this.machineVersion = context.machineVersion
     this.#events = context.wantsEvents === true ? [] : null

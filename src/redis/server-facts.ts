@@ -120,6 +120,7 @@ export type PlacementChange =
     }
   | { readonly kind: 'rebalance'; readonly isForced?: boolean; readonly keepsKeySlots?: true }
   | { readonly kind: 'unpin' }
+  | { readonly kind: 'acceptClock' }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
   | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: number }
   | { readonly kind: 'cancel'; readonly move: number }

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict'
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
+import { type HasClockOffset, toWallMs } from '../base/clock-offset.ts'
 import { type Entry, EntryKind } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
 import { NO_MARKERS, type ProposalMarker, readMarkers, writeMarkers } from './forwarding/proposal-marker.ts'
@@ -20,10 +21,14 @@ const KIND_MARKED = 4
 /** As `KIND_COMMANDS` and `KIND_MARKED`, with a memory limit. */
 const KIND_LIMITED = 5
 const KIND_MARKED_LIMITED = 6
-const HEADER_BYTES_MAX = 32
+/** A flag in the kind byte: the clock offset follows the timestamp. */
+const HAS_CLOCK_OFFSET = 0x80
+const HEADER_BYTES_MAX = 40
 const COMMAND_BYTES_GUESS = 64
 
-export type EntryPayload<Command> =
+export type EntryPayload<Command> = PayloadBody<Command> & HasClockOffset
+
+type PayloadBody<Command> =
   | {
       readonly kind: 'commands'
       readonly timeMs: number
@@ -47,9 +52,8 @@ export function encodePayload<Command>(
     case 'commands':
       assert(payload.commands.length > 0)
       if (payload.memoryBytesMax === undefined)
-        writer.u8(payload.marks.length === 0 ? KIND_COMMANDS : KIND_MARKED)
-      else writer.u8(payload.marks.length === 0 ? KIND_LIMITED : KIND_MARKED_LIMITED)
-      writer.u64(payload.timeMs)
+        writeHeader(writer, payload.marks.length === 0 ? KIND_COMMANDS : KIND_MARKED, payload)
+      else writeHeader(writer, payload.marks.length === 0 ? KIND_LIMITED : KIND_MARKED_LIMITED, payload)
       writer.u32(payload.seed)
       if (payload.memoryBytesMax !== undefined) writer.varint(payload.memoryBytesMax)
       writer.varint(payload.commands.length)
@@ -57,16 +61,40 @@ export function encodePayload<Command>(
       for (const command of payload.commands) machine.encode(command, writer)
       break
     case 'check':
-      writer.u8(KIND_CHECK)
-      writer.u64(payload.timeMs)
+      writeHeader(writer, KIND_CHECK, payload)
       break
     case 'version':
-      writer.u8(KIND_VERSION)
-      writer.u64(payload.timeMs)
+      writeHeader(writer, KIND_VERSION, payload)
       writer.varint(payload.machineVersion)
       break
   }
   return writer.takeBytes()
+}
+
+function writeHeader(
+  writer: ByteWriter,
+  kind: number,
+  { timeMs, clockOffsetMs = 0 }: EntryPayload<unknown>,
+): void {
+  writer.u8(clockOffsetMs === 0 ? kind : kind | HAS_CLOCK_OFFSET)
+  writer.u64(timeMs)
+  if (clockOffsetMs !== 0) writer.u64(clockOffsetMs)
+}
+
+type Header = { readonly kind: number; readonly timeMs: number; readonly clockOffsetMs: number }
+
+function readHeader(reader: ByteReader): Header {
+  const first = reader.u8()
+  const timeMs = reader.u64()
+  return {
+    kind: first & ~HAS_CLOCK_OFFSET,
+    timeMs,
+    clockOffsetMs: first & HAS_CLOCK_OFFSET ? reader.u64() : 0,
+  }
+}
+
+function kindOf(bytes: Uint8Array): number {
+  return (bytes[0] ?? 0) & ~HAS_CLOCK_OFFSET
 }
 
 export function decodePayload<Command>(
@@ -74,11 +102,10 @@ export function decodePayload<Command>(
   bytes: Uint8Array,
 ): EntryPayload<Command> {
   const reader = new ByteReader(bytes)
-  const kind = reader.u8()
-  const timeMs = reader.u64()
+  const { kind, timeMs, clockOffsetMs } = readHeader(reader)
   const payload = decodeBody(machine, kind, timeMs, reader)
   reader.expectEnd()
-  return payload
+  return clockOffsetMs === 0 ? payload : { ...payload, clockOffsetMs }
 }
 
 function decodeBody<Command>(
@@ -103,11 +130,14 @@ function decodeBody<Command>(
   return { kind: 'commands', timeMs, seed, memoryBytesMax, commands, marks }
 }
 
-/** The proposer's timestamp, in milliseconds since the Unix epoch. */
+export function payloadLogicalMs(bytes: Uint8Array): number {
+  return readHeader(new ByteReader(bytes)).timeMs
+}
+
+/** The proposer's wall time, in milliseconds since the Unix epoch. */
 export function payloadTimeMs(bytes: Uint8Array): number {
-  const reader = new ByteReader(bytes)
-  reader.u8()
-  return reader.u64()
+  const header = readHeader(new ByteReader(bytes))
+  return toWallMs(header.timeMs, header)
 }
 
 /** Null for the entries that Raft itself appends, which have no timestamp. */
@@ -117,15 +147,14 @@ export function entryTimeMs({ kind, payload }: Entry): number | null {
 
 /** Whether the payload is a state check. Does not decode it. */
 export function isCheckPayload(bytes: Uint8Array): boolean {
-  return bytes[0] === KIND_CHECK
+  return kindOf(bytes) === KIND_CHECK
 }
 
 /** The state machine version that the payload raises its group to, or null if it is not a version entry. */
 export function payloadVersion(bytes: Uint8Array): number | null {
-  if (bytes[0] !== KIND_VERSION) return null
+  if (kindOf(bytes) !== KIND_VERSION) return null
   const reader = new ByteReader(bytes)
-  reader.u8()
-  reader.u64()
+  readHeader(reader)
   return reader.varint()
 }
 

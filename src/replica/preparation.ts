@@ -44,7 +44,7 @@ export type PreparationHost<Command> = Pick<PreparationBatch<Command>, 'store' |
 }
 
 /** The inputs that the leader fixes for an entry. */
-export type EntryStamp = Pick<Context, 'timeMs' | 'seed' | 'memoryBytesMax'>
+export type EntryStamp = Pick<Context, 'timeMs' | 'clockOffsetMs' | 'seed' | 'memoryBytesMax'>
 
 export class Preparation<Command> {
   readonly stamp: EntryStamp
@@ -70,6 +70,7 @@ export class Preparation<Command> {
     this.#isCurrent = () => raft.role === 'leader' && raft.term === term && host.isHealthy() && isUnchanged()
     const contextOf = (ordinal: number): Context => ({
       timeMs: stamp.timeMs,
+      clockOffsetMs: stamp.clockOffsetMs,
       seed: commandSeed(stamp.seed, ordinal),
       machineVersion,
       scope,

@@ -12,7 +12,7 @@ import type { LogIndex, LogPosition } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
 import { COPY_COSTS, type ReplicationMemory, UNLIMITED_LEASES } from '../base/memory-lease.ts'
 import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
-import type { Clock } from '../env/clock.ts'
+import { type Clock, logicalNowMs } from '../env/clock.ts'
 import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
 import type { LocalEntry } from './apply/applier.ts'
@@ -269,7 +269,7 @@ export class Proposer<Command, Reply> {
 
   /** Proposes a comparison of the replicas' state hashes. */
   proposeCheck(): void {
-    this.#raft.propose(encodePayload(this.#machine, { kind: 'check', timeMs: this.#stamp() }))
+    this.#raft.propose(encodePayload(this.#machine, { kind: 'check', ...this.#stamp() }))
   }
 
   /**
@@ -278,7 +278,7 @@ export class Proposer<Command, Reply> {
    */
   proposeVersion(machineVersion: number): boolean {
     if (machineVersion <= this.#loggedVersion()) return true
-    const payload = { kind: 'version', timeMs: this.#stamp(), machineVersion } as const
+    const payload = { kind: 'version', ...this.#stamp(), machineVersion } as const
     const result = this.#raft.propose(encodePayload(this.#machine, payload))
     if (result.kind === 'accepted')
       this.#proposedVersion = { term: result.position.term, version: machineVersion }
@@ -376,16 +376,18 @@ export class Proposer<Command, Reply> {
     const isLimited = Number.isFinite(spareBytes) && this.#loggedVersion() >= FEATURE_VERSIONS.memoryLimit
     // The commands' own data has been admitted already.
     const memoryBytesMax = isLimited ? Math.ceil(spareBytes + bytesOf(batch) * COPY_COSTS.entry) : undefined
-    return { timeMs: this.#stamp(), seed: this.#random.u32(), memoryBytesMax }
+    const { timeMs, clockOffsetMs } = this.#stamp()
+    return { timeMs, clockOffsetMs, seed: this.#random.u32(), memoryBytesMax }
   }
 
   #appendEntry(
     batch: readonly Pending<Command, Reply>[],
-    { timeMs, seed, memoryBytesMax }: EntryStamp,
+    { timeMs, clockOffsetMs, seed, memoryBytesMax }: EntryStamp,
   ): boolean {
     const payload: EntryPayload<Command> = {
       kind: 'commands',
       timeMs,
+      clockOffsetMs,
       seed,
       memoryBytesMax,
       commands: batch.map((pending) => pending.command),
@@ -405,12 +407,13 @@ export class Proposer<Command, Reply> {
     }
   }
 
-  #stamp(): number {
+  #stamp(): Pick<EntryStamp, 'timeMs' | 'clockOffsetMs'> {
     // During a preparation, reuse its timestamp. An entry with a later one would change the time at which the prepared entry is
     // applied.
-    if (this.#preparing?.work.isCancelled === false) return this.#preparing.work.stamp.timeMs
-    this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, this.#clock.wallMs())
-    return this.#lastStampMs
+    if (this.#preparing?.work.isCancelled === false) return this.#preparing.work.stamp
+    this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, logicalNowMs(this.#clock))
+    this.#clock.logical?.onStamped()
+    return { timeMs: this.#lastStampMs, clockOffsetMs: this.#clock.logical?.offsetMs }
   }
 
   #displaceFrom(index: LogIndex): void {

@@ -27,7 +27,7 @@ const HEADER_BYTES = 3 * Float64Array.BYTES_PER_ELEMENT
 
 /** The frequent property names, which take one byte each. Any other is spelt out. */
 const NAMES =
-  `batches bounds by bytes changes choice claimed client compared conclusion count draft dynamicKeys effects encoded expansion expected
+  `batches bounds by bytes changes choice claimed client clockOffsetMs compared conclusion count draft dynamicKeys effects encoded expansion expected
 expression examined field fields filter firstKey goal groupBy hashes increments insertedRows isAborted isBrief isDescending isNullFirst keepsPartitions keys kind
 limit members metric name narrowed nextFieldId nowMs offset onConflict onTakenKey operations orderBy partition partitions path program queries queryCount
 result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches`.split(

@@ -3,10 +3,12 @@
  * it goes through the log in small commands, so that every replica does the same and no client waits long. The number
  * of commands per round adapts to the backlog and to the duration of the last round.
  */
+
 import { backoff } from '../base/backoff.ts'
-import { type Clock, setPollTimer, type Timer } from '../env/clock.ts'
+import { type Clock, logicalNowMs, setPollTimer, type Timer } from '../env/clock.ts'
 import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
+import { SESSION_CLOCK_TOLERANCE_MS } from '../kv/sessions/session.ts'
 import type { Group } from '../replica/group.ts'
 import { prefetchKeyCount } from './redis/count-keys.ts'
 
@@ -34,6 +36,8 @@ const ROUND_COMMANDS_MAX = 32
 /** Client writes wait behind a round, so a round that took longer than this is followed by a smaller one. */
 const ROUND_MS = 60
 const COMMAND_BYTES = 16
+/** How long a client is assumed to retry a write. */
+const RETRIES_END_MS = 600_000
 
 export class Maintenance {
   readonly #clock: Clock
@@ -44,6 +48,9 @@ export class Maintenance {
   readonly #quiet = new Map<string, { readonly applied: number; readonly untilMs: number }>()
   /** The delay before each task's next poll. */
   readonly #pausesMs = new Map<MaintenanceTask, number>()
+  /** Logical time minus monotonic time, at the last poll for idle sessions. The first poll assumes a jump during the downtime. */
+  #originMs = Number.NEGATIVE_INFINITY
+  #jumpedMs = 0
   #isStopped = false
 
   constructor(clock: Clock, groups: () => Iterable<Group<KvCommand, Reply>>) {
@@ -66,13 +73,26 @@ export class Maintenance {
       this.#timers.delete(timer)
       if (this.#isStopped) return
       this.#pausesMs.set(task, Math.max(task.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))
-      for (const group of this.#groups()) {
+      const isDeferred = task.command.kind === 'expireSessions' && this.#hasJumpedRecently()
+      for (const group of isDeferred ? [] : this.#groups()) {
         if (task.command.kind === 'expireDue') this.#prefetchKeyCount(group)
         if (group.isLeader) this.#poll(group, task)
       }
       this.#schedule(task)
     })
     this.#timers.add(timer)
+  }
+
+  /**
+   * A clock that jumps a day ahead makes every session look idle. Once the clock is corrected, a retry could reopen a deleted
+   * session and execute twice, so the sessions stay until those retries have ended.
+   */
+  #hasJumpedRecently(): boolean {
+    const nowMs = this.#clock.monotonicMs()
+    const originMs = logicalNowMs(this.#clock) - nowMs
+    if (originMs - this.#originMs > SESSION_CLOCK_TOLERANCE_MS) this.#jumpedMs = nowMs
+    this.#originMs = originMs
+    return nowMs - this.#jumpedMs < RETRIES_END_MS
   }
 
   #prefetchKeyCount(group: Group<KvCommand, Reply>): void {
@@ -90,7 +110,7 @@ export class Maintenance {
     const name = `${group.id}/${task.command.kind}`
     const applied = group.store.applied.position.index
     const quiet = this.#quiet.get(name)
-    if (quiet?.applied === applied && this.#clock.wallMs() < quiet.untilMs) return
+    if (quiet?.applied === applied && logicalNowMs(this.#clock) < quiet.untilMs) return
     if (this.#busy.has(name)) return
     this.#busy.add(name)
     group.peek(task.command, {

@@ -32,6 +32,7 @@ import { createMilvusService, type MilvusService } from './collections/milvus/mi
 import { type CallDispatcher, createCallDispatcher } from './collections/service/call-dispatcher.ts'
 import { limitReadTime } from './collections/service/read-time-limit.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
+import { ClockRecorder } from './control/clock-recorder.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
 import { VoterWarmUp } from './control/voter-warm-up.ts'
@@ -87,6 +88,7 @@ export class NodeParts implements RunningNode {
   readonly #redis: RedisGateway
   readonly #monitor: NodeMonitor
   readonly #queues = new QueueMonitor()
+  readonly #clockRecorder: ClockRecorder
   readonly #readiness: Readiness
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
@@ -126,6 +128,7 @@ export class NodeParts implements RunningNode {
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
     this.#readiness = new Readiness(node)
     this.healthProbe = new HealthProbe(node, this.#readiness)
+    this.#clockRecorder = new ClockRecorder(node, () => this.#monitor.poll())
     this.#commits = new CommitProgress(world.clock)
     this.#calls = new Activity(world.clock, world.measurements)
     this.#monitor = new NodeMonitor(
@@ -267,6 +270,7 @@ export class NodeParts implements RunningNode {
     const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
     if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
     if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
+    this.#clockRecorder.start(predicted ?? seed, recovered)
     this.#node.control.start(seed, predicted)
     this.#node.refreshUsers()
     host.start()
@@ -331,6 +335,7 @@ export class NodeParts implements RunningNode {
       syncLatency: this.#node.world.measurements.openCalls.recent('log-append'),
       engines: this.#space.monitor.budget.latest?.engines,
       commits: this.#commits,
+      clockOffsetMs: this.#clockRecorder.refresh(),
       crossGroupCalls: this.crossSlotCalls.refused,
       replicaMoves: this.#replicaMoves,
       progressOf: (move) => this.#node.moves?.progressOf(move) ?? null,
@@ -415,6 +420,7 @@ export class NodeParts implements RunningNode {
     this.#monitor.stop()
     this.#queues.stop()
     this.#readiness.stop()
+    this.#clockRecorder.stop()
     this.upgrade.stop()
     this.#maintenance?.stop()
     this.#balance.stop()

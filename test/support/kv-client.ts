@@ -16,6 +16,7 @@ export type KvClient = {
   readonly host: MachineHost<KvCommand, Reply>
   /** Logical time; the test may set it forward. */
   timeMs: number
+  clockOffsetMs?: number
   /** The database that `call` and `log` use. */
   database: number
   machineVersion: number
@@ -70,9 +71,10 @@ function selected({ database }: KvClient): { readonly database?: number } {
   return database === 0 ? {} : { database }
 }
 
-function context({ timeMs, host, machineVersion, memoryBytesMax }: KvClient): Context {
+function context({ timeMs, clockOffsetMs, host, machineVersion, memoryBytesMax }: KvClient): Context {
   return {
     timeMs: Math.max(timeMs, host.timeMs),
+    clockOffsetMs,
     seed: 1,
     machineVersion,
     scope: host.scope,

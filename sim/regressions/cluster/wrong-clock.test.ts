@@ -2,12 +2,17 @@
  * One clock of five is wrong by hours or years. No key may expire because of it, all nodes must serve, and no
  * effect may remain.
  */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
+import { sleep } from '../../../src/env/clock.ts'
+import { startNode } from '../../../src/server/node.ts'
+import { startScenarioOn } from '../../cluster/scenario.ts'
+import { createSimCluster } from '../../cluster/sim-cluster.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
@@ -87,4 +92,30 @@ test('a node that starts two hours ahead can still write through a session', asy
   gateway.clock?.jump(2 * HOUR_MS)
   await scenario.cluster.run(2_000)
   assert.deepEqual(await ask(scenario, gateway, 'SET', 'first', 'there'), OK)
+})
+
+test('nodes that join a single node take over its clock offset, and keep it after that node fails', async () => {
+  const cluster = createSimCluster({ seed: 'grown', nodes: 4 })
+  const first = cluster.nodes[0] as SimNode
+  const scenario = await startScenarioOn(cluster, async (world, options) => {
+    if (options.nodeId !== first.host) return sleep(world.clock, 8_000).then(() => startNode(world, options))
+    first.clock?.jump(YEAR_MS)
+    world.clock.setTimer(4_000, () => first.clock?.jump(-YEAR_MS))
+    return startNode(world, options)
+  })
+  const atMs = (first.clock?.wallMs() ?? 0) + HOUR_MS
+  assert.deepEqual(await ask(scenario, first, 'SET', 'lasting', 'there', 'PXAT', String(atMs)), OK)
+  first.crash('reset', true)
+  await cluster.run(2_000)
+  first.start()
+  await cluster.run(2_000)
+  await assertTimeIsRight(scenario)
+  const offsets = () =>
+    cluster.nodes.map(({ running }) => Math.round(Number(running?.status().clockOffsetMs) / YEAR_MS))
+  assert.deepEqual(offsets(), [1, 1, 1, 1])
+  await ask(scenario, cluster.nodes[3] as SimNode, 'HOLDFAST.PLACEMENT', 'ACCEPTCLOCK')
+  await assertTimeIsRight(scenario)
+  assert.deepEqual(offsets(), [0, 0, 0, 0])
+  for (const node of cluster.nodes)
+    assert.deepEqual(await ask(scenario, node, 'PEXPIRETIME', 'lasting'), { kind: 'integer', value: atMs })
 })

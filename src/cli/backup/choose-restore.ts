@@ -1,7 +1,9 @@
 /** Turns the flags of `backup restore` into a plan: a backup, and the part of the archive to replay on it. */
 
+import { STEP_TOLERANCE_MS } from '../../replica/logical-clock.ts'
 import { listDestructive } from '../../server/archive/archive-history.ts'
 import { planLacksCut, planRestore, type RestorePlan } from '../../server/archive/replay-plan.ts'
+import { newestBackup } from '../../server/backup/backup-order.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
 import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { Archive } from '../../storage/archive/archive.ts'
@@ -15,6 +17,14 @@ import type { RestoreFlags } from './backup-flags.ts'
 import { successorWarnings } from './lineage.ts'
 import { chooseCluster, openBackup } from './open-backups.ts'
 import { showExactTime } from './restore-time.ts'
+
+const CLOCK_JUMP_WARNINGS = {
+  skipped:
+    "warning: the node's clock jumped, so the restore stops before --at and may lack writes from before that time\n" +
+    '  To include them, choose a later time, or omit --at to restore every write.\n',
+  repeated:
+    "warning: the node's clock was set back, and showed the time of --at more than once; the restore goes to the last occurrence\n",
+} as const
 
 /** Selects the restore plan, and checks the encryption key. */
 export async function chooseRestore(
@@ -42,9 +52,12 @@ export async function findRestore(
   const clusterId = await chooseCluster(source, stored, atMs, cluster)
   const backups = manifestsOf(stored, clusterId)
   const plan = usesArchive
-    ? await planRestore(new Archive(source, clusterId), backups, atMs, ignoreClockSkew)
+    ? await planRestore(new Archive(source, clusterId), backups, atMs, {
+        ignoresSkew: ignoreClockSkew,
+        nowMs: Date.now(),
+      })
     : null
-  const manifest = backups.findLast(({ madeMs }) => madeMs <= atMs) as Manifest
+  const manifest = newestBackup(backups, atMs) as Manifest
   return plan ?? { manifest, replay: null, reachedMs: manifest.madeMs }
 }
 
@@ -53,6 +66,8 @@ export async function findRestore(
  * requested and no log is replayed.
  */
 export function describeReached({ replay, reachedMs }: RestorePlan, atMs: number): string {
+  if (reachedMs - Date.now() > STEP_TOLERANCE_MS && replay !== null)
+    return 'reached the end of the archive, whose time is unknown because a clock was ahead\n'
   const reached = `reached ${showExactTime(reachedMs)}`
   if (atMs === Number.POSITIVE_INFINITY) return replay === null ? '' : `${reached}, the end of the archive\n`
   if (reachedMs >= atMs) return `${reached}\n`
@@ -81,6 +96,7 @@ export async function warnOfPlan(
       `warning: the restore stops at ${showExactTime(reachedMs)}, because the clocks of the groups' leaders may have differed by ${plan.skewMs} ms\n` +
         '  --ignore-clock-skew restores all writes up to --at, but may then include a write without an earlier one.\n',
     )
+  if (plan.clockJump !== undefined) context.writeError(CLOCK_JUMP_WARNINGS[plan.clockJump])
   if (replay === null) return
   const end = reachedMs < atMs ? (await archive.bounds(replay.last - 1))?.last : undefined
   if (end !== undefined && (await archive.intactHeader(end)) === null)

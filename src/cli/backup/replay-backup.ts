@@ -1,4 +1,5 @@
 /** Replays the keys of a backup into a running node as ordinary commands. */
+
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -7,6 +8,7 @@ import { openSocket } from '../../client/tls-socket.ts'
 import { RecordReplay } from '../../kv/replay/replay-records.ts'
 import { scopeOf } from '../../kv/slots/scope.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { readClockOffsetMs } from '../../server/backup/backup-collections.ts'
 import { appliedOf, refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
@@ -48,10 +50,15 @@ export async function replayBackup(
     const auth = authCommandOf(target)
     if (auth !== null && (target.user !== undefined || (await isPasswordRequired(target))))
       await send([auth.map(utf8ToBytes)])
+    const clockOffsetMs = await readClockOffsetMs(source, manifest)
     for (const backup of manifest.groups) {
       if (backup.group === CONTROL_GROUP) continue
       const { scope } = appliedOf(backup)
-      const replay = new RecordReplay(prefix === '' ? null : utf8ToBytes(prefix), scopeOf(scope))
+      const replay = new RecordReplay(
+        prefix === '' ? null : utf8ToBytes(prefix),
+        scopeOf(scope),
+        clockOffsetMs,
+      )
       for await (const batch of readState(source, backup.runs)) {
         await send(batch.flatMap((record) => replay.commandsFor(record)))
       }

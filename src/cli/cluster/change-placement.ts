@@ -1,5 +1,7 @@
 /** Shows or changes the placement of groups and slots, and prints the result. */
+
 import { setTimeout } from 'node:timers/promises'
+import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type GroupRecord, hasBuckets, type NodeRecord, type ReportedMove } from '../../cluster/catalog.ts'
 import { joinRanges } from '../../cluster/placement.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
@@ -27,6 +29,8 @@ type Placement = {
     readonly replicas?: GroupRecord['replicas']
     readonly leader?: string | null
   })[]
+  /** The leader of group 0. Absent before release 0.9. */
+  readonly controlLeader?: string | null
   readonly pinReason?: string | null
   readonly changes?: readonly string[]
   readonly moves?: readonly Move[]
@@ -88,6 +92,7 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   const [kind, subject] = words
   if (kind === 'SHOW') return ''
   if (kind === 'BALANCING') return `automatic balancing ${subject === 'PAUSE' ? 'paused' : 'resumed'}\n`
+  if (kind === 'ACCEPTCLOCK') return "the host's clock is accepted as correct\n"
   if (kind === 'UNPIN') return 'key slots unpinned\n'
   if (kind === 'CANCEL') return `cancellation of move ${subject} requested\n`
   if (pendingOf(words)(latest).length > 0) return 'in progress; follow it with holdfast cluster show\n'
@@ -196,8 +201,9 @@ async function askLeader(target: NodeTarget, group: string, words: readonly stri
   let refusal: unknown
   for (let attempt = 0; attempt < LEADERS_ASKED_MAX; attempt++) {
     const shown = await askNode(target, ['HOLDFAST.PLACEMENT', 'SHOW'])
-    const { nodes = [], groups } = await withLeaders(target, shown)
-    const leader = groups.find((one) => String(one.group) === group)?.leader ?? null
+    const { nodes = [], groups, controlLeader } = await withLeaders(target, shown)
+    const all = [{ group: CONTROL_GROUP, leader: controlLeader }, ...groups]
+    const leader = all.find((one) => String(one.group) === group)?.leader ?? null
     if (leader === asked) break
     asked = leader
     const address = nodes.find(({ nodeId }) => nodeId === leader)?.redis ?? target.address

@@ -110,6 +110,10 @@ function addSlotCommands(add: Add, run: Run): void {
 
 function addMemberCommands(add: Add, run: Run): void {
   add(
+    'accept-clock',
+    "Confirm that the host's clock is correct after it was set back. No data or deadline changes.",
+  ).action((flags: PlacementFlags) => run(['ACCEPTCLOCK'], flags))
+  add(
     'add-group',
     'Add an empty group. Run rebalance to move data to it. If that splits the key slots, multi-key commands across groups fail with CROSSSLOT.',
   )

@@ -16,6 +16,7 @@ import { createObjectStores } from '../../env-node/object-store/open-object-stor
 import { loadBackupKey } from '../../runtime/options/load-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import { planLacksCut, planReplay, type RestorePlan } from '../../server/archive/replay-plan.ts'
+import { correctedDateMs } from '../../server/backup/backup-order.ts'
 import { readHistoryId } from '../../server/backup/history-owner.ts'
 import { type RestoreWorld, restoreNode } from '../../server/backup/restore-node.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
@@ -164,7 +165,8 @@ async function candidates(
         [manifest],
         Number.POSITIVE_INFINITY,
       )
-      if (plan !== null) replays.push({ ...plan, reachedMs: Math.max(plan.reachedMs, manifest.madeMs) })
+      if (plan !== null)
+        replays.push({ ...plan, reachedMs: Math.max(plan.reachedMs, correctedDateMs(manifest, backups)) })
     } catch (error) {
       if (toStorageError(error).name !== 'backupDamaged') throw error
       logger.error('the log archive is corrupt', { error })
@@ -172,7 +174,7 @@ async function candidates(
   }
   const alone = backups
     .toReversed()
-    .map((manifest) => ({ manifest, replay: null, reachedMs: manifest.madeMs }))
+    .map((manifest) => ({ manifest, replay: null, reachedMs: correctedDateMs(manifest, backups) }))
   return [...replays, ...alone].sort((left, right) => right.reachedMs - left.reachedMs)
 }
 

@@ -26,8 +26,8 @@ export function refuseLife(properties: Properties): Refusal | null {
 }
 
 /** Rows written before this Unix time, in seconds, have expired. */
-export function expiredBefore(lifeSeconds: number | null, wallMs: number): number {
-  return lifeSeconds === null ? 0 : Math.max(0, Math.floor(wallMs / 1_000) - lifeSeconds)
+export function expiredBefore(lifeSeconds: number | null, logicalMs: number): number {
+  return lifeSeconds === null ? 0 : Math.max(0, Math.floor(logicalMs / 1_000) - lifeSeconds)
 }
 
 /** The field that holds each row's expiry time; null if the collection has none. */

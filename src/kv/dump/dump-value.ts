@@ -1,6 +1,8 @@
 /** DUMP for each type. A standalone query builds a long payload over several event loop turns. */
+
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
+import { toWallMs } from '../../base/clock-offset.ts'
 import { STRING_TOO_LONG } from '../errors.ts'
 import { hasFieldExpiry, NO_EXPIRY, parseAggregate, recordType, stringValue, ValueType } from '../record.ts'
 import { error, type Reply } from '../reply.ts'
@@ -73,7 +75,7 @@ function dumpExpiringHash(hash: Dictionary): Reply | undefined {
   const { transaction, stored } = hash.key
   const baseMs = stored?.fieldExpiry?.firstMs ?? 0
   const base = Buffer.alloc(8)
-  base.writeBigUInt64LE(BigInt(baseMs))
+  base.writeBigUInt64LE(BigInt(toWallMs(baseMs, transaction)))
   const writer = new DumpWriter(RdbType.expiringHash)
   writer.addRaw(base.toString('latin1'))
   writer.addCount(hash.count)

@@ -1,4 +1,5 @@
 /** Stores a large decoded DUMP payload in parts (kv/transactions/parts.ts). The first part replaces the key, and the others append to it. */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { makeMember } from '../record.ts'
@@ -16,6 +17,7 @@ import { SortedSet } from '../types/sorted-set/sorted-set.ts'
 import type { ConsumerGroup } from '../types/stream/consumer-group.ts'
 import { Stream } from '../types/stream/stream.ts'
 import type { DumpedValue } from './dump-reader.ts'
+import { storedConsumer, storedExpiry, storedPending } from './dumped-times.ts'
 import { type Pausing, visitAll } from './pauses.ts'
 import { storeValue } from './store-value.ts'
 import type { DumpedStream } from './stream-reader.ts'
@@ -70,7 +72,8 @@ function* editsOf(
   for (const members of chunks) {
     yield (transaction, entry) => {
       const dictionary = (value.kind === 'hash' ? hashOf : setOf)(transaction, entry)
-      for (const [field, text] of members) dictionary.put(field, text, value.expiries?.get(field))
+      for (const [field, text] of members)
+        dictionary.put(field, text, storedExpiry(value.expiries?.get(field), transaction))
       dictionary.save()
     }
   }
@@ -123,13 +126,16 @@ function* streamEdits({ entries, groups }: DumpedStream): Generator<Edit, void> 
     yield edit((stream) => Object.assign(stream.groups.create(name), { lastId, entriesRead }))
     for (const chunk of chunksOf(consumers)) {
       yield edit((stream) => {
-        for (const { name: own, seenMs, activeMs } of chunk)
-          Object.assign(groupOf(stream).consumers.create(own), { seenMs, activeMs })
+        for (const consumer of chunk)
+          Object.assign(
+            groupOf(stream).consumers.create(consumer.name),
+            storedConsumer(consumer, stream.key.transaction),
+          )
       })
     }
     for (const chunk of chunksOf(pending)) {
       yield edit((stream) => {
-        for (const one of chunk) groupOf(stream).assign(one)
+        for (const one of chunk) groupOf(stream).assign(storedPending(one, stream.key.transaction))
       })
     }
   }

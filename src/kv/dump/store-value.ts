@@ -1,4 +1,5 @@
 /** Stores a decoded DUMP payload in place of whatever a key holds. */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { makeStringRecord } from '../record.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
@@ -9,6 +10,7 @@ import { scoreBytes } from '../types/sorted-set/scores.ts'
 import { SortedSet } from '../types/sorted-set/sorted-set.ts'
 import { Stream } from '../types/stream/stream.ts'
 import type { DumpedValue } from './dump-reader.ts'
+import { storedConsumer, storedExpiry, storedPending } from './dumped-times.ts'
 import { type Pausing, visitAll } from './pauses.ts'
 import type { DumpedStream } from './stream-reader.ts'
 
@@ -57,7 +59,8 @@ function build(
     return set
   }
   const dictionary = (value.kind === 'hash' ? hashOf : setOf)(transaction, entry, 'replace')
-  for (const [field, text] of value.members) dictionary.put(field, text, value.expiries?.get(field))
+  for (const [field, text] of value.members)
+    dictionary.put(field, text, storedExpiry(value.expiries?.get(field), transaction))
   return dictionary
 }
 
@@ -70,9 +73,9 @@ function buildStream(
     const group = stream.groups.create(dumped.name)
     group.lastId = dumped.lastId
     group.entriesRead = dumped.entriesRead
-    for (const { name, seenMs, activeMs } of dumped.consumers)
-      Object.assign(group.consumers.create(name), { seenMs, activeMs })
-    for (const pending of dumped.pending) group.assign(pending)
+    for (const consumer of dumped.consumers)
+      Object.assign(group.consumers.create(consumer.name), storedConsumer(consumer, stream.key.transaction))
+    for (const pending of dumped.pending) group.assign(storedPending(pending, stream.key.transaction))
   }
   return Object.assign(stream, { lastId, maxDeletedId, entriesAdded })
 }

@@ -1,6 +1,8 @@
 /** Writes a stream in the RDB form of Redis 7.2, which stream-reader.ts describes. */
+
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
 import { readU64 } from '../record-keys.ts'
 import { type ConsumerGroup, parsePending } from '../types/stream/consumer-group.ts'
 import { fieldsOf, type Stream } from '../types/stream/stream.ts'
@@ -21,7 +23,7 @@ export function dumpStream(stream: Stream): DumpWriter {
   for (const id of [stream.lastId, stream.firstId(), stream.maxDeletedId]) addId(writer, id)
   writer.addCount(stream.entriesAdded)
   writer.addCount(stream.groups.count)
-  for (const group of stream.groups.all()) addGroup(writer, group)
+  for (const group of stream.groups.all()) addGroup(writer, group, stream.key.transaction)
   return writer
 }
 
@@ -46,6 +48,7 @@ function addBlock(writer: DumpWriter, entries: readonly ByteString[]): void {
 function addGroup(
   writer: DumpWriter,
   { name, lastId, entriesRead, pending, consumers }: ConsumerGroup,
+  offset: HasClockOffset,
 ): void {
   writer.addString(name)
   addId(writer, lastId)
@@ -53,13 +56,13 @@ function addGroup(
   else writer.addCount(entriesRead)
   writer.addCount(pending.count)
   for (const { id, deliveredMs, deliveries } of pending.slice(0, pending.count).map(parsePending)) {
-    writer.addRaw(id + timeBytes(deliveredMs))
+    writer.addRaw(id + timeBytes(deliveredMs, offset))
     writer.addCount(deliveries)
   }
   writer.addCount(consumers.count)
   for (const consumer of consumers.all()) {
     writer.addString(consumer.name)
-    writer.addRaw(timeBytes(consumer.seenMs) + timeBytes(consumer.activeMs ?? -1))
+    writer.addRaw(timeBytes(consumer.seenMs, offset) + timeBytes(consumer.activeMs, offset))
     writer.addCount(consumer.pending.count)
     for (const id of consumer.pending.slice(0, consumer.pending.count)) writer.addRaw(id)
   }
@@ -72,6 +75,6 @@ function addId(writer: DumpWriter, id: StreamId): void {
   }
 }
 
-function timeBytes(timeMs: number): ByteString {
-  return littleEndianBytes(BigInt(timeMs), 8)
+function timeBytes(timeMs: number | null, offset: HasClockOffset): ByteString {
+  return littleEndianBytes(BigInt(timeMs === null ? -1 : toWallMs(timeMs, offset)), 8)
 }

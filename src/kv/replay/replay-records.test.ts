@@ -14,15 +14,20 @@ type Host = {
   records: ReturnType<typeof createMachineHost>['records']
 }
 
-function makeHost(): Host {
+function makeHost(clockOffsetMs = 0): Host {
   const machine = createKvMachine({ maxValueBytes: 1_000_000 })
   const host = createMachineHost(machine)
   return {
     records: () => host.records(),
     call: (...args) => {
       const command = { kind: 'client', args, session: null } as const
-      return host.execute(command, { timeMs: NOW_MS, seed: 1, machineVersion: machine.version, scope: '' })
-        .reply
+      return host.execute(command, {
+        timeMs: NOW_MS + clockOffsetMs,
+        clockOffsetMs,
+        seed: 1,
+        machineVersion: machine.version,
+        scope: '',
+      }).reply
     },
   }
 }
@@ -30,7 +35,8 @@ function makeHost(): Host {
 test('replaying the records recreates the same keys under new names', () => {
   for (let seed = 0; seed < 30; seed++) {
     const random = createSimRandom(`replay ${seed}`)
-    const from = makeHost()
+    const clockOffsetMs = (seed % 2) * 60_000
+    const from = makeHost(clockOffsetMs)
     const names = Array.from({ length: 20 }, (_, at) => `k${at}\xff`)
     for (let step = 0; step < 200; step++) {
       const key = random.pick(names)
@@ -43,7 +49,7 @@ test('replaying the records recreates the same keys under new names', () => {
     }
     const to = makeHost()
     to.call('hset', 'old:k1\xff', 'was', 'there')
-    const replay = new RecordReplay('old:', null)
+    const replay = new RecordReplay('old:', null, clockOffsetMs)
     for (const record of from.records()) {
       for (const command of replay.commandsFor(record))
         to.call((command[0] as string).toLowerCase(), ...command.slice(1))

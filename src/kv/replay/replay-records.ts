@@ -5,7 +5,9 @@
  * Records must come in key order, so key records precede member records. The replay holds the key records of all large
  * aggregates, and the pages of one list, stream or queue at a time.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
 import { formatDouble } from '../../base/display/format-double.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import {
@@ -42,6 +44,8 @@ const NONE: readonly Command[] = []
 export class RecordReplay {
   readonly #prefix: ByteString | null
   readonly #scope: Scope | null
+  /** The clock offset of the cluster that wrote the records. */
+  readonly #offset: HasClockOffset
   /** Key records by member prefix. A list, stream or queue leaves this map when its commands are produced. */
   readonly #collections = new Map<ByteString, KeyValue>()
   /** The number of members not yet replayed, for each hash, set and sorted set whose replay has begun. */
@@ -59,7 +63,8 @@ export class RecordReplay {
    * A null `prefix` restores only absent keys, under their own names. Each then ends with a SET NX or a RENAMENX, so that it
    * appears complete or not at all. `scope`: the scope of the records' group. Records of slots that it does not serve are skipped.
    */
-  constructor(prefix: ByteString | null, scope: Scope | null) {
+  constructor(prefix: ByteString | null, scope: Scope | null, clockOffsetMs = 0) {
+    this.#offset = { clockOffsetMs }
     this.#prefix = prefix
     this.#scope = scope
   }
@@ -104,7 +109,9 @@ export class RecordReplay {
         this.#prefix === null
           ? ['SET', keyOfKeyRecord(owner.key), stringValue(record), 'NX']
           : ['SET', this.#nameOf(owner), stringValue(record)]
-      return this.#select(owner, [expireMs === NO_EXPIRY ? set : [...set, 'PXAT', String(expireMs)]])
+      return this.#select(owner, [
+        expireMs === NO_EXPIRY ? set : [...set, 'PXAT', String(toWallMs(expireMs, this.#offset))],
+      ])
     }
     if (memberVersion(record) === NO_MEMBERS) return this.#replayWhole(owner, new Map())
     this.#collections.set(memberPrefix(slot, memberVersion(record)), owner)
@@ -126,7 +133,12 @@ export class RecordReplay {
     // Set the expiry after the last member. An expiry in the past deletes the key, and a later member would recreate it.
     const expire = remaining === 0 ? this.#complete(owner) : NONE
     const clear = before === undefined ? [['DEL', name]] : NONE
-    return this.#select(owner, [...clear, add, ...expireField(name, field, memberExpireMs(value)), ...expire])
+    return this.#select(owner, [
+      ...clear,
+      add,
+      ...expireField(name, field, memberExpireMs(value), this.#offset),
+      ...expire,
+    ])
   }
 
   #replayTree(prefix: ByteString): readonly Command[] {
@@ -140,7 +152,7 @@ export class RecordReplay {
   #replayWhole(owner: KeyValue, pages: Map<ByteString, ByteString>): readonly Command[] {
     const stored = { name: keyOfKeyRecord(owner.key), database: databaseOfKeyRecord(owner.key) }
     const name = this.#nameOf(owner)
-    const commands = replayAggregate(pages.set(owner.key, owner.value), stored, name)
+    const commands = replayAggregate(pages.set(owner.key, owner.value), stored, name, this.#offset)
     return this.#select(owner, [['DEL', name], ...commands, ...this.#complete(owner)])
   }
 
@@ -152,7 +164,9 @@ export class RecordReplay {
 
   #expire(owner: KeyValue): readonly Command[] {
     const expireMs = recordExpireMs(owner.value)
-    return expireMs === NO_EXPIRY ? NONE : [['PEXPIREAT', this.#nameOf(owner), String(expireMs)]]
+    return expireMs === NO_EXPIRY
+      ? NONE
+      : [['PEXPIREAT', this.#nameOf(owner), String(toWallMs(expireMs, this.#offset))]]
   }
 
   #select(owner: KeyValue, commands: readonly Command[]): readonly Command[] {

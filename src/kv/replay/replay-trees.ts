@@ -1,6 +1,7 @@
 /** The commands that recreate an aggregate from its key record and, for a list, stream or queue, its pages. Pure. */
 
 import type { ByteString } from '../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
 import { formatDouble } from '../../base/display/format-double.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { COMMAND_READ_BYTES_MAX, type MachineView } from '../../base/machine.ts'
@@ -43,16 +44,17 @@ export function replayAggregate(
   records: ReadonlyMap<ByteString, ByteString>,
   stored: StoredKey,
   key: ByteString,
+  offset: HasClockOffset,
 ): Command[] {
   const view: MachineView = { get: (recordKey) => records.get(recordKey) ?? null, range: () => undefined }
-  const transaction = new KvTransaction(view, CONTEXT, 0, LIMITS)
+  const transaction = new KvTransaction(view, { ...CONTEXT, ...offset }, 0, LIMITS)
   const entry = transaction.open(stored.name, stored.database)
   if (entry === undefined || entry.live === null) throw new Error('the key record is missing')
   switch (recordType(entry.live)) {
     case ValueType.hash: {
       const hash = hashOf(transaction, entry)
       const members = hash.entries()
-      const expiries = members.flatMap(([field]) => expireField(key, field, hash.expiryOf(field)))
+      const expiries = members.flatMap(([field]) => expireField(key, field, hash.expiryOf(field), offset))
       return [['HSET', key, ...members.flat()], ...expiries]
     }
     case ValueType.set:
@@ -72,8 +74,15 @@ export function replayAggregate(
   }
 }
 
-export function expireField(key: ByteString, field: ByteString, expireMs: number): Command[] {
-  return expireMs === NO_EXPIRY ? [] : [['HPEXPIREAT', key, String(expireMs), 'FIELDS', '1', field]]
+export function expireField(
+  key: ByteString,
+  field: ByteString,
+  expireMs: number,
+  offset: HasClockOffset,
+): Command[] {
+  return expireMs === NO_EXPIRY
+    ? []
+    : [['HPEXPIREAT', key, String(toWallMs(expireMs, offset)), 'FIELDS', '1', field]]
 }
 
 function* elementsOf(tree: Tree): Generator<ByteString, void> {
@@ -113,20 +122,28 @@ function replayStream(stream: Stream, key: ByteString): Command[] {
   return [
     ...(entries.length > 0 ? entries : [['XADD', key, 'MAXLEN', '0', '0-1', '', '']]),
     ['XSETID', key, formatId(stream.lastId), ...counters],
-    ...stream.groups.all().flatMap((group) => replayGroup(group, key)),
+    ...stream.groups.all().flatMap((group) => replayGroup(group, key, stream.key.transaction)),
   ]
 }
 
 function replayGroup(
   { name, lastId, entriesRead, consumers, pending }: ConsumerGroup,
   key: ByteString,
+  offset: HasClockOffset,
 ): Command[] {
   return [
     ['XGROUP', 'CREATE', key, name, formatId(lastId), 'ENTRIESREAD', String(entriesRead ?? -1)],
     ...consumers.all().map((consumer) => ['XGROUP', 'CREATECONSUMER', key, name, consumer.name]),
     ...Array.from(elementsOf(pending), (element) => {
       const { id, consumer, deliveredMs, deliveries } = parsePending(element)
-      const options = ['TIME', String(deliveredMs), 'RETRYCOUNT', String(deliveries), 'FORCE', 'JUSTID']
+      const options = [
+        'TIME',
+        String(toWallMs(deliveredMs, offset)),
+        'RETRYCOUNT',
+        String(deliveries),
+        'FORCE',
+        'JUSTID',
+      ]
       return ['XCLAIM', key, name, consumer, '0', formatId(id), ...options]
     }),
   ]
@@ -151,7 +168,7 @@ function replayQueue(queue: JobQueue, key: ByteString): Command[] {
         'ID',
         formatJobId(job),
         'AT',
-        runAtMs,
+        toWallMs(runAtMs, queue.transaction),
         'PRIORITY',
         priority,
       ],
@@ -170,7 +187,16 @@ function replayQueue(queue: JobQueue, key: ByteString): Command[] {
   for (let rank = from; rank < to; rank++) {
     const { name, cron, timeZone, nextMs, options } = parseSchedule(queue.index.at(rank))
     const data = queue.data(scheduleDataKey(name))
-    commands.push(['HOLDFAST.QSCHEDULE', key, name, cron, timeZone, String(nextMs), data, ...unpack(options)])
+    commands.push([
+      'HOLDFAST.QSCHEDULE',
+      key,
+      name,
+      cron,
+      timeZone,
+      String(toWallMs(nextMs, queue.transaction)),
+      data,
+      ...unpack(options),
+    ])
   }
   return commands
 }

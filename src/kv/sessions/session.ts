@@ -11,6 +11,7 @@ import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../../base/bytes.ts'
+import { toLogicalMs } from '../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import { META_PARTITION } from '../../base/machine.ts'
@@ -159,7 +160,7 @@ function deduplicate(transaction: KvTransaction, tag: DedupTag, slot: number): D
   const stored = transaction.get(sessionKey(slot, tag.id))
   if (stored === undefined) return undefined
   if (stored === null) {
-    if (!mayOpen(tag, transaction.timeMs)) return { kind: 'answer', reply: SESSION_EXPIRED }
+    if (!mayOpen(tag, transaction)) return { kind: 'answer', reply: SESSION_EXPIRED }
     const record = { lowest: tag.lowestUnacknowledged, activeMs: 0, indexedMs: 0, runs: [] }
     if (tag.sequence < record.lowest) return { kind: 'answer', reply: SESSION_FORGOTTEN }
     return { kind: 'execute', session: { tag, slot, record, isNew: true } }
@@ -258,8 +259,10 @@ export function idleSessionsRange(timeMs: number, limit: number): ReturnType<typ
   return sessionIdleRange(Math.max(-1, timeMs - SESSION_IDLE_MAX_MS - IDLE_INDEX_LAG_MS), limit)
 }
 
-function mayOpen(tag: DedupTag, timeMs: number): boolean {
-  const latest = tag.startedMs + SESSION_IDLE_MAX_MS - SESSION_CLOCK_TOLERANCE_MS
+/** The client dates a session by its wall clock, which may or may not have been set back with that of the node. */
+function mayOpen(tag: DedupTag, transaction: KvTransaction): boolean {
+  const { timeMs } = transaction
+  const latest = toLogicalMs(tag.startedMs, transaction) + SESSION_IDLE_MAX_MS - SESSION_CLOCK_TOLERANCE_MS
   return timeMs < latest && tag.startedMs <= timeMs + SESSION_CLOCK_TOLERANCE_MS
 }
 

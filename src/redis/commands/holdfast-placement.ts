@@ -54,6 +54,16 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
   run: () => wrongArity('holdfast.placement'),
   subcommands: [
     subcommand(
+      'acceptclock',
+      2,
+      '0.9.0',
+      'Confirms that a clock that was set back is correct.',
+      (_session, _args, server) => ({
+        kind: 'late',
+        reply: server.placement.change({ kind: 'acceptClock' }),
+      }),
+    ),
+    subcommand(
       'addgroup',
       2,
       '0.1.0',
@@ -84,6 +94,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
     ),
     subcommand('help', 2, '0.1.0', 'Lists the subcommands.', () =>
       helpReply('HOLDFAST.PLACEMENT', [
+        ['ACCEPTCLOCK', 'Confirm that a clock that was set back is correct.'],
         ['ADDGROUP', 'Add a group, which has no slots yet.'],
         ['BALANCING PAUSE|RESUME', 'Pause or resume automatic replica moves.'],
         ['CANCEL <move>', 'Cancel an unfinished slot migration.'],

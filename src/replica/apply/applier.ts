@@ -9,7 +9,9 @@
  * permanently (`onFailure`), so a local failure never becomes a command's result. Callers waiting for the
  * rest of an unfinished entry are notified.
  */
+
 import assert from 'node:assert/strict'
+import { toWallMs } from '../../base/clock-offset.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../base/log-entry.ts'
 import type { Context, Done, Machine, MachineEvent, Need } from '../../base/machine.ts'
@@ -235,7 +237,7 @@ export class Applier<Command, Reply> {
   /** Returns false if apply must wait for data or for the next time slice. */
   #runCommands(work: Work<Command, Reply>, sliceEndMs: number): boolean {
     if (work.payload === null || work.payload.kind !== 'commands') return true
-    const { commands, seed, memoryBytesMax } = work.payload
+    const { commands, seed, memoryBytesMax, clockOffsetMs } = work.payload
     const machineVersion = this.#store.applied.machineVersion
     const wantsEvents = this.#callbacks.wantsEvents?.() === true
     if (work.awaitsFlush && !this.#pauseEntry(work)) return false
@@ -252,6 +254,7 @@ export class Applier<Command, Reply> {
         machineVersion,
         scope,
         memoryBytesMax,
+        clockOffsetMs,
         wantsEvents,
       }
       const mayHaveWaitingReads = this.#store.isPartlyWritten
@@ -317,13 +320,15 @@ export class Applier<Command, Reply> {
   }
 
   #announce({ writes, events, reply }: Done<Reply>, work: Work<Command, Reply>): void {
-    const { timeMs, writtenBytes } = this.#store
+    const { writtenBytes } = this.#store
     this.#memory.afterCommand(writtenBytes - this.#writtenBytes, writes.length)
     this.#writtenBytes = writtenBytes
     this.#commandsUntilClockRead -= writes.length >> WRITES_PER_COMMAND_LOG2
     this.#view.reset()
-    if (events !== undefined && events.length > 0)
+    if (events !== undefined && events.length > 0) {
+      const timeMs = toWallMs(this.#store.timeMs, work.payload ?? {})
       this.#callbacks.onEvents?.({ index: work.entry.index, ordinal: work.nextOrdinal, timeMs, events })
+    }
     work.waiters?.onReply(work.nextOrdinal, reply)
   }
 

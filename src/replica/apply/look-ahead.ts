@@ -107,6 +107,7 @@ export function keysAhead<Command, Reply>(
         machineVersion,
         scope,
         memoryBytesMax: payload.memoryBytesMax,
+        clockOffsetMs: payload.clockOffsetMs,
       }
       const command = payload.commands[ordinal] as Command
       // Only the first step of a large command runs.

@@ -9,7 +9,7 @@
  * used their time slice of an event loop turn, all further reads in that turn take the normal path too, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
-import type { Clock } from '../../env/clock.ts'
+import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import type { Raft } from '../../raft/raft.ts'
 import { ExecutionView } from '../apply/execution.ts'
 import type { StateStore } from '../state/state-store.ts'
@@ -32,7 +32,14 @@ export class ImmediateReads<Command, Reply> {
   readonly #clock: Clock
   readonly #view: ExecutionView
   readonly #copyLimit: CopyLimit
-  #context = { timeMs: 0, seed: 0, machineVersion: 0, scope: '', clockMs: 0 } satisfies QueryContext
+  #context = {
+    timeMs: 0,
+    seed: 0,
+    machineVersion: 0,
+    scope: '',
+    clockMs: 0,
+    clockOffsetMs: 0,
+  } satisfies QueryContext
   #untilClockRead = READS_PER_CLOCK_READ
   /** Null until this turn has served enough reads to check the clock. */
   #sliceEndMs: number | null = null
@@ -66,7 +73,9 @@ export class ImmediateReads<Command, Reply> {
     if (index === null || applied.position.index < index) return false
     const { machineVersion } = applied
     const { seed } = this.#context
-    this.#context = { timeMs, seed, machineVersion, scope, clockMs: this.#clock.wallMs() }
+    const clockMs = logicalNowMs(this.#clock)
+    const clockOffsetMs = this.#clock.logical?.offsetMs ?? 0
+    this.#context = { timeMs, seed, machineVersion, scope, clockMs, clockOffsetMs }
     return true
   }
 

@@ -22,7 +22,7 @@ import {
   type WalkSource,
 } from '../../base/machine.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
+import { type Clock, clockOffsetOf, sleep } from '../../env/clock.ts'
 import type { Responder } from '../outcome.ts'
 import type { FrozenState } from '../state/frozen-state.ts'
 import type { StateStore } from '../state/state-store.ts'
@@ -41,7 +41,7 @@ export type LongRead<Command, Reply> = {
   /** The read uses the local state, which may be stale: see `PendingRead.isPeek` in reader.ts. */
   readonly isPeek: boolean
   /**
-   * The wall clock time when the read first started. It is fixed, so that the logical time that the read waits for does not
+   * The reader's clock when the read first started. It is fixed, so that the logical time that the read waits for does not
    * keep moving ahead.
    */
   readonly clockMs: number
@@ -141,7 +141,7 @@ export class LongReadRunner<Command, Reply> {
     { command, isPeek, clockMs, seed }: LongRead<Command, Reply>,
   ): Promise<Outcome<Reply> | Walk<Reply>> {
     const { timeMs, machineVersion, scope } = state.applied
-    const now = { timeMs, seed, machineVersion, scope, clockMs }
+    const now = { timeMs, seed, machineVersion, scope, clockMs, clockOffsetMs: clockOffsetOf(this.#clock) }
     const context = isPeek ? atReaderClock(now) : now
     for (let round = 0; round < NEED_ROUNDS_MAX; round++) {
       const outcome = this.#machine.query(state, command, context)

@@ -14,7 +14,7 @@ import { StorageError } from '../../base/errors/errors.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Done, Machine, NeedTime, QueryContext } from '../../base/machine.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
-import type { Clock } from '../../env/clock.ts'
+import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import { EngineFault } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
@@ -114,7 +114,7 @@ export class Reader<Command, Reply> {
   readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
     view?.refresh()
     if (view === null) this.#run(read, this.#context())
-    else this.#runFetched(read, this.#world.clock.wallMs(), view)
+    else this.#runFetched(read, logicalNowMs(this.#world.clock), view)
   })
   #waiting: PendingRead<Command, Reply>[] = []
   #onIndex: ((index: LogIndex) => void) | null = null
@@ -344,10 +344,10 @@ export class Reader<Command, Reply> {
   }
 
   /** The context that all reads of one slice share. */
-  #context(clockMs = this.#world.clock.wallMs()): ReadContext {
+  #context(clockMs = logicalNowMs(this.#world.clock)): ReadContext {
     const { timeMs, scope } = this.#store
     const { machineVersion } = this.#store.applied
-    return { timeMs, machineVersion, scope, clockMs }
+    return { timeMs, machineVersion, scope, clockMs, clockOffsetMs: this.#world.clock.logical?.offsetMs }
   }
 
   #start(read: PendingRead<Command, Reply>, now: ReadContext): void {

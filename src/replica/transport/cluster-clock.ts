@@ -3,11 +3,13 @@
  * (docs/internals/design/cluster-time.md). A leader's timestamps are irreversible, so a single wrong
  * clock must not determine them. Timers and monotonic time are the host's.
  */
+
 import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import { IdleTick } from '../../env/idle-tick.ts'
 import type { Logger } from '../../env/logger.ts'
+import { LogicalClock } from '../logical-clock.ts'
 
 /** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
 export const TOLERANCE_MS = 500
@@ -33,6 +35,7 @@ type Bounds = { readonly lowMs: number; readonly highMs: number }
 
 export class ClusterClock implements Clock {
   readonly polls: IdleTick
+  readonly logical: LogicalClock = new LogicalClock(this)
   readonly #own: Clock
   readonly #logger: Logger
   readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()

@@ -31,6 +31,12 @@ export const SATURATION = {
     'Run `holdfast top` to see the costliest queries and their clients. Add an index, reduce the load, or add CPU cores or nodes.',
 } as const
 
+export const CLOCK_SET_BACK = {
+  alert: 'HoldfastClockSetBack',
+  action:
+    "Check the host's clock, and correct it if it is wrong. Once it is right, run `holdfast cluster accept-clock`.",
+} as const
+
 const RULE_TABLE: readonly AlertRule[] = [
   {
     name: 'HoldfastHighErrorRate',
@@ -142,6 +148,19 @@ const RULE_TABLE: readonly AlertRule[] = [
     meaning: 'Any client that reaches this node can bypass the permissions of the users, and change them.',
     action:
       'Restart the node with `password-file`. Until then, `CONFIG SET requirepass` protects new connections.',
+  },
+  {
+    name: CLOCK_SET_BACK.alert,
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_clock_offset_seconds' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: "The host's clock was set back",
+    meaning:
+      'The clock is wrong now, or was ahead before. The value is the offset in seconds. TTLs, delays and leases keep their remaining time.',
+    action: CLOCK_SET_BACK.action,
   },
   {
     name: 'HoldfastBackupFailed',

@@ -4,6 +4,7 @@
  * Failure model: after any error, including an unknown outcome, the writer forgets the head and reads it back from the
  * store before the next append.
  */
+
 import type { ObjectStore } from '../../env/object-store.ts'
 import { entryTimeMs } from '../../replica/entry-payload.ts'
 import { Archive } from '../../storage/archive/archive.ts'
@@ -16,6 +17,7 @@ import {
   type StoredHeader,
 } from '../../storage/archive/archive-object.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { jumpToleranceMs } from './clock-jumps.ts'
 import type { Collected } from './collect-round.ts'
 import { findDestructive } from './destructive-commands.ts'
 
@@ -31,7 +33,10 @@ export type Head = {
 export type Appended = {
   readonly round: Collected
   readonly timeMs: number
+  /** When the round had fetched all entries. */
+  readonly endMs: number
   readonly idleUntilMs: number
+  readonly followsClockJump: boolean
   /** If it is not null, the object begins a new chain for this reason. */
   readonly chainReason: string | null
 }
@@ -71,15 +76,26 @@ export class ArchiveWriter {
     return false
   }
 
-  async pack({ round, timeMs: startMs, idleUntilMs, chainReason }: Appended): Promise<PackedObject> {
+  async pack({
+    round,
+    timeMs: startMs,
+    endMs,
+    idleUntilMs,
+    followsClockJump,
+    chainReason,
+  }: Appended): Promise<PackedObject> {
     const { sequence: before, header: previous } = await this.head()
     const sequence = before + 1
     const continued = chainReason === null ? previous : null
-    // Times never decrease along the archive, whichever node's clock they come from.
-    const timeMs = Math.max(startMs, previous?.timeMs ?? 0)
-    let latestMs = Math.max(timeMs, previous?.latestMs ?? 0)
+    // Times never decrease between two jumps of the clock, whichever node's clock they come from.
+    const floor = followsClockJump ? null : previous
+    const timeMs = Math.max(startMs, floor?.timeMs ?? 0)
+    let stampedMs = 0
     for (const { entries } of round.logs)
-      for (const entry of entries) latestMs = Math.max(latestMs, entryTimeMs(entry) ?? 0)
+      for (const entry of entries) stampedMs = Math.max(stampedMs, entryTimeMs(entry) ?? 0)
+    // The clock may also have jumped and returned between two rounds. A restore takes misdated entries all or none.
+    const isMisdated = followsClockJump || stampedMs - endMs > jumpToleranceMs(round)
+    const latestMs = Math.max(timeMs, floor?.latestMs ?? 0, isMisdated ? endMs : stampedMs)
     const fields = {
       clusterId: this.archive.clusterId,
       sequence,
@@ -89,10 +105,11 @@ export class ArchiveWriter {
       latestMs,
       idleUntilMs,
       restorePoint: round.obstacle === null ? sequence : (continued?.restorePoint ?? 0),
-      isDivisible: round.isDivisible,
+      isDivisible: round.isDivisible && !isMisdated,
       isConsistent: round.isConsistent,
       skewMs: round.skewMs,
       nodes: round.nodes,
+      clockJump: followsClockJump ? sequence : (previous?.clockJump ?? 0),
       hasDestructive: round.logs.some((log) => findDestructive(log).length > 0),
       previousDestructive: previous?.hasDestructive === true ? before : (previous?.previousDestructive ?? 0),
       groups: round.ranges,

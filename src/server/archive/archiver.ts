@@ -5,6 +5,7 @@
  * If entries are compacted before they are archived, or the store loses an object, it records a gap, begins a new
  * chain and starts a backup.
  */
+
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -19,6 +20,7 @@ import type { Cuts } from '../cut/cut-coordinator.ts'
 import type { ArchiveStatus } from './archive-status.ts'
 import { ArchiveWriter, type Head } from './archive-writer.ts'
 import { type BackupRunner, ChainBase } from './chain-base.ts'
+import { CLOCK_SET_BACK_REASON, hasClockJumped } from './clock-jumps.ts'
 import { type Collected, collectRound } from './collect-round.ts'
 import type { LogHold } from './log-hold.ts'
 import type { LogSource } from './log-source.ts'
@@ -66,6 +68,8 @@ type Tenure = {
   /** The object that begins a chain after a gap, until its upload is known to have succeeded. */
   afterGap: StoredHeader | null
   idleUntilMs: number
+  /** Wall time minus monotonic time in the last completed round; null before the first. */
+  clockOriginMs: number | null
   restorableUntilMs: number | null
   /** The time of the oldest write that may have no restore point. */
   uncoveredSinceMs: number | null
@@ -203,16 +207,22 @@ export class Archiver {
     this.#reportGap(tenure, head.header)
     await this.#audit(tenure, writer, head.header)
     const timeMs = clock.wallMs()
+    const originMs = timeMs - clock.monotonicMs()
     const onPacked = options.archive.onRound?.()
     const { round, chainReason } = await this.#collect(tenure, head, control)
+    const endMs = clock.wallMs()
+    const stepMs = tenure.clockOriginMs === null ? null : originMs - tenure.clockOriginMs
+    const followsClockJump =
+      head.header !== null && (await hasClockJumped(writer.archive, head.header, timeMs, stepMs))
     const gainsCut = round.isConsistent && head.header?.isConsistent !== true
     const isNewPoint = round.obstacle === null && (head.header?.restorePoint !== head.sequence || gainsCut)
     let header = head.header as StoredHeader
-    const isUploading = chainReason !== null || round.logs.length > 0 || isNewPoint
+    const isUploading = chainReason !== null || round.logs.length > 0 || isNewPoint || followsClockJump
     if (!(await this.#confirmHead(tenure, writer, isUploading))) return 'the end of the archive has changed'
     if (isUploading) {
       tenure.uncoveredSinceMs ??= earliestMs(round, timeMs)
-      const packed = await writer.pack({ round, timeMs, idleUntilMs: tenure.idleUntilMs, chainReason })
+      const { idleUntilMs } = tenure
+      const packed = await writer.pack({ round, timeMs, endMs, idleUntilMs, followsClockJump, chainReason })
       onPacked?.(packed.header)
       tenure.idleUntilMs = 0
       if (chainReason !== null && (head.sequence > 0 || head.isTruncated)) tenure.afterGap = packed.header
@@ -225,6 +235,7 @@ export class Archiver {
       )
       this.#reportGap(tenure, header)
     } else if (round.obstacle === null) tenure.idleUntilMs = timeMs
+    tenure.clockOriginMs = originMs
     source.release(new Map(header.groups.map(({ group, last }) => [group, last])))
     if (round.hasMore) this.#dueMs = Number.NEGATIVE_INFINITY
     const hasBase = await tenure.base.covers(writer, header)
@@ -280,7 +291,7 @@ export class Archiver {
     else if (header.chain.sequence === tenure.damage?.chain) chainReason = tenure.damage.reason
     else if (header.keyCheck !== (options.key?.check ?? null)) chainReason = 'the encryption key changed'
     // Begin a new chain if the current one starts in the future, because no new backup would count as taken after its start.
-    else if (header.chain.startMs > clock.wallMs() + CLOCK_SKEW_MS_MAX) chainReason = 'the clock was set back'
+    else if (header.chain.startMs > clock.wallMs() + CLOCK_SKEW_MS_MAX) chainReason = CLOCK_SET_BACK_REASON
     let round = await collect(chainReason === null ? header : null)
     if (round.kind === 'diverged') tenure.claimedId = undefined
     if (round.kind === 'gap') {
@@ -357,6 +368,7 @@ function newTenure(term: number, base: ChainBase, nowMs: number): Tenure {
     writer: null,
     isStoreChecked: false,
     idleUntilMs: 0,
+    clockOriginMs: null,
     restorableUntilMs: null,
   }
   const checks = {

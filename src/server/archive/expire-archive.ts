@@ -1,4 +1,5 @@
 /** Deletes the archive objects that no retained backup needs. Oldest first, so an interruption leaves no hole. */
+
 import { OBJECT_LIST_MAX, type ObjectStore } from '../../env/object-store.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { archivePrefix, overflowPrefix, sequenceOf } from '../../storage/archive/archive-object.ts'
@@ -6,6 +7,7 @@ import { BoundHints } from '../../storage/archive/bound-hints.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { objectsUnder } from '../../storage/objects/store-prefix.ts'
+import { isBackdated } from '../backup/backup-order.ts'
 import { firstNeeded } from './replay-plan.ts'
 
 /** Temporary backups from which a running cluster restores a collection. */
@@ -26,8 +28,10 @@ export async function expireArchive(
   backups: readonly Manifest[],
   sinceMs: number,
 ): Promise<void> {
-  const base = backups.findLast(({ madeMs }) => madeMs < sinceMs) ?? backups[0]
-  if (base === undefined) return
+  const byDate = backups.findLast(({ madeMs }) => madeMs < sinceMs) ?? backups[0]
+  if (byDate === undefined) return
+  // A backup that only looks old must not expire the objects that precede it.
+  const base = backups.find((other) => isBackdated(byDate, other)) ?? byDate
   const archive = new Archive(source, base.clusterId)
   const bounds = await archive.bounds()
   const during = bounds && (await archive.findLast(bounds, ({ chain }) => chain.startMs <= base.madeMs))

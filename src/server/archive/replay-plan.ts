@@ -1,12 +1,22 @@
 /** Chooses the backup and the archive objects that restore a cluster to a given time (docs/internals/design/log-archive.md). */
+
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { entryTimeMs, isCheckPayload } from '../../replica/entry-payload.ts'
 import { TOLERANCE_MS } from '../../replica/transport/cluster-clock.ts'
 import type { Archive, Bounds } from '../../storage/archive/archive.ts'
 import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
+import { newestBackup } from '../backup/backup-order.ts'
 import { appliedOf } from '../backup/saved-state.ts'
 import { latestSafeTimeMs, type StampedEntry } from '../cut/clock-skew.ts'
+import {
+  CLOCK_SET_BACK_REASON,
+  type ClockSpan,
+  hasMisdatedWrites,
+  jumpToleranceMs,
+  lastObjectAt,
+  spansFor,
+} from './clock-jumps.ts'
 
 /** The skew assumed if no cut has measured a leader's clock. Cluster time tolerates this much. */
 const UNMEASURED_SKEW_MS = 2 * TOLERANCE_MS
@@ -32,6 +42,16 @@ export type RestorePlan = {
   readonly reachedMs: number
   /** The bound on the clock skew, if that makes the restore omit entries from before the requested time. */
   readonly skewMs?: number
+  /** Set if a jump of the clock `skipped` the requested time, so that the restore stops before the jump, or `repeated` it. */
+  readonly clockJump?: 'skipped' | 'repeated'
+}
+
+type ReplayedPlan = RestorePlan & { readonly replay: ReplayPlan }
+
+type PlanOptions = {
+  readonly ignoresSkew?: boolean | undefined
+  /** The present time, which exposes objects that are dated in the future. */
+  readonly nowMs?: number
 }
 
 /** `backups`: those of the archive's cluster, oldest first. Returns null if nothing can be restored at `atMs`. */
@@ -39,14 +59,16 @@ export async function planRestore(
   archive: Archive,
   backups: readonly Manifest[],
   atMs: number,
-  ignoresSkew = false,
+  options: PlanOptions = {},
 ): Promise<RestorePlan | null> {
-  const replayed = await planReplay(archive, backups, atMs, ignoresSkew)
-  const newest = backups.findLast(({ madeMs }) => madeMs <= atMs)
+  const replayed = await planReplay(archive, backups, atMs, options)
+  const newest = newestBackup(backups, atMs)
   if (newest === undefined || (replayed !== null && replayed.reachedMs >= newest.madeMs)) return replayed
-  // Nothing was written between the restore point and this backup.
-  if (newest === replayed?.manifest) return { ...replayed, reachedMs: newest.madeMs }
-  return { ...replayed, manifest: newest, replay: null, reachedMs: newest.madeMs }
+  if (newest !== replayed?.manifest)
+    return { ...replayed, manifest: newest, replay: null, reachedMs: newest.madeMs }
+  // Nothing was written between the restore point and this backup, unless a clock that was ahead dated the backup.
+  const point = await archive.header(replayed.replay.point)
+  return isAfter(point, newest, 'last') ? replayed : { ...replayed, reachedMs: newest.madeMs }
 }
 
 /** Like `planRestore`, but considers only plans that replay the archive on top of a backup. */
@@ -54,44 +76,74 @@ export async function planReplay(
   archive: Archive,
   backups: readonly Manifest[],
   atMs: number,
-  ignoresSkew = false,
-): Promise<(RestorePlan & { readonly replay: ReplayPlan }) | null> {
+  { ignoresSkew = false, nowMs = Number.POSITIVE_INFINITY }: PlanOptions = {},
+): Promise<ReplayedPlan | null> {
   const bounds = await archive.bounds()
   if (bounds === null) return null
-  // If a chain has no backup yet, fall back to the end of the previous chain, which is then the latest restorable state.
-  for (let last = bounds.last; last >= bounds.first; ) {
-    const header = await archive.findLast({ ...bounds, last }, ({ latestMs }) => latestMs <= atMs)
-    if (header === null) return null
-    const point = header.restorePoint < bounds.first ? null : await archive.header(header.restorePoint)
-    const bases = point === null ? [] : await basesOf(archive, bounds, point, backups)
-    for (const manifest of bases.toReversed()) {
-      const first = point && (await firstNeeded(archive, { ...bounds, last: point.sequence }, manifest))
-      if (point === null || first === null) continue
-      // A period that ends at a damaged object must be restorable up to its advertised end.
-      const next = { first: point.sequence + 1, last: Math.min(bounds.last, point.sequence + 1) }
-      const endsPeriod =
-        atMs <= Math.max(point.latestMs, manifest.madeMs) && (await archive.findDamaged(next)).length > 0
-      const { last: end, reachedMs } = await extend(
-        archive,
-        point,
-        endsPeriod ? point.sequence : bounds.last,
-        atMs,
-      )
-      const groups = point.groups.map(({ group }) => group)
-      const skewMs =
-        ignoresSkew || end === point.sequence ? 0 : skewBetweenMs(point, await archive.header(end))
-      const untilMs = await safeTimeMs(archive, point, end, atMs, skewMs)
-      return {
-        manifest,
-        replay: { first, point: point.sequence, last: end, untilMs, groups },
-        ...(untilMs === atMs
-          ? { reachedMs }
-          : { skewMs, reachedMs: Math.max(point.timeMs, Math.min(reachedMs, untilMs - skewMs)) }),
-      }
-    }
-    last = header.chain.sequence - 1
+  const spans = await spansFor(archive, bounds, atMs, nowMs)
+  for (const span of spans) {
+    const start = await findStart(archive, bounds, span, backups, atMs)
+    if (start === null) continue
+    const { point } = start
+    const isMisdated = await hasMisdatedWrites(archive, span, point, atMs)
+    const plan = await planFrom(archive, start, isMisdated ? point.sequence : bounds.last, atMs, ignoresSkew)
+    if (isMisdated || (span.untilMs < atMs && Number.isFinite(atMs))) return { ...plan, clockJump: 'skipped' }
+    return spans.filter(({ untilMs }) => untilMs >= atMs).length > 1
+      ? { ...plan, clockJump: 'repeated' }
+      : plan
   }
   return null
+}
+
+/** A backup, and the objects from `first` that lead from it to a restore point. */
+type ReplayStart = { readonly manifest: Manifest; readonly first: number; readonly point: StoredHeader }
+
+/** Finds the span's last restore point up to `atMs` that has a backup. */
+async function findStart(
+  archive: Archive,
+  bounds: Bounds,
+  span: ClockSpan,
+  backups: readonly Manifest[],
+  atMs: number,
+): Promise<ReplayStart | null> {
+  // If a chain has no backup yet, fall back to the end of the previous chain, which is then the latest restorable state.
+  for (let last = span.last; last >= span.first; ) {
+    const header = await lastObjectAt(archive, { first: span.first, last }, atMs)
+    if (header === null) return null
+    last = header.chain.sequence - 1
+    if (header.restorePoint < span.first) continue
+    const point = await archive.header(header.restorePoint)
+    for (const manifest of (await basesOf(archive, bounds, point, backups)).toReversed()) {
+      const first = await firstNeeded(archive, { ...bounds, last: point.sequence }, manifest)
+      if (first !== null) return { manifest, first, point }
+    }
+  }
+  return null
+}
+
+/** Completes the plan with the objects after the restore point, up to `last`. */
+async function planFrom(
+  archive: Archive,
+  { manifest, first, point }: ReplayStart,
+  last: number,
+  atMs: number,
+  ignoresSkew: boolean,
+): Promise<ReplayedPlan> {
+  // A period that ends at a damaged object must be restorable up to its advertised end.
+  const next = { first: point.sequence + 1, last: Math.min(last, point.sequence + 1) }
+  const endsPeriod =
+    atMs <= Math.max(point.latestMs, manifest.madeMs) && (await archive.findDamaged(next)).length > 0
+  const { last: end, reachedMs } = await extend(archive, point, endsPeriod ? point.sequence : last, atMs)
+  const groups = point.groups.map(({ group }) => group)
+  const skewMs = ignoresSkew || end === point.sequence ? 0 : skewBetweenMs(point, await archive.header(end))
+  const untilMs = await safeTimeMs(archive, point, end, atMs, skewMs)
+  return {
+    manifest,
+    replay: { first, point: point.sequence, last: end, untilMs, groups },
+    ...(untilMs === atMs
+      ? { reachedMs }
+      : { skewMs, reachedMs: Math.max(point.timeMs, Math.min(reachedMs, untilMs - skewMs)) }),
+  }
 }
 
 /** Continues past the restore point for as long as each group can stop at `atMs` independently of the others. */
@@ -104,10 +156,15 @@ async function extend(
   let reached = { last: point.sequence, reachedMs: point.timeMs }
   for (let sequence = point.sequence + 1; sequence <= end && reached.reachedMs < atMs; sequence++) {
     const header = await archive.header(sequence)
-    if (header.chain.sequence !== point.chain.sequence) break
-    if (reached.last === sequence - 1)
+    // A chain that begins because of the clock has lost no object, so it still proves the idle period before it.
+    const beginsChain = header.chain.sequence !== point.chain.sequence
+    if (beginsChain && header.chain.reason !== CLOCK_SET_BACK_REASON) break
+    // Before release 0.9, a round during an unmarked jump could date the end of an idle period in the future.
+    const isIdleTimeValid = header.clockJump === sequence || header.idleUntilMs <= header.timeMs
+    if (reached.last === sequence - 1 && isIdleTimeValid)
       reached = { ...reached, reachedMs: Math.max(reached.reachedMs, header.idleUntilMs) }
-    if (!header.isDivisible) break
+    // After an idle period that includes `atMs`, only a wrong clock can have dated an entry before it.
+    if (beginsChain || !header.isDivisible || reached.reachedMs - atMs > jumpToleranceMs(header)) break
     if (header.restorePoint === sequence) reached = { last: sequence, reachedMs: header.timeMs }
   }
   return { ...reached, reachedMs: Math.min(reached.reachedMs, atMs) }
@@ -180,7 +237,11 @@ export async function basesOf(
   const end = await archive.findLast(rest, ({ chain }) => chain.sequence === point.chain.sequence)
   const next =
     end === null || end.sequence === bounds.last ? null : await archive.intactHeader(end.sequence + 1)
-  const endMs = next?.chain.startMs ?? Number.POSITIVE_INFINITY
+  // If the clock was set back, the next chain starts before this one ends.
+  const endMs =
+    next === null
+      ? Number.POSITIVE_INFINITY
+      : Math.max(next.chain.startMs, next.idleUntilMs, end?.timeMs ?? 0)
   return backups.filter((backup) => backup.madeMs < endMs && isBaseOf(backup, point))
 }
 

@@ -13,6 +13,7 @@ import { checkKey } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { verifyRuns } from '../../storage/backup/verify-backup.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { newestBackup } from '../backup/backup-order.ts'
 import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
 import { listPeriods } from './archive-history.ts'
@@ -179,7 +180,7 @@ export class Standby {
 
   /** Loads the newest backup if it has writes that the archive could not supply. */
   async #loadNewerBackup(): Promise<void> {
-    const newest = (await this.#backups()).at(-1)
+    const newest = newestBackup(await this.#backups(), NOW)
     if (newest === undefined || newest.madeMs <= (this.reachedMs ?? 0)) return
     if (this.reachedMs !== null && this.#point !== null && isBaseOf(newest, this.#point)) return
     await this.#load(newest)
@@ -188,7 +189,8 @@ export class Standby {
 
   /** The standby may have replayed objects that the store has since lost. */
   #isAhead(point: StoredHeader): boolean {
-    return (this.reachedMs ?? 0) > point.timeMs
+    const followsClockJump = this.#point !== null && (point.clockJump ?? 0) > this.#point.sequence
+    return !followsClockJump && (this.reachedMs ?? 0) > point.timeMs
   }
 
   async #backups(): Promise<readonly Manifest[]> {

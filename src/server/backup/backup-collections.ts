@@ -95,3 +95,9 @@ async function readValue(
   for await (const [first] of readState(source, runs, key)) return first?.key === key ? first.value : null
   return null
 }
+
+/** How far the deadlines in a backup are ahead of wall time. */
+export async function readClockOffsetMs(source: RunSource, manifest: Manifest): Promise<number> {
+  const catalog = await readValue(source, runsOf(manifest, CONTROL_GROUP), CATALOG_KEY)
+  return catalog === null ? 0 : (decodeCatalog(catalog).clock?.offsetMs ?? 0)
+}

@@ -12,7 +12,7 @@ import { expiredBefore } from '../../collections/catalog/row-life.ts'
 import type { Table } from '../../collections/executor/table.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { TEXT_INDEX_SHORTAGE } from '../../collections/view/text-indexer.ts'
-import { sleep } from '../../env/clock.ts'
+import { clockOffsetOf, sleep } from '../../env/clock.ts'
 import type { CollectionViews } from './collection-views.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'
 import type { ShardFeeds } from './feeds/shard-feeds.ts'
@@ -240,7 +240,8 @@ export class ShardReader {
       expiryField === undefined || request.expiredBy !== undefined
         ? request
         : { ...request, expiry: { field: expiryField.id, nowMs } }
-    const reply = await views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)
+    const sinceSeconds = expiredBefore(lifeSeconds, nowMs + clockOffsetOf(this.#sources.clock))
+    const reply = await views.ask(shard, asked, sinceSeconds, signal)
     if (reply.plan !== undefined && request.explain === undefined) {
       // Remove the plan, which a gateway before release 0.5 could not decode.
       const { plan, ...result } = reply

@@ -31,7 +31,7 @@ import {
   shardId,
   u64Bytes,
 } from '../../collections/shard/shard-records.ts'
-import type { Clock } from '../../env/clock.ts'
+import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
@@ -144,7 +144,7 @@ export class StoredCounts {
       const nowMs = clock.wallMs()
       const expiry =
         expiryField === null || expiredBy !== undefined ? {} : { expiry: { field: expiryField.id, nowMs } }
-      const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
+      const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), logicalNowMs(clock))
       return await views.ask(
         TEMPORARY_VIEW,
         { ...question, ...expiry, schemaRevision: collection.schema.revision ?? 0 },

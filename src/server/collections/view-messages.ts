@@ -28,6 +28,8 @@ export type ShardDefinition = {
   readonly diskFields?: readonly number[]
   /** The row TTL. Null if rows never expire. */
   readonly lifeSeconds: number | null
+  /** How far the times of new batches are ahead of the dates in the expiry field. Absent means 0. */
+  readonly clockOffsetMs?: number
   /** The field that holds the expiry time of each row. */
   readonly expiryField?: Field
   readonly source?: IndexSource
@@ -112,6 +114,8 @@ export type ProgramRequest = {
   readonly shards: readonly ByteString[]
   readonly revisions: readonly number[]
   readonly nowMs: number
+  /** Converts `nowMs` to logical time, in which the age of a row is measured. */
+  readonly clockOffsetMs?: number
   readonly resultBytesMax?: number
 }
 

@@ -13,6 +13,7 @@ import {
 } from '../../auth/access-machine.ts'
 import { AccessRefused } from '../../auth/edits.ts'
 import { FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
+import { toWallMs } from '../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Context, Done, Machine, MachineView, Need } from '../../base/machine.ts'
 import {
@@ -81,10 +82,10 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
   const execute: Machine<ControlCommand, ControlReply>['execute'] = (view, command, context) => {
     if (isAccessCommand(command)) return executeAccess(view, command, context)
-    if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
+    if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, inWallTime(context))
     if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
     if (!isOfCollections(command)) return cluster.execute(view, command, context)
-    return command.kind === 'changeCollections' ? change(view, command, context) : MISDIRECTED
+    return command.kind === 'changeCollections' ? change(view, command, inWallTime(context)) : MISDIRECTED
   }
   return {
     ...cluster,
@@ -101,12 +102,17 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     },
     query: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
-      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
+      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, inWallTime(context))
       if (isHistoryCommand(command)) return executeHistoryCommand(view, { kind: 'readHistory' })
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       return command.kind === 'readCollections' ? readCatalog(view, command, context.scope) : MISDIRECTED
     },
   }
+}
+
+/** The catalogs of collections and snapshots store wall times, because users see them as dates. */
+function inWallTime(context: Context): Context {
+  return { ...context, timeMs: toWallMs(context.timeMs, context), clockOffsetMs: 0 }
 }
 
 export function createsShardedTable(command: ControlCommand): boolean {

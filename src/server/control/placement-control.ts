@@ -8,7 +8,7 @@ import { type Catalog, type SlotMove, splitMoves } from '../../cluster/catalog.t
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import { pinReason } from '../../cluster/key-slots.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
+import { type Clock, clockOffsetOf, logicalNowMs, sleep } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import type { PlacementChange, PlacementControl } from '../../redis/server-facts.ts'
@@ -59,6 +59,7 @@ export function placementControl(sources: PlacementSources): PlacementControl {
             : 'the cluster is not bootstrapped yet'
         return refusal === null ? ask({ kind: 'read' }, false) : error(`ERR ${refusal}`)
       }
+      if (change.kind === 'acceptClock') return ask(recordClockCommand(sources.clock, true), true)
       if (change.kind === 'removeNode') return ask({ ...change, reachable: reachable() }, true)
       if (change.kind !== 'addGroup') return ask(commandOf(change), true)
       return ask({ kind: 'addGroup', reachable: reachable(), request: 1 + random.u32() }, true)
@@ -96,7 +97,10 @@ async function transferLeader(
   }
 }
 
-type Ordered = Exclude<PlacementChange, { readonly kind: 'addGroup' | 'removeNode' | 'transferLeader' }>
+type Ordered = Exclude<
+  PlacementChange,
+  { readonly kind: 'acceptClock' | 'addGroup' | 'removeNode' | 'transferLeader' }
+>
 
 function commandOf(change: Ordered): ClusterCommand {
   switch (change.kind) {
@@ -116,6 +120,10 @@ function commandOf(change: Ordered): ClusterCommand {
     default:
       return unreachable(change)
   }
+}
+
+export function recordClockCommand(clock: Clock, isAccepted: boolean): ClusterCommand {
+  return { kind: 'recordClock', offsetMs: clockOffsetOf(clock), timeMs: logicalNowMs(clock), isAccepted }
 }
 
 function isGroupNumber(value: number): boolean {
@@ -157,6 +165,7 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
     configuration,
     nodes: nodes.map(({ nodeId, replicaId, redis, leaving }) => ({ nodeId, replicaId, redis, leaving })),
     groups: groups.map((group) => ({ ...group, leader: nameOf(sources.leaderOf(group.group)) })),
+    controlLeader: nameOf(sources.leaderOf(CONTROL_GROUP)),
     changes: pendingChanges(catalog),
     pinReason: pinReason(catalog),
     isBalancingPaused: catalog.isBalancingPaused === true,

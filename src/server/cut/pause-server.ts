@@ -11,7 +11,7 @@ import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import { SHARD_ID_BYTES } from '../../base/shard.ts'
 import { SnapshotStep } from '../../collections/shard/snapshot-steps.ts'
-import type { Clock } from '../../env/clock.ts'
+import { type Clock, clockOffsetOf } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 
@@ -56,7 +56,8 @@ export class PauseServer {
     const group = this.#groupHere(request.group)
     if (group?.isLeader !== true || this.#isStopped) return null
     const { term, lastIndex: index } = group.raft
-    const end = { term, index, timeMs: Math.max(this.#clock.wallMs(), group.store.applied.timeMs) }
+    const appliedMs = group.store.applied.timeMs - clockOffsetOf(this.#clock)
+    const end = { term, index, timeMs: Math.max(this.#clock.wallMs(), appliedMs) }
     if (request.step === PauseStep.pause) this.#pause(key, group, end, request.leaseMs ?? 0)
     if (request.step !== PauseStep.resume) return end
     if (pause?.term !== term || pause.index !== index) return null

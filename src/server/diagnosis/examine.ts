@@ -6,11 +6,11 @@
  */
 
 import { BUCKET_COUNT } from '../../base/buckets.ts'
-import { showSize } from '../../base/display/show-quantity.ts'
+import { showDuration, showSize } from '../../base/display/show-quantity.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { QueryTotals } from '../../dashboard/state.ts'
-import { SATURATION } from '../alerts/alert-rules.ts'
+import { CLOCK_SET_BACK, SATURATION } from '../alerts/alert-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
@@ -58,6 +58,7 @@ export function examine(
     ...examinePerformance(statuses, limits),
     ...examineLoad(statuses, queries),
     ...nodes.flatMap(branchedHistory),
+    ...nodes.flatMap(clockSetBack),
     ...nodes.flatMap(alertsOf),
     ...disagreements(nodes),
   ]
@@ -76,6 +77,13 @@ function branchedHistory({ answer }: Examined): readonly Finding[] {
       action: `If a restore or a promotion asks for a history, this cluster's is --cluster ${id}. Give a test copy its own backup-to.`,
     },
   ]
+}
+
+function clockSetBack({ node, answer }: Examined): readonly Finding[] {
+  const seconds = Math.round((answer?.status.clockOffsetMs ?? 0) / 1_000)
+  if (seconds === 0) return []
+  const what = `the clock was set back by ${showDuration(seconds * 1_000)} (${CLOCK_SET_BACK.alert})`
+  return [{ severity: 'warning', about: `node ${node.id}`, what, action: CLOCK_SET_BACK.action }]
 }
 
 function isCritical({ severity }: Finding): boolean {
@@ -223,8 +231,10 @@ function storageOf({ node, answer }: Examined): readonly Finding[] {
 }
 
 function alertsOf({ node, answer }: Examined): readonly Finding[] {
-  // `examineLoad` reports saturation, with its cause.
-  const alerts = answer?.status.alerts.filter(({ name }) => name !== SATURATION.alert) ?? []
+  // `examineLoad` reports saturation with its cause, and `clockSetBack` the clock with its offset.
+  const alerts =
+    answer?.status.alerts.filter(({ name }) => name !== SATURATION.alert && name !== CLOCK_SET_BACK.alert) ??
+    []
   return alerts.map(({ name, severity, labels, summary, action }) => {
     const details = Object.entries(labels).map(([label, value]) => `${label} ${value}`)
     return {

@@ -50,6 +50,7 @@ export type StatusSources = StorageSources & {
   /** By engine name; absent before the first measurement. */
   readonly engines: ReadonlyMap<string, EngineUsage> | undefined
   readonly crossGroupCalls: number
+  readonly clockOffsetMs: number
   readonly commits: CommitProgress
   readonly replicaMoves: ReplicaMoveProgress
   readonly progressOf: (move: number) => MoveProgress | null
@@ -81,6 +82,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     ...migrationsOf(catalog?.moves ?? [], sources),
     replicaMoves: catalog === null ? [] : sources.replicaMoves.sample(groups.values(), catalog),
     changes: catalog === null ? [] : pendingChanges(catalog),
+    clockOffsetMs: sources.clockOffsetMs,
     crossGroupCalls: sources.crossGroupCalls,
     collections,
     storage: storageStatus(sources),

@@ -22,6 +22,12 @@ export function nodeMetrics(status: NodeStatus): readonly Metric[] {
     rebuildMetric(status),
     single(
       'gauge',
+      'holdfast_clock_offset_seconds',
+      'How far the clock was set back, until it is corrected or accepted',
+      (status.clockOffsetMs ?? 0) / 1_000,
+    ),
+    single(
+      'gauge',
       'holdfast_recent_cross_group_calls',
       'Library calls of the last ten minutes that failed because the key slots are split',
       status.crossGroupCalls ?? 0,

@@ -77,6 +77,8 @@ export type NodeStatus = {
   readonly changes: readonly string[]
   /** Library calls that spanned groups in the last ten minutes; 0 unless the key slots are split. Absent before release 0.7.0. */
   readonly crossGroupCalls?: number
+  /** How far the clock was set back, until it is corrected or accepted. Absent before release 0.9. */
+  readonly clockOffsetMs?: number
   /** Counts only, because the HTTP port is unauthenticated. Absent from nodes of the first release. */
   readonly collections?: { readonly total: number; readonly loaded: number }
   readonly storage: StorageStatus

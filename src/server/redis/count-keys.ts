@@ -9,7 +9,7 @@ import type { Group } from '../../replica/group.ts'
 type Groups = Iterable<Pick<Group<KvCommand, Reply>, 'store'>>
 
 /** By database. Null if a group must first read its counters from the engine. */
-export function countByDatabase(groups: Groups): readonly DatabaseCounts[] | null {
+export function countByDatabase(groups: Groups, clockOffsetMs = 0): readonly DatabaseCounts[] | null {
   const sums = databasesAt(FEATURE_VERSIONS.databases).map(() => ({ keys: 0, expiring: 0, expirySumMs: 0 }))
   for (const { store } of groups) {
     for (const [database, sum] of sums.entries()) {
@@ -17,7 +17,7 @@ export function countByDatabase(groups: Groups): readonly DatabaseCounts[] | nul
       if (counts === undefined) return null
       sum.keys += counts.keys
       sum.expiring += counts.expiring
-      sum.expirySumMs += counts.expirySumMs
+      sum.expirySumMs += counts.expirySumMs - counts.expiring * clockOffsetMs
     }
   }
   return sums

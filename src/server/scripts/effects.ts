@@ -108,9 +108,10 @@ export class Effects {
   /** Undefined if something is not in memory. */
   execute(args: readonly ByteString[], database: number): Reply | undefined {
     const { machine, context, limit } = this.#scope
-    const { timeMs, machineVersion, scope, memoryBytesMax } = context
+    const { timeMs, clockOffsetMs, machineVersion, scope, memoryBytesMax } = context
     const step = {
       timeMs,
+      clockOffsetMs,
       seed: stepSeed(context.seed, this.count),
       machineVersion,
       scope,

@@ -1,6 +1,8 @@
 /** `redis.call` for one attempt of a script: checks each command, and executes it on the attempt's staged state. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../base/bytes.ts'
+import { toWallMs } from '../../base/clock-offset.ts'
 import { ACL_CHECK_CALL } from '../../env/lua.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { kvCommands } from '../../kv/command-table.ts'
@@ -127,7 +129,7 @@ export class ScriptCalls {
   }
 
   #answerHere([name, argument]: readonly ByteString[]): Reply {
-    const { timeMs } = this.effects.context
+    const timeMs = toWallMs(this.effects.context.timeMs, this.effects.context)
     if (name === 'time') return [String(Math.floor(timeMs / 1000)), String((timeMs % 1000) * 1000)]
     if (name === 'ping' || name === 'echo') return argument ?? status('PONG')
     if (name !== 'select') return NOT_ALLOWED

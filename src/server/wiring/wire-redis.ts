@@ -3,9 +3,9 @@
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
+import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
+import { clockOffsetOf } from '../../env/clock.ts'
 import { randomHex } from '../../env/random.ts'
 import { error } from '../../kv/reply.ts'
 import { actionOf } from '../../redis/acl/authorization.ts'
@@ -139,14 +139,15 @@ function wireFacts(
     killScripts: () => node.scripts?.kill() ?? false,
     scrubStorage: () => admin.scrubber.runNow(),
     leadsData: () => [...node.dataGroups()].some((group) => group.isLeader),
-    keyspace: () => countByDatabase(node.dataGroups()),
+    keyspace: () => countByDatabase(node.dataGroups(), clockOffsetOf(node.world.clock)),
     cluster: () => clusterView(node),
     snapshots: snapshotControl(admin.snapshots),
     backups: backupControl(admin.backups),
     placement: placementControl({
       clock: node.world.clock,
       groupHere: (group) => node.groupHere(group),
-      leaderOf: (group) => node.routers?.keys.leaderOf(group)?.leader ?? null,
+      leaderOf: (group) =>
+        node.routers?.[group === CONTROL_GROUP ? 'cluster' : 'keys'].leaderOf(group)?.leader ?? null,
       router: () => node.routers?.cluster ?? null,
       reachable: () => node.reachable(),
       moves: () => node.moves,

@@ -61,7 +61,7 @@ export type ArchiveHeader = {
    * before this time.
    */
   readonly timeMs: number
-  /** No entry up to this object has a later timestamp. At least `timeMs`. */
+  /** No entry up to this object was written later. At least `timeMs`. */
   readonly latestMs: number
   /** Nothing was written between the previous object and this time. */
   readonly idleUntilMs: number
@@ -78,6 +78,11 @@ export type ArchiveHeader = {
   readonly skewMs?: number
   /** The size of the cluster. On a single node, an election does not change the clock. */
   readonly nodes?: number
+  /**
+   * The latest object before which the archiver's clock jumped, which may be this one; 0 if there is none. `timeMs` and
+   * `latestMs` restart at that object. Absent before release 0.9.
+   */
+  readonly clockJump?: number
   readonly hasDestructive: boolean
   /** The latest earlier object with a destructive command. 0: none. */
   readonly previousDestructive: number
@@ -199,6 +204,7 @@ function findWrongField(header: ArchiveHeader): string | null {
     isConsistent: (flag) => flag === undefined || isBoolean(flag),
     skewMs: (skewMs) => skewMs === undefined || isCount(skewMs),
     nodes: (nodes) => nodes === undefined || isCount(nodes),
+    clockJump: (jump) => jump === undefined || notLater(jump),
     hasDestructive: isBoolean,
     previousDestructive: integerBetween(0, header.sequence - 1),
     keyCheck: nullable(isString),

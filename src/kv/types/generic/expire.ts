@@ -1,5 +1,7 @@
 /** The EXPIRE family (key time [NX | XX | GT | LT]), the TTL family and PERSIST. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { EXPIRE_GT_LT_CONFLICT, EXPIRE_NX_CONFLICT } from '../../errors.ts'
 import { type ExpireUnit, parseExpireMs } from '../../expire-time.ts'
 import { NO_EXPIRY, recordExpireMs, withExpiry } from '../../record.ts'
@@ -96,6 +98,6 @@ export function ttl(transaction: KvTransaction, [name, key]: Args): Reply | unde
   if (entry.live === null) return NO_SUCH_KEY
   const expireMs = recordExpireMs(entry.live)
   if (expireMs === NO_EXPIRY) return NEVER_EXPIRES
-  const milliseconds = name.endsWith('ttl') ? expireMs - transaction.nowMs : expireMs
+  const milliseconds = name.endsWith('ttl') ? expireMs - transaction.nowMs : toWallMs(expireMs, transaction)
   return name.startsWith('p') ? milliseconds : Math.floor((milliseconds + 500) / 1000)
 }

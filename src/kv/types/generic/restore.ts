@@ -1,6 +1,7 @@
 /** RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { MEMORY_LIMIT_EXCEEDED, type MemoryLimits } from '../../command-limits.ts'
 import {
@@ -16,6 +17,7 @@ import { DUMP_ELEMENTS_MAX, SIMILAR_NAMES } from '../../dump/rdb-input.ts'
 import { storeInParts } from '../../dump/store-in-parts.ts'
 import { longestValue, storeValue } from '../../dump/store-value.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
+import { expiryBaseMs } from '../../expire-time.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { NO_EXPIRY } from '../../record.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
@@ -73,6 +75,8 @@ type Target = {
   readonly entry: KeyEntry
   readonly expireMs: number
   readonly timeMs: number
+  /** `timeMs` as wall time, in which the payload states its times. */
+  readonly wallMs: number
   readonly machineVersion: number
   readonly maxValueBytes: number
   readonly memory: MemoryLimits | undefined
@@ -85,13 +89,14 @@ function openTarget(transaction: KvTransaction, args: readonly ByteString[]): Ta
   loaded(transaction.lastRevision())
   const entry = loaded(opened)
   if (!options.mayReplace && entry.live !== null) fail(BUSY_KEY)
-  const { timeMs, machineVersion, limits } = transaction
-  const expireMs = readExpiry(args[2] as ByteString, options.isAbsolute, timeMs)
+  const { machineVersion, limits } = transaction
+  const expireMs = readExpiry(args[2] as ByteString, expiryBaseMs(options.isAbsolute, transaction))
   if (typeof expireMs !== 'number') fail(expireMs)
   return {
     entry,
     expireMs,
-    timeMs,
+    timeMs: transaction.timeMs,
+    wallMs: toWallMs(transaction.timeMs, transaction),
     machineVersion,
     maxValueBytes: limits.maxValueBytes,
     memory: limits.memory,
@@ -101,7 +106,7 @@ function openTarget(transaction: KvTransaction, args: readonly ByteString[]): Ta
 /** Null if the key, or every field of a hash, has already expired. */
 function* decode(
   payload: ByteString,
-  { machineVersion, maxValueBytes, memory, expireMs, timeMs }: Target,
+  { machineVersion, maxValueBytes, memory, expireMs, timeMs, wallMs }: Target,
 ): Pausing<DumpedValue | ErrorReply | null> {
   const isCurrent = machineVersion >= FEATURE_VERSIONS.aggregates
   if (!(yield* checkIntact(payload, isCurrent))) return BAD_CHECKSUM
@@ -119,7 +124,7 @@ function* decode(
   if (value === 'tooMany') return TOO_MANY_ELEMENTS
   if (value === 'tooSimilar') return TOO_MANY_SIMILAR
   if ((yield* longestValue(value)) > maxValueBytes) return STRING_TOO_LONG
-  return expireMs !== NO_EXPIRY && expireMs <= timeMs ? null : yield* withoutExpiredFields(value, timeMs)
+  return expireMs !== NO_EXPIRY && expireMs <= timeMs ? null : yield* withoutExpiredFields(value, wallMs)
 }
 
 function deleteKey(transaction: KvTransaction, entry: KeyEntry): Reply {
@@ -162,11 +167,11 @@ function readOptions(args: readonly ByteString[]): Options | ErrorReply {
   return { mayReplace, isAbsolute }
 }
 
-function readExpiry(text: ByteString, isAbsolute: boolean, timeMs: number): number | ErrorReply {
+function readExpiry(text: ByteString, baseMs: number): number | ErrorReply {
   const ttlMs = parseInteger(text)
   if (ttlMs === null) return NOT_AN_INTEGER
   if (ttlMs < 0) return BAD_TTL
   if (ttlMs === 0) return NO_EXPIRY
-  const expireMs = Number(ttlMs) + (isAbsolute ? 0 : timeMs)
+  const expireMs = Number(ttlMs) + baseMs
   return Number.isSafeInteger(expireMs) ? expireMs : BAD_TTL
 }

@@ -1,5 +1,7 @@
 /** The hash commands that read or change the expiry of fields. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toLogicalMs } from '../../../base/clock-offset.ts'
 import { memberExpireMs, NO_EXPIRY } from '../../record.ts'
 import type { Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'
@@ -18,7 +20,7 @@ const Outcome = { absent: -2, persistent: -1, skipped: 0, changed: 1, deleted: 2
 /** The HEXPIRE family. */
 export function hexpire(transaction: KvTransaction, args: Args): Reply {
   const hash = openHash(transaction, args[1])
-  const { fields, expireMs, condition } = parseExpire(args, transaction.timeMs)
+  const { fields, expireMs, condition } = parseExpire(args, transaction)
   const isPast = transaction.isPast(expireMs)
   hash.prefetch(fields)
   const outcomes = fields.map((field) => {
@@ -49,7 +51,7 @@ function putUntil(hash: Dictionary, field: ByteString, value: ByteString, expire
 export function httl(transaction: KvTransaction, args: Args): Reply | undefined {
   const hash = openHash(transaction, args[1])
   const fields = parseFields(args)
-  const baseMs = args[0].endsWith('ttl') ? transaction.nowMs : 0
+  const baseMs = args[0].endsWith('ttl') ? transaction.nowMs : toLogicalMs(0, transaction)
   const unitMs = args[0].startsWith('hp') ? 1 : 1000
   const timeOf = (expireMs: number): number =>
     expireMs === NO_EXPIRY ? Outcome.persistent : Math.ceil((expireMs - baseMs) / unitMs)
@@ -97,7 +99,7 @@ export function hgetdel(transaction: KvTransaction, args: Args): Reply {
 
 export function hgetex(transaction: KvTransaction, args: Args): Reply {
   const hash = openHash(transaction, args[1])
-  const { words: fields, expiry } = parseAccess(args, transaction.timeMs)
+  const { words: fields, expiry } = parseAccess(args, transaction)
   const expireMs = typeof expiry === 'number' ? expiry : NO_EXPIRY
   let isChanged = false
   hash.prefetch(fields)
@@ -115,7 +117,7 @@ export function hgetex(transaction: KvTransaction, args: Args): Reply {
 }
 
 export function hsetex(transaction: KvTransaction, args: Args): Reply {
-  const { words, expiry, condition } = parseAccess(args, transaction.timeMs)
+  const { words, expiry, condition } = parseAccess(args, transaction)
   const values = fieldValues(transaction, words, 0)
   const hash = openHash(transaction, args[1])
   hash.prefetch(values.keys())

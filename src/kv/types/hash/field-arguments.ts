@@ -1,7 +1,9 @@
 /** The arguments of the commands with a FIELDS clause. The error texts are those of Redis 8. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { invalidExpireTime, wrongArity } from '../../errors.ts'
-import { type ExpireUnit, expireUnitOf } from '../../expire-time.ts'
+import { type ExpireUnit, expireUnitOf, expiryBaseMs, type Now } from '../../expire-time.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import { integer, integerFrom } from '../aggregate/arguments.ts'
 import { fail } from '../aggregate/control-flow.ts'
@@ -43,9 +45,9 @@ type ExpireArguments = {
 }
 
 /** The HEXPIRE family. The condition may precede or follow the fields. */
-export function parseExpire(args: Args, timeMs: number): ExpireArguments {
+export function parseExpire(args: Args, now: Now): ExpireArguments {
   const unit = { isSeconds: !args[0].startsWith('hp'), isAbsolute: args[0].endsWith('at') }
-  const expireMs = parseTime(args[0], args[2], unit, timeMs)
+  const expireMs = parseTime(args[0], args[2], unit, now)
   let fields: Words | null = null
   const conditions = new Set<string>()
   for (let at = 3; at < args.length; at++) {
@@ -71,7 +73,7 @@ type AccessArguments = {
 }
 
 /** HGETEX and HSETEX. The options may precede or follow the fields. */
-export function parseAccess(args: Args, timeMs: number): AccessArguments {
+export function parseAccess(args: Args, now: Now): AccessArguments {
   const isSet = args[0] === 'hsetex'
   const keyword = isSet ? 'keepttl' : 'persist'
   let words: Words | null = null
@@ -90,7 +92,7 @@ export function parseAccess(args: Args, timeMs: number): AccessArguments {
         fail(
           error(`ERR Only one of EX, PX, EXAT, PXAT or ${keyword.toUpperCase()} arguments can be specified`),
         )
-      expiry = unit === null ? keyword : parseTime(args[0], args[++at] ?? fail(MISSING_TIME), unit, timeMs)
+      expiry = unit === null ? keyword : parseTime(args[0], args[++at] ?? fail(MISSING_TIME), unit, now)
     } else if (isSet && (option === 'fnx' || option === 'fxx')) {
       if (condition !== null) fail(FXX_WITH_FNX)
       condition = option
@@ -107,11 +109,11 @@ function clauseAt(args: Args, at: number, width: number, badCount: ErrorReply): 
   return end > args.length ? fail(TOO_FEW_FIELDS) : args.slice(at + 2, end)
 }
 
-function parseTime(name: string, text: ByteString, unit: ExpireUnit, timeMs: number): number {
+function parseTime(name: string, text: ByteString, unit: ExpireUnit, now: Now): number {
   const value = integer(text)
   if (value < 0) fail(NEGATIVE_TIME)
-  const expireMs = value * (unit.isSeconds ? 1000 : 1) + (unit.isAbsolute ? 0 : timeMs)
-  return expireMs > EXPIRE_MS_MAX ? fail(invalidExpireTime(name)) : expireMs
+  const expireMs = value * (unit.isSeconds ? 1000 : 1) + expiryBaseMs(unit.isAbsolute, now)
+  return toWallMs(expireMs, now) > EXPIRE_MS_MAX ? fail(invalidExpireTime(name)) : expireMs
 }
 
 function unknownArgument(word: ByteString): ErrorReply {

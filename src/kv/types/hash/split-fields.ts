@@ -50,7 +50,7 @@ function* replyPerField(run: Run, clause: Clause): Parts {
 /** FNX and FXX apply to all fields together, so they are checked before the first write. */
 function* setFields(args: Words, clause: Clause): Parts {
   const condition = yield guarded((transaction) => {
-    const parsed = parseAccess(args as Args, transaction.timeMs)
+    const parsed = parseAccess(args as Args, transaction)
     for (let at = 1; at < parsed.words.length; at += 2)
       checkValueSize(transaction, parsed.words[at] as ByteString)
     return parsed.condition

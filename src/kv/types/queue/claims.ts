@@ -4,7 +4,9 @@
  * Crash isolation: an expired lease does not show which of a worker's jobs crashed it, or whether the job even started. With
  * QLEASE, a job that may have crashed a worker therefore runs alone, and a last attempt counts only from its QSTART.
  */
+
 import assert from 'node:assert/strict'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
@@ -55,7 +57,13 @@ function claim(transaction: KvTransaction, args: Args, isolates: boolean): Reply
   }
   if (jobs.length > 0 && queue.controls['rate-max'] > 0) dispatcher.trimStarts(timeMs)
   const claimed = jobs.map((job) => jobReply(queue, job))
-  const reply = [timeMs, queue.nextMs(), jobs[0]?.token ?? 0, claimed, dueSchedules(queue)]
+  const reply = [
+    toWallMs(timeMs, transaction),
+    queue.nextMs(),
+    jobs[0]?.token ?? 0,
+    claimed,
+    dueSchedules(queue),
+  ]
   if (promoted + jobs.length > 0) queue.save('qclaim')
   return isolates ? [...reply, jobs.map(riskOf)] : reply
 }

@@ -2,7 +2,9 @@
  * The commands that read a queue. A delayed job counts as waiting once it is due, even if no claim has promoted it. Logical
  * time does not advance in an idle group, so these reads use `transaction.nowMs`, which needs no log entry.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
@@ -54,7 +56,8 @@ export function loadBatch(queue: JobQueue, candidates: readonly StoredJob[]): St
 }
 
 export function jobReply(queue: JobQueue, job: StoredJob): Reply {
-  const { id, attempt, runAtMs, group, batch } = job
+  const { id, attempt, group, batch } = job
+  const runAtMs = toWallMs(job.runAtMs, queue.transaction)
   const state = stateOf(job, queue.transaction.nowMs)
   const reply = [formatId(job), queue.data(u64Bytes(id)), state, attempt, runAtMs, job.error || null]
   if (group === '' && batch === null) return reply
@@ -118,7 +121,13 @@ function listSchedules(queue: JobQueue, { from, to }: RankRange): Reply[] {
   const entries = queue.index.slice(from, Math.min(to, from + PAGE_SCHEDULES_MAX))
   return mapTogether(queue.transaction, entries, (entry) => {
     const { name, cron, timeZone, nextMs, options, lastId, previousId } = parseSchedule(entry)
-    const reply = [name, cron, timeZone, nextMs, queue.data(scheduleDataKey(name))]
+    const reply = [
+      name,
+      cron,
+      timeZone,
+      toWallMs(nextMs, queue.transaction),
+      queue.data(scheduleDataKey(name)),
+    ]
     // A tick that has completed hides the failure of the one before it, but a tick that has not finished does not.
     const last = lastId === 0 ? null : queue.job(lastId)
     const job = last?.error === '' ? queue.job(previousId) : last
@@ -145,7 +154,7 @@ export function qstats(transaction: KvTransaction, args: Args): Reply {
       ...JOB_STATES.map(count),
       ['completed', queue.completed],
       ['oldest-waiting-ms', oldestWaitingMs(queue)],
-      ['time-ms', transaction.nowMs],
+      ['time-ms', toWallMs(transaction.nowMs, transaction)],
       ['next-ms', queue.nextMs()],
       ...(queue.hasControls ? controls() : []),
     ],

@@ -1,4 +1,5 @@
 /** The commands that add, retry and remove jobs. */
+import { toLogicalMs } from '../../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { type ErrorReply, error, isError, type Reply } from '../../reply.ts'
@@ -84,7 +85,7 @@ function parseOption(transaction: KvTransaction, name: string, value: string): P
     case 'delay':
       return { runAtMs: transaction.timeMs + bounded('DELAY', value, 0, TIME_MS_MAX) }
     case 'at':
-      return { runAtMs: bounded('AT', value, 0, 2 * TIME_MS_MAX) }
+      return { runAtMs: toLogicalMs(bounded('AT', value, 0, 2 * TIME_MS_MAX), transaction) }
     case 'priority':
       return { priority: bounded('PRIORITY', value, -INT32_MAX, INT32_MAX) }
     case 'attempts':

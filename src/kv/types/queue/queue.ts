@@ -4,8 +4,10 @@
  * Invariants: every job has one payload and one index entry for its state. Among the unfinished jobs of an order key, exactly
  * one is not blocked. Nothing is written before `save`, so a command can fail or miss the cache at any earlier point.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { ValueType } from '../../record.ts'
 import { jobCounterKey, readU64, u64Bytes } from '../../record-keys.ts'
@@ -117,11 +119,13 @@ export class JobQueue {
     return (this.payloads.find(key) ?? assert.fail('a payload is missing')).slice(key.length)
   }
 
-  /** The earliest time at which a claim has work to do: 0 if a job can start, null if never. */
+  /** The earliest wall time at which a claim has work to do: 0 if a job can start, null if never. */
   nextMs(): number | null {
     const startMs = this.dispatcher.nextStartMs(this.transaction.nowMs)
-    if (startMs === null) return this.nextDueMs()
-    return startMs === 0 ? 0 : Math.min(startMs, this.nextDueMs() ?? startMs)
+    if (startMs === 0) return 0
+    const dueMs = this.nextDueMs()
+    const nextMs = startMs === null ? dueMs : Math.min(startMs, dueMs ?? startMs)
+    return nextMs === null ? null : toWallMs(nextMs, this.transaction)
   }
 
   /** The earliest end of a delay or a lease, or tick of a schedule. */

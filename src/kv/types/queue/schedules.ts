@@ -1,5 +1,7 @@
 /** Cron schedules. A claim reports the due ones; a worker computes the next time and fires the tick with QFIRE. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toLogicalMs } from '../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
@@ -30,7 +32,7 @@ const NOT_LATER = error('ERR the next time of a schedule must be after the tick 
 export function qschedule(transaction: KvTransaction, args: Args): Reply {
   const name = checkedName('the name', args[2], SCHEDULE_NAME_BYTES_MAX)
   const [cron, timeZone] = [checkedName('the pattern', args[3]), checkedName('the time zone', args[4])]
-  const nextMs = bounded('the next time', args[5], 1, TIME_MS_MAX)
+  const nextMs = toLogicalMs(bounded('the next time', args[5], 1, TIME_MS_MAX), transaction)
   const data = args[6] as ByteString
   const options = pack(args.slice(7).map((word, at) => (at % 2 === 0 ? word.toLowerCase() : word)))
   parseJobOptions(transaction, options)
@@ -79,7 +81,8 @@ export function qunschedule(transaction: KvTransaction, args: Args): Reply {
 
 /** QFIRE key name revision nextMs. A next time of 0 ends the schedule. Replies with the job's ID, or nil for a stale revision. */
 export function qfire(transaction: KvTransaction, args: Args): Reply {
-  const nextMs = bounded('the next time', args[4], 0, TIME_MS_MAX)
+  const givenMs = bounded('the next time', args[4], 0, TIME_MS_MAX)
+  const nextMs = givenMs === 0 ? 0 : toLogicalMs(givenMs, transaction)
   const queue = openQueue(transaction, args[1])
   const schedule = findSchedule(queue, args[2])
   if (schedule?.revision !== identifier(args[3])) return null

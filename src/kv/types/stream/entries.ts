@@ -1,5 +1,7 @@
 /** Stream commands that add, trim, delete and list entries. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../errors.ts'
 import { error, NIL_ARRAY, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
@@ -52,7 +54,7 @@ export function xadd(transaction: KvTransaction, args: Args): Reply {
 /** `given`: null for `*`; with sequence 0 for `ms-*`. */
 function nextId({ lastId, key }: Stream, given: StreamId | null, isPartial: boolean): StreamId {
   if (lastId === MAX_ID) fail(IDS_EXHAUSTED)
-  const id = given ?? makeId(key.transaction.timeMs, 0)
+  const id = given ?? makeId(toWallMs(key.transaction.timeMs, key.transaction), 0)
   if (id > lastId) return id
   const following = stepId(lastId, 1) as StreamId
   const isValid =

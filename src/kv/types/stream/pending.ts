@@ -1,5 +1,7 @@
 /** Commands on the pending entries of a consumer group: XACK, XPENDING, XCLAIM and XAUTOCLAIM. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toLogicalMs } from '../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
@@ -117,12 +119,13 @@ function parseClaimOptions(transaction: KvTransaction, args: Args, from: number)
     if (option === 'FORCE') options.isForced = true
     else if (option === 'JUSTID') options.isIdOnly = true
     else if (option === 'IDLE' && hasValue) options.deliveredMs = timeMs - number()
-    else if (option === 'TIME' && hasValue) options.deliveredMs = number()
+    else if (option === 'TIME' && hasValue) options.deliveredMs = toLogicalMs(number(), transaction)
     else if (option === 'RETRYCOUNT' && hasValue) options.deliveries = increment(0, number())
     else if (option === 'LASTID' && hasValue) options.lastId = parseId(args[++at] as ByteString)
     else fail(error(`ERR Unrecognized XCLAIM option '${args[at]}'`))
   }
-  if (options.deliveredMs < 0 || options.deliveredMs > timeMs) options.deliveredMs = timeMs
+  if (options.deliveredMs < toLogicalMs(0, transaction) || options.deliveredMs > timeMs)
+    options.deliveredMs = timeMs
   return options
 }
 

@@ -1,5 +1,7 @@
 /** The XINFO subcommands. */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import type { MapReply, Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { integer, NO_SUCH_KEY } from '../aggregate/arguments.ts'
@@ -95,23 +97,24 @@ function lagOf(stream: Stream, { lastId, entriesRead }: ConsumerGroup): number |
 }
 
 function groupDetails(stream: Stream, group: ConsumerGroup, count: number): Reply {
+  const wallMs = (timeMs: number): number => toWallMs(timeMs, stream.key.transaction)
   const consumers = mapTogether(
     stream.key.transaction,
     group.consumers.all(),
     ({ name, seenMs, activeMs, pending }) =>
       map({
         name,
-        'seen-time': seenMs,
-        'active-time': activeMs ?? -1,
+        'seen-time': wallMs(seenMs),
+        'active-time': activeMs === null ? -1 : wallMs(activeMs),
         'pel-count': pending.count,
         pending: group
           .pendingOf(head(pending, count))
-          .map((one) => [formatId(one.id), one.deliveredMs, one.deliveries]),
+          .map((one) => [formatId(one.id), wallMs(one.deliveredMs), one.deliveries]),
       }),
   )
   const pending = head(group.pending, count)
     .map(parsePending)
-    .map((one) => [formatId(one.id), one.consumer, one.deliveredMs, one.deliveries])
+    .map((one) => [formatId(one.id), one.consumer, wallMs(one.deliveredMs), one.deliveries])
   return map({
     name: group.name,
     ...progressOf(stream, group),

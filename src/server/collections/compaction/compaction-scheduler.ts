@@ -13,7 +13,7 @@ import { expiredBefore, lifeSecondsOf } from '../../../collections/catalog/row-l
 import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { parseShardId } from '../../../collections/shard/shard-records.ts'
-import type { Timer } from '../../../env/clock.ts'
+import { logicalNowMs, type Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
@@ -91,7 +91,7 @@ export class CompactionScheduler {
     if (disk.isAnyDiskFull && !this.#wasDiskFull) feeds.notifyAll()
     this.#wasDiskFull = disk.isAnyDiskFull
     await this.#released.update(disk.isAnyDiskFull)
-    await this.#schedule.run(clock.wallMs(), (shards) => this.#visit(shards))
+    await this.#schedule.run(logicalNowMs(clock), (shards) => this.#visit(shards))
   }
 
   async #visit(shards: readonly ByteString[]): Promise<void> {
@@ -112,7 +112,7 @@ export class CompactionScheduler {
   /** Readers already filter out expired rows. This deletes them on every replica, so that compaction drops them. */
   async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
     const { catalog, clock, router } = this.#sources
-    const nowMs = clock.wallMs()
+    const nowMs = logicalNowMs(clock)
     if (definition.lifeSeconds !== null)
       this.#schedule.addAt(shard, (oldestSeconds + definition.lifeSeconds) * 1_000)
     if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return

@@ -33,7 +33,7 @@ import {
 } from '../../../collections/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../../collections/shard/snapshot-steps.ts'
 import { rowsWrittenBetween } from '../../../collections/shard/written-keys.ts'
-import type { Timer } from '../../../env/clock.ts'
+import { clockOffsetOf, type Timer } from '../../../env/clock.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
 import type { FrozenState } from '../../../replica/state/frozen-state.ts'
@@ -81,6 +81,8 @@ export class ShardFeed {
   #handover: ViewHandover | null = null
   #handedOverMs = Number.NEGATIVE_INFINITY
   #definition: ShardDefinition
+  /** The clock offset that the view was last given. */
+  #clockOffsetMs = 0
   #merges: ShardMerges = NO_MERGES
   /** Null until it has been read or written. */
   #pinnedBelow: number | null = null
@@ -224,7 +226,7 @@ export class ShardFeed {
     this.#definition = definition
     if (isMoved) this.#shortage = null
     if (isMoved) this.begin()
-    else if (this.#isOpen && !isSame) this.#world.views.change(this.shard, definition)
+    else if (this.#isOpen && !isSame) this.#world.views.change(this.shard, this.#viewDefinition())
   }
 
   /** Whether the view has every batch below `next`, or can be expected to have them shortly. */
@@ -313,7 +315,7 @@ export class ShardFeed {
     this.#pinnedBelow = null
     this.loose.take()
     this.#timer?.cancel()
-    this.#world.views.open(this.shard, this.#definition)
+    this.#world.views.open(this.shard, this.#viewDefinition())
     this.#isOpen = true
     const run = this.#run
     this.#world.loads.add(this, () =>
@@ -552,6 +554,11 @@ export class ShardFeed {
     this.#waiters.settle(this.#next, true)
   }
 
+  #viewDefinition(): ShardDefinition {
+    this.#clockOffsetMs = clockOffsetOf(this.#world.clock)
+    return { ...this.#definition, clockOffsetMs: this.#clockOffsetMs }
+  }
+
   /** Null `records` stand for new writes. */
   #apply(
     batches: readonly Sequenced[],
@@ -561,6 +568,11 @@ export class ShardFeed {
     if (last === undefined) return
     this.#reach(last.sequence + 1)
     for (const { sequence, value } of batches) this.loose.add(sequence, value.length)
+    if (
+      this.#definition.expiryField !== undefined &&
+      this.#clockOffsetMs !== clockOffsetOf(this.#world.clock)
+    )
+      this.#world.views.change(this.shard, this.#viewDefinition())
     if (records !== null) this.#world.views.apply(this.shard, records)
     else for (const { sequence, value } of batches) this.#world.views.append(this.shard, sequence, value)
   }

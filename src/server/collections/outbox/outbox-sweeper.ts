@@ -8,7 +8,7 @@ import { StorageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import { type Catalog, groupOfSlot } from '../../../cluster/catalog.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
+import { type Clock, logicalNowMs, type Timer } from '../../../env/clock.ts'
 import { type Logger, USER_TEXT_FIELD } from '../../../env/logger.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import {
@@ -113,7 +113,7 @@ export class OutboxSweeper {
 
   /** A message from the future counts as old, because a wrong clock may have advanced the group's logical time. */
   #ageMs(sequence: number): number {
-    return Math.abs(this.#sources.clock.wallMs() - sequence / SEQUENCES_PER_MS)
+    return Math.abs(logicalNowMs(this.#sources.clock) - sequence / SEQUENCES_PER_MS)
   }
 
   #report(bucket: number, error: unknown): void {

@@ -16,6 +16,7 @@ import { deletionsOf, encodeRecordBatch } from '../../../collections/record-batc
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
 import { EXPIRY_BATCH_ROWS, expiredChoice } from '../compaction/field-expiry.ts'
 import type { RetryGuards } from '../conflict-loop.ts'
 import { isFinal } from '../shard-writer.ts'
@@ -68,7 +69,10 @@ async function deleteAged(
 ): Promise<void> {
   const lifeSeconds = lifeSecondsOf(collection.properties)
   if (lifeSeconds === null || lifeSeconds === lifeSecondsOf(properties)) return
-  const batch = encodeRecordBatch({ kind: 'expiry', beforeSeconds: expiredBefore(lifeSeconds, nowMs) })
+  const batch = encodeRecordBatch({
+    kind: 'expiry',
+    beforeSeconds: expiredBefore(lifeSeconds, nowMs + clockOffsetOf(call.clock)),
+  })
   const shards = shardNumbers(collection).map((number) => shardId({ collection: collection.id, number }))
   await Promise.all(shards.map((shard) => call.router.ask(shard, [ShardStep.write, '0', batch], true)))
 }

@@ -18,6 +18,7 @@ import {
 import { EncodedRows } from '../../../collections/rows-codec.ts'
 import { type Cell, valuesBytes } from '../../../collections/values/cells.ts'
 import { blockBytes, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
 import { type Call, readSignal } from '../service/call.ts'
 import type { ProgramRequest, ViewReply } from '../view-messages.ts'
 import { GatewayStore, runOnGateway } from './gateway-store.ts'
@@ -55,6 +56,7 @@ export async function runStatements(
       shards: attempts.map(({ shard }) => shard),
       revisions: attempts.map(({ table }) => table.schema.revision ?? 0),
       nowMs: call.clock.wallMs(),
+      clockOffsetMs: clockOffsetOf(call.clock),
       resultBytesMax: program.goal === 'read' ? Number.MAX_SAFE_INTEGER : WRITE_BYTES_MAX,
     }
     const reply = await call.reader.run(request, attempts, readSignal(call))

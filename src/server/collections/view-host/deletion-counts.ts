@@ -23,7 +23,7 @@ export class DeletionCounts {
   record(
     shard: ByteString,
     view: ShardView,
-    { lifeSeconds, expiryField }: ShardDefinition,
+    { lifeSeconds, expiryField, clockOffsetMs = 0 }: ShardDefinition,
     { sequence, time, batch }: StoredBatch,
   ): void {
     if (batch.kind !== 'deletion') return
@@ -33,7 +33,7 @@ export class DeletionCounts {
     let count = places.size
     if (expiryField !== undefined && count > 0) {
       const rows = gatherPlaces(view.segments, [expiryField], Uint32Array.from(places))
-      count = unexpiredRows(rows, { field: expiryField.id, nowMs }).count
+      count = unexpiredRows(rows, { field: expiryField.id, nowMs: nowMs - clockOffsetMs }).count
     }
     if (this.#current.size === GENERATION_BATCHES)
       [this.#previous, this.#current] = [this.#current, new Map()]

@@ -60,6 +60,7 @@ const DECLINED_ERRORS = [RequestError, FilterError, AnswerTooLarge, LanguageLibr
 /** What the stores of one program share. */
 type Run = {
   readonly nowMs: number
+  readonly logicalMs: number
   readonly bytesMax: number
   /** The memory of the rows that were gathered or written. */
   bytes: number
@@ -68,11 +69,25 @@ type Run = {
 }
 
 export function* runProgram(
-  { program, shards, revisions, nowMs, resultBytesMax: bytesMax = Number.POSITIVE_INFINITY }: ProgramRequest,
+  {
+    program,
+    shards,
+    revisions,
+    nowMs,
+    clockOffsetMs = 0,
+    resultBytesMax: bytesMax = Number.POSITIVE_INFINITY,
+  }: ProgramRequest,
   views: ReadonlyMap<ByteString, Hosted>,
   checkCancelled: () => void,
 ): Task<ViewReply> {
-  const run: Run = { nowMs, bytesMax, bytes: 0, slowScans: [], checkCancelled }
+  const run: Run = {
+    nowMs,
+    logicalMs: nowMs + clockOffsetMs,
+    bytesMax,
+    bytes: 0,
+    slowScans: [],
+    checkCancelled,
+  }
   const stores: ViewStore[] = []
   for (const shard of shards) {
     const hosted = views.get(shard)
@@ -177,7 +192,7 @@ class ViewStore implements RowStore {
     this.nowMs = run.nowMs
     this.#hosted = hosted
     this.#run = run
-    this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.nowMs)
+    this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.logicalMs)
   }
 
   /** Rows can be ahead of this node's catalog. Rewriting such a row would erase its newer fields. */
