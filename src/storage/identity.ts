@@ -62,8 +62,8 @@ export type IdentityRequest = {
 
 /**
  * Reads the record, or creates it on the first start, and increments the incarnation. Durable on return. A
- * node that joined earlier may be restarted with the same `--join`. A node that bootstrapped its own cluster
- * may not, because its data would then belong to two clusters.
+ * node that joined earlier may be restarted with the same `--join`. A node whose bootstrap was interrupted
+ * may not, because its data would then belong to two clusters. Once it has bootstrapped, `requireOwnCluster` decides.
  */
 export async function openIdentity(disk: Disk, random: Random, request: IdentityRequest): Promise<Identity> {
   const found = await readIdentity(disk)
@@ -76,7 +76,7 @@ export async function openIdentity(disk: Disk, random: Random, request: Identity
   if (request.nodeId !== null && request.nodeId !== found.nodeId && !hasProvisionalId(found)) {
     throw identityError.otherNode(found.nodeId, request.nodeId)
   }
-  if (request.joins && found.origin === 'created')
+  if (request.joins && found.origin === 'created' && found.replicaId === null)
     throw identityError.alreadyInCluster(found.clusterId ?? '?')
   const nodeId = (hasProvisionalId(found) ? (request.nodeId ?? request.defaultNodeId) : null) ?? found.nodeId
   const next = { ...found, nodeId, incarnation: found.incarnation + 1 }

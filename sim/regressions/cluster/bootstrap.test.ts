@@ -152,3 +152,16 @@ test('nodes of different clusters keep serving and report each other', async () 
     [null, null],
   )
 })
+
+test('the bootstrap node restarts with a join option that names its own cluster', async () => {
+  for (const nodes of [1, 3]) {
+    const { cluster } = await startScenario({ seed: 'own join', nodes })
+    const first = cluster.nodes[0] ?? assert.fail()
+    const join = [cluster.nodes.at(-1)?.running?.endpoints.peer ?? assert.fail()]
+    first.crash('reset', false)
+    first.changes = { join }
+    first.start()
+    await cluster.runUntil('it starts', () => first.running !== null || first.startFailure !== null, 10_000)
+    assert.equal(first.running?.status().nodes.length, nodes)
+  }
+})

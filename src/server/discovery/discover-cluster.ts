@@ -5,12 +5,14 @@
  * Failure model: the decision is durable in the identity before the node acts on it. A node that has seen a former
  * peer therefore never bootstraps after a restart, even if that peer is down by then.
  */
+
 import { storageError } from '../../base/errors/errors.ts'
-import type { NodeFacts } from '../../cluster/catalog.ts'
+import { type Catalog, type NodeFacts } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import { changeOrigin, type Identity } from '../../storage/identity.ts'
+import { identityError } from '../../storage/identity-error.ts'
 import { type Joined, joinCluster } from '../control/join-request.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import { MemberList } from './member-list.ts'
@@ -56,6 +58,21 @@ export async function discoverCluster(
   return members.length > 0
     ? joinOrBootstrap(discovery, members)
     : rejoinIfDialled(discovery, formerPeerWaitMs)
+}
+
+/**
+ * A member ignores `join` when it restarts, so all nodes can keep the same options. On a bootstrap node that is still alone,
+ * however, another node's address is a request to join another cluster, which its data rules out.
+ */
+export function requireOwnCluster(
+  { identity, facts }: StartingNode,
+  { join, host }: NodeOptions,
+  catalog: Catalog | null,
+): void {
+  if (join.length === 0 || identity.origin !== 'created' || (catalog?.nodes.length ?? 1) > 1) return
+  const ownHosts = [facts.peer.host, host, 'localhost']
+  if (!join.some((address) => address.port === facts.peer.port && ownHosts.includes(address.host)))
+    throw identityError.alreadyInCluster(identity.clusterId ?? '?')
 }
 
 function joinListed(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
