@@ -188,6 +188,8 @@ export async function transferLeader(
   try {
     const placement = await askLeader(await findNode(flags, context), group, ['TRANSFERLEADER', group, node])
     context.write(flags.json === true ? `${JSON.stringify(placement)}\n` : render(placement))
+    // The table lists only data groups.
+    if (flags.json !== true && Number(group) === CONTROL_GROUP) context.write(`${node} leads group 0\n`)
     return EXIT_OK
   } catch (thrown) {
     reportError(context, 'leadership transfer failed', thrown)

@@ -76,6 +76,10 @@ test('a node without a replica of a group shows its leader and transfers its lea
     const row = new RegExp(` 1 +${node} +16384 `)
     assert.match(await holdfast(gateway.data, 'transfer-leader', '1', node), row)
     assert.match(await holdfast(gateway.data, 'show'), row)
+    assert.match(
+      await holdfast(gateway.data, 'transfer-leader', '0', node),
+      new RegExp(`${node} leads group 0`),
+    )
   }
 })
 
