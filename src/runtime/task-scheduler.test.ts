@@ -83,3 +83,21 @@ for (const costMs of [5, 30, 200])
     assert.ok(share > 0.6)
     assert.ok((latencies[patient] ?? Infinity) < 5_000)
   })
+
+test('a cancelled read ends without waiting for the reads that are queued before it', (t) => {
+  let nowMs = 0
+  t.mock.method(performance, 'now', () => nowMs)
+  const isCancelled = (flag: number): boolean => flag === 12 && nowMs > 300
+  const scheduler = new TaskScheduler(() => {}, isCancelled)
+  const ended: number[] = []
+  function* scan(flag: number): Task<void> {
+    for (let step = 0; step < 100 && !isCancelled(flag); step++) {
+      nowMs += 1
+      yield
+    }
+    ended.push(flag)
+  }
+  for (let flag = 0; flag < 16; flag++) scheduler.start(scan(flag), false, 'client', flag)
+  scheduler.finishAll()
+  assert.deepEqual([ended[0], ended.length], [12, 16])
+})

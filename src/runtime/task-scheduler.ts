@@ -22,6 +22,8 @@ const SHEDDING_RUNNING_MAX = 2
 const SHEDDING_SLICES_MAX = 500
 /** The limit on the time for which a client pauses after a step that has overrun its slice. */
 const DEBT_MS_MAX = 50
+/** How often all waiting tasks are checked for cancellation. Between these sweeps, only the first of each queue is. */
+const SWEEP_MS = 100
 
 /** Null stands for the node's own work, which includes writes and commits. */
 type ClientId = string | number | null
@@ -48,6 +50,7 @@ export class TaskScheduler {
   #suspendedCount = 0
   #longCount = 0
   #resumedMs = 0
+  #sweptMs = 0
   #isScheduled = false
 
   constructor(afterSlice: () => void, isCancelled: (flag: number) => boolean = () => false) {
@@ -85,6 +88,7 @@ export class TaskScheduler {
 
   /** Runs one slice. The loop ends, because a task waits only while another is runnable. */
   #resume(): void {
+    if (this.#resumedMs - this.#sweptMs >= SWEEP_MS) this.#sweep()
     for (const [id, client] of this.#clients) {
       const { runnable, short, long } = client
       if (id !== null) for (const stage of [short, long]) this.#endCancelled(client, stage)
@@ -100,6 +104,17 @@ export class TaskScheduler {
       if (next !== undefined) break
     }
     this.#afterSlice()
+  }
+
+  /** Moves the cancelled tasks to the front of their queues, where `#endCancelled` finds them. */
+  #sweep(): void {
+    this.#sweptMs = this.#resumedMs
+    for (const [id, { short, long }] of this.#clients) {
+      for (const { waiting } of id === null ? [] : [short, long]) {
+        const tasks = Map.groupBy(waiting.takeAll(), ({ flag }) => this.#isCancelled(flag))
+        waiting.prepend([...(tasks.get(true) ?? []), ...(tasks.get(false) ?? [])])
+      }
+    }
   }
 
   #endCancelled(client: Client, { waiting }: Stage): void {
