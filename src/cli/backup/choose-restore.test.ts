@@ -52,12 +52,20 @@ test('a restore reaches its time, or warns of clock skew and can ignore it', asy
   assert.deepEqual(await restore({}), { isReached: true, warnings: '' })
 
   const header = archive.header.bind(archive)
-  t.mock.method(Archive.prototype, 'header', async (sequence: number) => ({
-    ...(await header(sequence)),
-    skewMs: 200,
-  }))
+  let fault = { skewMs: 0, elections: [1, 1, 0] }
+  t.mock.method(Archive.prototype, 'header', async (sequence: number) => {
+    const stored = await header(sequence)
+    const elections = stored.timeMs > atMs ? fault.elections : []
+    const groups = stored.groups.map((one) => ({ ...one, term: one.term + (elections[one.group] ?? 0) }))
+    return { ...stored, groups, skewMs: fault.skewMs }
+  })
+  // The leader of group 2 took part in both cuts, so the failure of the archiver leaves no clock unmeasured.
+  assert.deepEqual(await restore({}), { isReached: true, warnings: '' })
+  fault = { skewMs: 0, elections: [1, 2, 0] }
+  assert.match((await restore({})).warnings, /by 1000 ms/)
+  fault = { skewMs: 200, elections: [] }
   const { isReached, warnings } = await restore({})
   assert.equal(isReached, false)
-  assert.match(warnings, /stops at .* by 200 ms\n.*--ignore-clock-skew/)
+  assert.match(warnings, /stops at .* by 200 ms\n.*upper bound.*\n.*--ignore-clock-skew/)
   assert.deepEqual(await restore({ ignoreClockSkew: true }), { isReached: true, warnings: '' })
 })

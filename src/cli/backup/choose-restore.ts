@@ -94,6 +94,7 @@ export async function warnOfPlan(
   if (plan.skewMs !== undefined)
     context.writeError(
       `warning: the restore stops at ${showExactTime(reachedMs)}, because the clocks of the groups' leaders may have differed by ${plan.skewMs} ms\n` +
+        '  That is an upper bound: after an election or slow replies, even synchronized clocks cannot be compared more closely.\n' +
         '  --ignore-clock-skew restores all writes up to --at, but may then include a write without an earlier one.\n',
     )
   if (plan.clockJump !== undefined) context.writeError(CLOCK_JUMP_WARNINGS[plan.clockJump])

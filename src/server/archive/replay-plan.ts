@@ -178,8 +178,8 @@ function skewBetweenMs(from: ArchiveHeader, to: ArchiveHeader): number {
   )
   const isSoleNode = Math.max(from.nodes ?? 1, to.nodes ?? 1) === 1
   if (isSoleNode || Math.max(...elections) === 0) return Math.max(fromMs, toMs)
-  // After one election, each leader took part in one of the two cuts, and both compared it with the same control leader.
-  const isMeasured = controlElections === 0 && Math.max(...elections) === 1
+  // After one election, each leader took part in one of the two cuts, and a leader that stayed connects their readings.
+  const isMeasured = [controlElections, ...elections].includes(0) && Math.max(...elections) === 1
   return Math.max(fromMs + toMs, isMeasured ? 0 : UNMEASURED_SKEW_MS)
 }
 

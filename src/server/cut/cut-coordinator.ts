@@ -132,17 +132,21 @@ export class CutCoordinator {
   async #send(peer: ReplicaId | null, request: PauseRequest): Promise<Leader | null> {
     const { clock } = this.#world
     const sentMs = clock.wallMs()
-    const end = await (peer === null
-      ? this.#serveLocally(request)
-      : timedRequest(this.#world, peer, {
-          kind: RequestKind.pause,
-          write: (writer) => writePauseRequest(writer, request),
-          read: (body) => body && readLogEnd(body),
-          timeoutMs: REQUEST_TIMEOUT_MS,
-          timeoutResult: null,
-        }))
+    const reply =
+      peer === null
+        ? this.#serveLocally(request)
+        : timedRequest(this.#world, peer, {
+            kind: RequestKind.pause,
+            write: (writer) => writePauseRequest(writer, request),
+            read: (body) => body && readLogEnd(body),
+            timeoutMs: REQUEST_TIMEOUT_MS,
+            timeoutResult: null,
+          })
+    // The local server has read the clock by now, so a busy event loop need not blur that reading.
+    const servedMs = peer === null ? clock.wallMs() : null
+    const end = await reply
     if (end === null) return null
-    const offset = { lowMs: end.timeMs - clock.wallMs(), highMs: end.timeMs - sentMs }
+    const offset = { lowMs: end.timeMs - (servedMs ?? clock.wallMs()), highMs: end.timeMs - sentMs }
     return { ...end, peer, group: request.group, offset }
   }
 

@@ -82,7 +82,10 @@ async function injectFaults(cluster: RealCluster): Promise<void> {
   }
 }
 
-/** After the kills, a restore may stop early because of clock skew. It must then warn, and reach the time with the flag that it names. */
+/**
+ * All nodes share one clock here, but the archive cannot prove that for a leader that was elected and killed between two cuts, as
+ * during the outage. A restore may then stop early. It must warn, and reach the time with the flag that it names.
+ */
 async function checkRestore(
   url: string,
   dataDir: string,
