@@ -27,6 +27,8 @@ const LIMIT_INITIAL = 16
 const LIMIT_MAX = 256
 /** A signal with more calls outlives one request, and would starve the others if it kept going first. */
 const REQUEST_CALLS_MAX = 32
+/** How long refused calls are counted before the node learns of them. */
+const REPORT_MS = 1_000
 
 type Inner = Pick<ReadBatches, 'call' | 'close'>
 type Waiting = {
@@ -47,6 +49,8 @@ export class CallGate {
   #running = 0
   #limit = LIMIT_INITIAL
   #timer: Timer | null = null
+  #unreported = 0
+  #reportTimer: Timer | null = null
 
   constructor(inner: Inner, clock: ClientEnv['clock'], maxWaitMs: number) {
     this.#inner = inner
@@ -78,6 +82,7 @@ export class CallGate {
   readonly close = (): Promise<void> => {
     this.#timer?.cancel()
     for (const { begin } of this.#waiting.takeAll()) begin()
+    this.#report()
     return this.#inner.close()
   }
 
@@ -141,7 +146,19 @@ export class CallGate {
     return send().finally(() => this.#ordered.delete(entry))
   }
 
+  /** The node never sees a refused call, so it would look healthy to `doctor` and its alerts while the application sheds load. */
+  readonly #report = (): void => {
+    const count = this.#unreported
+    this.#reportTimer?.cancel()
+    this.#reportTimer = null
+    this.#unreported = 0
+    // A failed report loses only a statistic. Nodes before release 0.9 reject every one.
+    if (count > 0) this.#inner.call('reportShed', count).catch(() => {})
+  }
+
   #overloaded(): HoldfastError {
+    this.#unreported += 1
+    this.#reportTimer ??= this.#clock.setTimer(REPORT_MS, this.#report)
     return new HoldfastError({
       code: 'overloaded',
       message: `the call could not start within the maxWaitMs of ${this.#maxWaitMs} ms, and was not executed`,

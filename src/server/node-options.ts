@@ -212,6 +212,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly dashboard: { state(): Promise<DashboardState> }
   /** Covers all nodes, and checks no privilege. */
   readonly activity: {
+    recordShed(count: number): void
     collect(): Promise<ActivityView>
     cancel(nodeId: string, id: number): Promise<boolean>
   }

@@ -264,6 +264,7 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   'browse.rows': NOT_IN_DATABASE,
   'browse.search': NOT_IN_DATABASE,
   activity: NOT_IN_DATABASE,
+  reportShed: NOT_IN_DATABASE,
   cancelRead: NOT_IN_DATABASE,
 
   health: [step(({ db }) => db.health())],

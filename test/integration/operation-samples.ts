@@ -73,6 +73,7 @@ export function sampleCalls(
     'snapshots.drop': [collection, 'none'],
     'snapshots.collectGarbage': [{ dryRun: true }],
     health: [],
+    reportShed: [1],
     aliases: [],
     setAlias: [`${collection}_alias`, collection],
     dropAlias: [`${collection}_alias`],

@@ -1,10 +1,12 @@
 /** Busy nodes and outages: abandoned work stops, retries do not multiply load, and deadlines hold. */
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import type { Collection, ConnectOptions, Database } from '../../../src/api/api.ts'
 import { DECLINED } from '../../../src/server/collections/view-messages.ts'
+import { isSaturated } from '../../../src/server/diagnosis/examine-load.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
 import { queryRequest } from '../../workloads/rows/row-messages.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
@@ -320,5 +322,16 @@ scenario(
     )
     await wait(100)
     assert.deepEqual([result, scans.map(({ signal }) => signal?.aborted)], ['aborted 1', [true]])
+  },
+)
+
+scenario(
+  'doctor counts the calls that maxWaitMs has refused',
+  { maxWaitMs: 100 },
+  async ({ cluster, rows, outcome, wait }) => {
+    await Promise.all(times(200, () => outcome(rows.aggregate(SLOW))))
+    await wait(9_000)
+    const status = cluster.nodes[0]?.running?.status() ?? assert.fail()
+    assert.deepEqual([status.clients.slowCallsPerMinute, isSaturated(status)], [200, true])
   },
 )

@@ -19,6 +19,8 @@ export type OperationContext = AuthenticatedCall & {
   readonly crossSlotCalls: RunningNode['crossSlotCalls']
   /** Needs no privilege. */
   health(): Promise<HealthProblem[]>
+  /** Tells the node how many calls a handle has refused under `maxWaitMs`. Needs no privilege. */
+  reportShed(count: number): Promise<void>
   /** Lists only the tables that the caller may query. */
   activity(): Promise<ActivityView>
 }

@@ -10,6 +10,7 @@ import { internalCommand } from '../../redis/data-request.ts'
 import { visibleActivity } from '../../server/activity/cluster-activity.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { HealthProblem } from '../api.ts'
+import { invalidArgument } from '../arguments.ts'
 import type { CallOptions } from './call-options.ts'
 import type { AdminContext, OperationContext } from './context.ts'
 import { createRequestWindow, type RequestWindow } from './request-window.ts'
@@ -94,6 +95,12 @@ class Context implements OperationContext {
 
   health(): ReturnType<OperationContext['health']> {
     return checkHealth(this.#node)
+  }
+
+  async reportShed(count: number): Promise<void> {
+    if (!Number.isInteger(count) || count < 1 || count >= 2 ** 32)
+      throw invalidArgument('the count must be a positive 32-bit integer')
+    this.#node.activity.recordShed(count)
   }
 
   activity(): ReturnType<OperationContext['activity']> {

@@ -81,6 +81,11 @@ export class Activity {
     this.#slices[0]?.totals.add(call, tookMs, isSlow)
   }
 
+  /** Counts the calls that a handle has refused under `maxWaitMs`, and which therefore never arrived. */
+  recordShed(count: number): void {
+    this.#slow.add(this.#clock.monotonicMs(), count)
+  }
+
   /** False unless the call is a running read. */
   cancel(id: number): boolean {
     const call = this.#running.get(id)

@@ -46,6 +46,10 @@ export class ClusterActivity {
     return { isCancelled, ...this.#local.report(this.#catalog.known, this.#node.identity.nodeId) }
   }
 
+  recordShed(count: number): void {
+    this.#local.recordShed(count)
+  }
+
   async collect(): Promise<ActivityView> {
     const nodes = this.#node.cluster.catalog?.nodes ?? []
     const answers = await Promise.all(nodes.map(({ replicaId }) => this.#ask(replicaId, 0)))

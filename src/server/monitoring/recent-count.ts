@@ -16,11 +16,11 @@ export class RecentCount {
     this.#sliceMs = periodMs / slices
   }
 
-  add(nowMs: number): void {
+  add(nowMs: number, count = 1): void {
     this.#forget(nowMs)
     const at = this.#current % this.#slices.length
-    this.#slices[at] = (this.#slices[at] as number) + 1
-    this.#sum += 1
+    this.#slices[at] = (this.#slices[at] as number) + count
+    this.#sum += count
   }
 
   read(nowMs: number): number {

@@ -21,7 +21,16 @@ type Fixture = {
 }
 
 /** Listing operations need no privilege on a key or collection, and return only what the user may see. */
-const LISTINGS = ['activity', 'aliases', 'browse.databases', 'browse.keys', 'commandKeys', 'health', 'list']
+const LISTINGS = [
+  'activity',
+  'aliases',
+  'browse.databases',
+  'browse.keys',
+  'commandKeys',
+  'health',
+  'list',
+  'reportShed',
+]
 const ALL_COMMANDS = '+@all'
 const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'default', collection]]
 
@@ -112,6 +121,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
     'commandKeys',
     'health',
     'list',
+    'reportShed',
   ])
   const app = await user('app', `${ALL_COMMANDS} ~app:*`, grantsOn('mine'))
   for (const collection of ['theirs', 'shortcut', 'missing'])

@@ -33,7 +33,16 @@ const OTHER_GRANTS: readonly GrantSpec[] = [
 
 const SERVED: readonly (keyof Operations)[] = [
   // These name no table.
-  ...(['command', 'unorderedCommand', 'transaction', 'wait', 'commandKeys', 'revision', 'health'] as const),
+  ...([
+    'command',
+    'unorderedCommand',
+    'transaction',
+    'wait',
+    'commandKeys',
+    'revision',
+    'health',
+    'reportShed',
+  ] as const),
   ...(['browse.keys', 'browse.value', 'browse.databases', 'list', 'aliases', 'activity'] as const),
   // CreateCollection includes describing the tables of the database.
   ...(['create', 'listIndexes', 'fieldHistory', 'hashTagOf', 'browse.describe'] as const),
