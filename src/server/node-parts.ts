@@ -38,7 +38,6 @@ import { predictFrom } from './control/predict-catalog.ts'
 import { VoterWarmUp } from './control/voter-warm-up.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
 import { saturationAdvice } from './diagnosis/examine-load.ts'
-import { requireOwnCluster } from './discovery/discover-cluster.ts'
 import { startPeerLocator } from './discovery/peer-locator.ts'
 import { serveProcesses } from './discovery/process-exchange.ts'
 import { StaleDirectory } from './discovery/stale-directory.ts'
@@ -271,7 +270,6 @@ export class NodeParts implements RunningNode {
     const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
     if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
     if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
-    requireOwnCluster(this, this.#node.options, predicted)
     this.#clockRecorder.start(predicted ?? seed, recovered)
     this.#node.control.start(seed, predicted)
     this.#node.refreshUsers()

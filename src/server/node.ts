@@ -16,7 +16,7 @@ import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { prepareStart } from '../storage/space/prepare-start.ts'
 import { gatewayCannotBootstrap, requireGatewayRole } from './control/gateway-role.ts'
 import type { Joined } from './control/join-request.ts'
-import { discoverCluster } from './discovery/discover-cluster.ts'
+import { discoverCluster, isAskedToJoin } from './discovery/discover-cluster.ts'
 import { refuseLostLog } from './lost-log.ts'
 import { countingLogger, createMeasurements } from './monitoring/measurements.ts'
 import type { NodeOptions, RunningNode, World } from './node-options.ts'
@@ -32,7 +32,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   const identity = await openIdentity(world.disk, world.random, {
     nodeId: options.nodeId,
     defaultNodeId: options.defaultNodeId,
-    joins: options.join.length > 0,
+    joins: await isAskedToJoin(world, options),
   })
   const measurements = world.measurements ?? createMeasurements(world.clock)
   // A caller that supplies measurements also supplies a counting logger.

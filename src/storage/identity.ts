@@ -56,14 +56,14 @@ export type IdentityRequest = {
   readonly nodeId: NodeId | null
   /** Used instead of a random ID when `nodeId` is null and the directory has no ID yet. */
   readonly defaultNodeId?: NodeId | undefined
-  /** Whether the node was started with `--join`. */
+  /** Whether the node was started with a `--join` that may name another cluster than its own. */
   readonly joins: boolean
 }
 
 /**
  * Reads the record, or creates it on the first start, and increments the incarnation. Durable on return. A
- * node that joined earlier may be restarted with the same `--join`. A node whose bootstrap was interrupted
- * may not, because its data would then belong to two clusters. Once it has bootstrapped, `requireOwnCluster` decides.
+ * node that joined earlier may be restarted with the same `--join`. A node that bootstrapped its own cluster
+ * may not, because its data would then belong to two clusters.
  */
 export async function openIdentity(disk: Disk, random: Random, request: IdentityRequest): Promise<Identity> {
   const found = await readIdentity(disk)
@@ -76,7 +76,7 @@ export async function openIdentity(disk: Disk, random: Random, request: Identity
   if (request.nodeId !== null && request.nodeId !== found.nodeId && !hasProvisionalId(found)) {
     throw identityError.otherNode(found.nodeId, request.nodeId)
   }
-  if (request.joins && found.origin === 'created' && found.replicaId === null)
+  if (request.joins && found.origin === 'created')
     throw identityError.alreadyInCluster(found.clusterId ?? '?')
   const nodeId = (hasProvisionalId(found) ? (request.nodeId ?? request.defaultNodeId) : null) ?? found.nodeId
   const next = { ...found, nodeId, incarnation: found.incarnation + 1 }

@@ -7,13 +7,13 @@
  */
 
 import { storageError } from '../../base/errors/errors.ts'
-import { type Catalog, type NodeFacts } from '../../cluster/catalog.ts'
+import type { NodeFacts } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import { changeOrigin, type Identity } from '../../storage/identity.ts'
-import { identityError } from '../../storage/identity-error.ts'
+import { changeOrigin, type Identity, readIdentity } from '../../storage/identity.ts'
 import { type Joined, joinCluster } from '../control/join-request.ts'
+import { KnownPeers } from '../control/known-peers.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import { MemberList } from './member-list.ts'
 import { withoutAddresses } from './process-exchange.ts'
@@ -61,18 +61,19 @@ export async function discoverCluster(
 }
 
 /**
- * A member ignores `join` when it restarts, so all nodes can keep the same options. On a bootstrap node that is still alone,
- * however, another node's address is a request to join another cluster, which its data rules out.
+ * Whether `join` asks the node to enter a cluster. A member that has peers ignores the option, so that all nodes can keep the
+ * same options. So does a sole member that finds its own address there.
  */
-export function requireOwnCluster(
-  { identity, facts }: StartingNode,
-  { join, host }: NodeOptions,
-  catalog: Catalog | null,
-): void {
-  if (join.length === 0 || identity.origin !== 'created' || (catalog?.nodes.length ?? 1) > 1) return
-  const ownHosts = [facts.peer.host, host, 'localhost']
-  if (!join.some((address) => address.port === facts.peer.port && ownHosts.includes(address.host)))
-    throw identityError.alreadyInCluster(identity.clusterId ?? '?')
+export async function isAskedToJoin(
+  world: World,
+  { join, host, advertiseHost, peerPort }: NodeOptions,
+): Promise<boolean> {
+  if (join.length === 0) return false
+  const self = (await readIdentity(world.disk))?.replicaId ?? null
+  if (self === null) return true
+  const ownHosts = [host, advertiseHost, 'localhost']
+  if (join.some((address) => address.port === peerPort && ownHosts.includes(address.host))) return false
+  return [...(await new KnownPeers(world).recall())].every(([peer]) => peer === self)
 }
 
 function joinListed(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
