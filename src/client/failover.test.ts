@@ -2,11 +2,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ManualClock } from '../../test/support/replica-helpers.ts'
+import type { HealthReport } from '../base/health-report.ts'
 import type { Request, Verdict } from './call.ts'
 import { Failover } from './failover.ts'
 import { DEFAULT_POLICY, type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'
 
-type Host = { readonly name: string; latencyMs: number; verdict: Verdict; probe(): Promise<null> }
+type Host = {
+  readonly name: string
+  latencyMs: number
+  verdict: Verdict
+  probe(): Promise<HealthReport | null>
+}
 type Result = { readonly value?: unknown; readonly code?: string; readonly tookMs: number }
 
 /** Hosts a, b, c answer after 1 ms. The first call starts at a. */
@@ -190,4 +196,22 @@ test('calls leave a host that answers only probes, although they exceed the retr
       .then(() => answered++)
   await rig.advance(1_260)
   assert.equal(answered, 60)
+})
+
+test('a host that reports good health is ejected if it stays slow, but not for a pause', async () => {
+  const rig = makeRig()
+  const report = { unserved: [], leads: [], dataGroupCount: 1, keyGroup: 1 }
+  const readFor = async (latencyMs: number, durationMs: number): Promise<void> => {
+    const probe = (): Promise<HealthReport> =>
+      new Promise((resolve) => rig.clock.setTimer(latencyMs, () => resolve(report)))
+    rig.set('a', { latencyMs, probe })
+    rig.failover.pool.health.probeAll(0)
+    for (const endMs = rig.clock.monotonic + durationMs; rig.clock.monotonic < endMs; ) await rig.call('read')
+  }
+  await readFor(1, 10)
+  await readFor(300, 300)
+  await readFor(1, 500)
+  assert.deepEqual(rig.named('eject'), [])
+  await readFor(200, 1_500)
+  assert.match(rig.named('eject').join(), /^eject a@\d+$/)
 })

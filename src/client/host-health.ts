@@ -33,6 +33,8 @@ type Probes = {
   pendingSinceMs: number | null
   /** When the host last answered a call. */
   answeredMs: number
+  /** The number of consecutive probes that took much longer than those of another host. */
+  slowProbes: number
 }
 
 /** The node's time limit for a report, and the client's for the whole probe, in check intervals. */
@@ -40,6 +42,10 @@ export const REPORT_CHECKS = 2
 const PROBE_CHECKS = 3
 /** The faults of a host that fails its probe: more than any report can list. */
 const UNREACHABLE = Number.MAX_SAFE_INTEGER
+/** A probe is slow if it takes twice the hedge delay, and this many times as long as that of another host. */
+const SLOW_PROBE_FACTOR = 4
+/** These probes span an attempt timeout, so one long sync or pause cannot cause them all. */
+const SLOW_PROBES_MIN = 4
 const NEVER = Number.NEGATIVE_INFINITY
 
 export class HostHealth<Host extends Endpoint> {
@@ -48,12 +54,15 @@ export class HostHealth<Host extends Endpoint> {
   readonly #probes = new Map<Host, Probes>()
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #checkMs: number
+  readonly #slowMs: number
 
   constructor(hosts: readonly Host[], policy: FailoverPolicy, clock: Pick<Clock, 'monotonicMs'>) {
     this.#clock = clock
     this.#checkMs = checkIntervalMs(policy)
+    this.#slowMs = 2 * policy.hedgeAfterMs
     const last = { report: null, startedMs: NEVER, endedMs: NEVER }
-    for (const host of hosts) this.#probes.set(host, { last, pendingSinceMs: null, answeredMs: NEVER })
+    for (const host of hosts)
+      this.#probes.set(host, { last, pendingSinceMs: null, answeredMs: NEVER, slowProbes: 0 })
   }
 
   /** The number of needed groups that the host is known not to serve. */
@@ -97,6 +106,13 @@ export class HostHealth<Host extends Endpoint> {
     return false
   }
 
+  /** Whether the host's reports keep taking much longer than those of another host. Null if it has made none. Starts further probes. */
+  isSlow(host: Host): boolean | null {
+    this.probeAll(this.#checkMs)
+    const { last, slowProbes } = this.#probesOf(host)
+    return last.report === null ? null : slowProbes >= SLOW_PROBES_MIN
+  }
+
   /** Probes the hosts whose last probe is older than `maxAgeMs`. */
   probeAll(maxAgeMs: number): void {
     for (const host of this.#probes.keys()) this.#probe(host, maxAgeMs)
@@ -117,10 +133,17 @@ export class HostHealth<Host extends Endpoint> {
     const end = (report: Probes['last']['report']): void => {
       probes.pendingSinceMs = null
       probes.last = { report, startedMs, endedMs: this.#clock.monotonicMs() }
+      probes.slowProbes = this.#isSlowProbe(probes.last.endedMs - startedMs) ? probes.slowProbes + 1 : 0
       if (report !== 'failed' && report?.unserved.includes(CONTROL_GROUP) === false)
         this.latestReport = report
     }
     host.probe(Math.ceil(REPORT_CHECKS * this.#checkMs)).then(end, () => end('failed'))
+  }
+
+  #isSlowProbe(tookMs: number): boolean {
+    const isMuchFaster = ({ last }: Probes): boolean =>
+      last.report !== 'failed' && SLOW_PROBE_FACTOR * (last.endedMs - last.startedMs) < tookMs
+    return tookMs > this.#slowMs && [...this.#probes.values()].some(isMuchFaster)
   }
 
   #isOverdue({ pendingSinceMs, answeredMs, last }: Probes): boolean {

@@ -132,15 +132,18 @@ export class HostPool<Host extends Endpoint> {
   }
 
   /**
-   * Reports an attempt that another host has overtaken. It does not count if its host has answered other calls meanwhile,
-   * and so is only busy. One short pause delays many attempts at once, so those count as one.
+   * Reports an attempt that another host has overtaken. A short pause of a healthy host loses many hedges at once, so those
+   * count only if its probes are slow too or, for a host without reports, as one. An attempt that has timed out counts
+   * unless its host has answered other calls meanwhile, and so is only busy.
    */
   overtaken(host: Host, startedMs: number): void {
     const { clock, policy } = this.#options
     const record = this.#recordOf(host)
     const nowMs = clock.monotonicMs()
-    const isStalled = record.failures > 0 && nowMs - startedMs >= policy.attemptTimeoutMs
-    if (record.judgedMs > startedMs && !isStalled) return
+    const isNews = record.judgedMs <= startedMs
+    const hasTimedOut = nowMs - startedMs >= policy.attemptTimeoutMs
+    const counts = hasTimedOut ? isNews || record.failures > 0 : (this.health.isSlow(host) ?? isNews)
+    if (!counts) return
     record.judgedMs = nowMs
     this.failed(host, 'slow')
   }
