@@ -370,6 +370,23 @@ async function checkSchemaChange(
     body: 'rebuilt',
   }))
   assert.equal((await docs.get([1]))[0]?.body, 'rebuilt')
+
+  // A replacement needs more than the grants of an ordinary restore, and the table's readers keep theirs.
+  const saved = { collection: 'docs', snapshot: 'saved' }
+  await root.snapshots.create('docs', 'saved')
+  await root.collections.get('docs').delete([1])
+  const restorer = await connect(await user('restorer', '-@all', [['RestoreSnapshot', 'default', '*']]))
+  t.after(() => restorer.close())
+  assert(await isDenied(restorer.snapshots.restore(saved, 'docs', { replace: true })))
+  await root.snapshots.restore(saved, 'docs', { replace: true })
+  assert.equal(await docs.count(), 1)
+
+  // The first read of a restored table needs no privilege to load it.
+  const job = await root.snapshots.startRestore(saved, 'docs_copy')
+  while ((await root.snapshots.job(job)).state !== 'Completed') await delay(10)
+  const querier = await login('querier', ['Query', 'default', 'docs_copy'])
+  assert.equal((await querier.get('docs_copy').get([1])).length, 1)
+
   await succeeded(node.root.releaseCollection({ collection_name: 'docs_v2' }))
   assert(await isDenied(reader.create('docs', options)))
 }

@@ -260,6 +260,13 @@ const WAYS: Readonly<Record<string, Way>> = {
     await source.collections.rebuild('users', USERS)
     return { node: source }
   },
+  async replacement({ source }) {
+    for (const collection of TABLES) {
+      await source.db.snapshots.create(collection, 'latest')
+      await source.db.snapshots.restore({ collection, snapshot: 'latest' }, collection, { replace: true })
+    }
+    return { node: source }
+  },
   async move({ source }) {
     for (const words of ['add-group', 'move 0-16383 2', 'move --buckets 0-15 2'])
       await source.cli('cluster', ...words.split(' '), '--wait')
