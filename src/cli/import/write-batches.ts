@@ -5,11 +5,12 @@
  * interruption replaces the same rows.
  */
 import { Buffer } from 'node:buffer'
+import { AUTO_ID_MIN_LIMIT } from '../../collections/catalog/key-floor.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
 import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
-import { AUTO_ID_MIN_LIMIT, RESERVED_KEYS_HEADER } from '../../server/collections/statements/auto-ids.ts'
+import { RESERVED_KEYS_HEADER } from '../../server/collections/statements/auto-ids.ts'
 import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { BATCH_ROWS_MAX, type Batch, invalidInput } from './source.ts'

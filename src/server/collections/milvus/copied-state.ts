@@ -2,6 +2,7 @@
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties, SchemaHistory } from '../../../collections/catalog/collections.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../../../collections/catalog/key-floor.ts'
 import {
   HISTORY_PROPERTY,
   isSchemaHistory,
@@ -10,7 +11,7 @@ import {
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { idFieldOf } from '../../../collections/sharding.ts'
 import { type Call, callerRights } from '../service/call.ts'
-import { AUTO_ID_MIN_PROPERTY, usedKeysEnd } from '../statements/auto-ids.ts'
+import { usedKeysEnd } from '../statements/auto-ids.ts'
 
 /** The key floor may reveal the highest key, so it needs `Query`. */
 export async function withCopiedState(call: Call, collection: Collection): Promise<Collection> {

@@ -9,6 +9,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { fenceRevision } from '../../../collections/catalog/change-rebuilds.ts'
+import { floorOf } from '../../../collections/catalog/key-floor.ts'
 import { isOwnedBy } from '../../../collections/jobs/job.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
@@ -23,7 +24,6 @@ import {
 import type { ReplacementStep, RestoredCopy } from '../../../collections/snapshot/snapshot-change.ts'
 import type { Replacement } from '../../../collections/snapshot/snapshot-state.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
-import { floorOf } from '../statements/auto-ids.ts'
 import { schemaMismatch } from './schema-differences.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 

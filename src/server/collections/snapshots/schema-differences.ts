@@ -9,10 +9,10 @@ import { type Collection, fieldWithId } from '../../../collections/catalog/colle
 import { compoundIndexesOf, withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { pathWithin } from '../../../collections/catalog/json-index-path.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../../../collections/catalog/key-floor.ts'
 import { acceptsNull, type Field, isVector } from '../../../collections/schema.ts'
 import { declaredSchema } from '../../../collections/sharding.ts'
 import { typeName } from '../../../collections/type-names.ts'
-import { AUTO_ID_MIN_PROPERTY } from '../statements/auto-ids.ts'
 
 /** Error messages and the reasons of jobs have a limited length. */
 const NAMED_DIFFERENCES_MAX = 6

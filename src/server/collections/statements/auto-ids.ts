@@ -3,6 +3,7 @@
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY, floorOf } from '../../../collections/catalog/key-floor.ts'
 import type { OperationOf } from '../../../collections/executor/program.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
@@ -24,15 +25,6 @@ import { readAfterRound } from './leader-reads.ts'
 import type { RowPlan } from './row-plan.ts'
 import { attemptOn, ShardAttempt } from './shard-attempt.ts'
 import { shardNumbers } from './shard-routing.ts'
-
-/** Generated keys start at this collection property or above. An import sets it past the keys that it copied. */
-export const AUTO_ID_MIN_PROPERTY = 'holdfast.autoid.min'
-
-/**
- * The maximum value of `holdfast.autoid.min`. Generated keys never get this large, and skipping further ahead would exhaust
- * the safe integer range.
- */
-export const AUTO_ID_MIN_LIMIT = 2 ** 48
 
 /** Marks an upsert whose keys come from `reserveIds`, and so cannot be generated again. */
 export const RESERVED_KEYS_HEADER = 'holdfast-reserved-keys'
@@ -169,15 +161,6 @@ export function consecutiveIds(first: number, count: number): number[] {
 
 export function idsAsKeys(schema: Schema, ids: readonly number[]): readonly Key[] {
   return idFieldOf(schema).type === DataType.int64 ? ids : ids.map(String)
-}
-
-export function floorOf({ properties, minRowId = 0, constraints }: Collection): number {
-  const wanted = Number(properties[AUTO_ID_MIN_PROPERTY] ?? 0)
-  return Math.max(
-    Number.isInteger(wanted) && wanted <= AUTO_ID_MIN_LIMIT ? wanted : 0,
-    minRowId,
-    constraints?.keyFloor ?? 0,
-  )
 }
 
 async function areUnused(attempts: readonly ShardAttempt[], first: number, count: number): Promise<boolean> {
