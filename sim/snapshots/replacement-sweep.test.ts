@@ -8,7 +8,7 @@ const TESTS_EVERY_STEP = process.env['SNAPSHOT_FAULTS'] === 'all'
 
 for (const [layout, stride] of [
   ['an unsharded', 18],
-  ['a sharded', 42],
+  ['a sharded', 30],
 ] as const)
   for (const [at, kind] of FAULTS.entries())
     test(`${kind} during the replacement of ${layout} table: reads see one table, and no write is lost`, async (context) => {

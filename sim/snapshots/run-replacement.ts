@@ -28,7 +28,7 @@ const PAUSE_MS_MAX = 20
 const LOAD_AFTER_SWITCH_MS = 40
 const POLL_MS = 20
 /** The approximate number of steps in a run. */
-const STEPS = { unsharded: 90, sharded: 200 }
+const STEPS = { unsharded: 90, sharded: 140 }
 
 type Table = TypedCollection<typeof OPTIONS>
 /** `isLate`: a read had seen the restored rows before the write began. */
