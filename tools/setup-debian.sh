@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Installs the test dependencies besides Node on Debian or Ubuntu: redis-server and its tools, redis_exporter, a C
 # compiler, the network namespace tools (test/faults/nemesis), openssl, bindfs, Chromium, and promtool to check the alerts.
-# `setup-debian.sh bench` adds etcd, and `setup-debian.sh platforms` Wine, musl and a cross compiler. Skips what is already
+# `setup-debian.sh bench` adds etcd and strace, and `setup-debian.sh platforms` Wine, musl and a cross compiler. Skips what is already
 # installed. Needs root, or sudo without a password.
 set -euo pipefail
 
 packages=(redis-server redis-tools openssl gcc libc6-dev iproute2 prometheus prometheus-redis-exporter haproxy chromium bindfs)
 case "${1:-}" in
   '') ;;
-  bench) packages+=(etcd-server etcd-client) ;;
+  bench) packages+=(etcd-server etcd-client strace) ;;
   platforms) packages+=(wine wine64 musl unzip gcc-aarch64-linux-gnu) ;;
   *)
     echo "setup: unknown argument $1; use bench or platforms" >&2

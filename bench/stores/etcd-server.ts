@@ -39,24 +39,40 @@ export function etcdVersion(): string | null {
   }
 }
 
-export async function startEtcd(count: 1 | 3, flags: readonly string[] = []): Promise<RunningEtcd> {
+/** Returns the address at which a member's peers dial it, given the one on which it listens. */
+type Advertise = (index: number, address: Address, pids: () => readonly number[]) => Promise<Address>
+
+export async function startEtcd(
+  count: 1 | 3,
+  flags: readonly string[] = [],
+  advertise?: Advertise,
+): Promise<RunningEtcd> {
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
   const ports = await takeFreePorts(count * 2)
-  const members = Array.from({ length: count }, (_, at) => ({
-    name: `e${at + 1}`,
-    client: ports[at * 2] as number,
-    peer: `http://${HOST}:${ports[at * 2 + 1]}`,
-  }))
+  const pids = (): readonly number[] =>
+    children.map((child) => child.pid ?? assert.fail('etcd did not start'))
+  const members = await Promise.all(
+    Array.from({ length: count }, async (_, at) => {
+      const own = { host: HOST, port: ports[at * 2 + 1] as number }
+      const { host, port } = (await advertise?.(at, own, pids)) ?? own
+      return {
+        name: `e${at + 1}`,
+        client: ports[at * 2] as number,
+        listen: `http://${HOST}:${own.port}`,
+        peer: `http://${host}:${port}`,
+      }
+    }),
+  )
   const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(',')
   type Member = (typeof members)[number]
-  const launch = ({ name, client, peer }: Member): ChildProcess =>
+  const launch = ({ name, client, listen, peer }: Member): ChildProcess =>
     spawn(
       'etcd',
       [
         ...['--name', name, '--data-dir', join(directory, name), '--log-level', 'fatal', '--logger', 'zap'],
         ...['--listen-client-urls', `http://${HOST}:${client}`],
         ...['--advertise-client-urls', `http://${HOST}:${client}`],
-        ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
+        ...['--listen-peer-urls', listen, '--initial-advertise-peer-urls', peer],
         ...['--initial-cluster', cluster, '--initial-cluster-state', 'new'],
         ...flags,
       ],
@@ -80,7 +96,7 @@ export async function startEtcd(count: 1 | 3, flags: readonly string[] = []): Pr
     throw error
   }
   return {
-    pids: children.map((child) => child.pid ?? assert.fail('etcd did not start')),
+    pids: pids(),
     addresses: members.map(({ client }) => ({ host: HOST, port: client })),
     leader,
     kill: (index) => void children[index]?.kill('SIGKILL'),

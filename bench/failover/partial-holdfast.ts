@@ -1,0 +1,79 @@
+/** Holdfast in the partial-failure benchmark. The nodes and the client are of the same version. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { CONTROL_GROUP } from '../../src/base/ids.ts'
+import { ApplicationLoad, type Library } from '../../src/cli/drill/application-load.ts'
+import { type DrillNode, makeDrillDirectory } from '../../src/cli/drill/drill-cluster.ts'
+import { DATA_GROUP, FaultCluster, SLOW_SYNC_MS } from '../../src/cli/drill/fault-cluster.ts'
+import { connect, increment } from '../../src/connect.ts'
+import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
+import { CLOCK_ERROR_MS, type Fault, type System } from './partial-faults.ts'
+
+export async function holdfastSystem(version: '0.8.0' | 'checkout'): Promise<System> {
+  const isReleased = version === '0.8.0'
+  const library = isReleased
+    ? ((await importFromRelease(RELEASE_0_8, 'src/connect.ts')) as Library)
+    : { connect, increment }
+  return (fault, measure) => {
+    const cluster = new FaultCluster(makeDrillDirectory(), new AbortController().signal, {
+      ...(fault.kind === 'silent' && { relays: ['clients'] }),
+      ...(fault.kind === 'broken-link' && { relays: ['peers'] }),
+      ...(isReleased && { program: new URL('released-node.ts', import.meta.url) }),
+    })
+    return cluster.use(async () => {
+      await bootstrap(cluster, fault)
+      const { nodes } = cluster
+      const load = new ApplicationLoad(library)
+      try {
+        await load.start(cluster.url(fault.kind === 'silent' ? nodes.slice(0, fault.addresses) : nodes))
+        return await measure({
+          callers: load.callers,
+          inject: () => inject(cluster, fault),
+          repair: () => {
+            for (const node of nodes) cluster.inject(node, {})
+            cluster.restorePeerLinks()
+          },
+          audit: () => load.audit(nodes.map((node) => cluster.url([node]))),
+        })
+      } finally {
+        await load.close()
+      }
+    })
+  }
+}
+
+async function bootstrap(cluster: FaultCluster, { kind }: Fault): Promise<void> {
+  if (kind === 'hung-control-leader') await cluster.enableArchive()
+  await cluster.bootstrap(kind === 'clock' ? 1 : 3, 0)
+  if (kind !== 'hung-control-leader') return
+  const controlLeader = await cluster.leaderOf(CONTROL_GROUP)
+  await cluster.makeLeader(DATA_GROUP, cluster.nodes.find((node) => node !== controlLeader) as DrillNode)
+}
+
+async function inject(cluster: FaultCluster, fault: Fault): Promise<void> {
+  const leader = await cluster.leaderOf(DATA_GROUP)
+  switch (fault.kind) {
+    case 'silent':
+      return cluster.silenceClients()
+    case 'hung-follower':
+      return cluster.inject(await busiestFollower(cluster, leader), { disk: 'hung' })
+    case 'broken-link':
+      return cluster.cutLink(leader, await busiestFollower(cluster, leader))
+    case 'hung-control-leader':
+      return cluster.inject(await cluster.leaderOf(CONTROL_GROUP), { disk: 'hung' })
+    case 'slow-leader':
+      return cluster.inject(leader, { syncDelayMs: SLOW_SYNC_MS })
+    case 'clock':
+      cluster.inject(leader, { clockOffsetMs: fault.hours * 3_600_000 })
+      await sleep(CLOCK_ERROR_MS)
+      return cluster.inject(leader, {})
+  }
+}
+
+/** A handle sends its key calls to one node, so a fault of an arbitrary follower could miss them. */
+async function busiestFollower(cluster: FaultCluster, leader: DrillNode): Promise<DrillNode> {
+  const followers = cluster.nodes.filter((node) => node !== leader)
+  const commands = await Promise.all(
+    followers.map(async (node) => (await cluster.status(node)).clients.commands),
+  )
+  return followers[commands.indexOf(Math.max(...commands))] as DrillNode
+}
