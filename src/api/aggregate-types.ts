@@ -55,6 +55,7 @@ export type Aggregate<
   max: { [Name in Max]: ValueOf<R, Name> | null }
 }
 
+/** The calls of a table that summarize its rows. */
 export interface Aggregates<R = Row> {
   /**
    * Aggregates each group of rows with equal values in `groupBy`, or with dates in the same period.

@@ -3,7 +3,7 @@
 import type { FieldType } from './schema-types.ts'
 import type { ReadOptions } from './value-types.ts'
 
-/** Reads and writes continue during each of these calls, and repeating one has no further effect. */
+/** The calls that change a table's fields in place. Reads and writes continue during each, and repeating one has no further effect. */
 export interface SchemaChanges {
   /**
    * The stored fields of a collection, for code that adapts to a table that it has not created.

@@ -11,7 +11,9 @@ export type ErrorFields = {
 
 /**
  * The error of a library call. Its `code` is a Redis error prefix, a Milvus condition, or a name from
- * docs/reference/errors.md. These codes are common to the methods:
+ * docs/reference/errors.md.
+ *
+ * These codes are common to the methods:
  *
  * | Code | Cause |
  * |---|---|

@@ -15,7 +15,11 @@ export type SetOptions = WriteOptions & {
   readonly onlyIf?: 'absent' | 'present'
 }
 
-/** Calls take effect in the order in which they are made. A write is durable when its promise resolves. */
+/**
+ * The keys of a database: `db.keys`.
+ *
+ * Calls take effect in the order in which they are made. A write is durable when its promise resolves.
+ */
 export interface Keys extends KeyReplies<string> {
   /** Variants of the methods that return text, which return bytes instead. */
   readonly bytes: KeyReplies<Uint8Array>

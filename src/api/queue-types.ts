@@ -4,6 +4,7 @@ import type { Json, WithTextDates } from './schema-types.ts'
 import type { ReadOptions } from './value-types.ts'
 import type { WriteOptions } from './write-types.ts'
 
+/** The job queues of a database: `db.queues`. */
 export interface Queues {
   /**
    * `name` is the queue's key, such as `embed`. The first job, schedule or setting creates it.
@@ -16,6 +17,8 @@ export interface Queues {
 }
 
 /**
+ * Adds, runs and inspects the jobs of one queue.
+ *
  * The data of a job is JSON of up to 1 MiB, so a Date in `T` reads as text. Calls reject with `WRONGTYPE` if the queue's key
  * has another type.
  */
@@ -191,6 +194,7 @@ export type JobInfo<T = Json> = {
   readonly batch?: BatchProgress
 }
 
+/** A job that a worker has leased, as its handler receives it. */
 export interface Job<T = Json> extends JobInfo<T> {
   /** A fencing token, which increases with every claim of the job. */
   readonly token: number
@@ -214,6 +218,7 @@ export interface Job<T = Json> extends JobInfo<T> {
   fail(error: unknown): Promise<void>
 }
 
+/** A running worker, which `work()` returns. */
 export interface QueueWorker extends AsyncDisposable {
   /**
    * Stops claiming and waits for the handlers. After `graceMs` (default 25 s) it aborts them and releases their jobs. That

@@ -1,9 +1,14 @@
 /** A Markdown theme with one heading for each method. The default has one for every overload, result and tag. */
-import { Converter, ReflectionKind } from 'typedoc'
+import { Converter, PageKind, ReflectionKind, Slugger } from 'typedoc'
 import { MarkdownTheme, ModuleRouter } from 'typedoc-plugin-markdown'
 
 /** Signatures are printed as declared, because the compiler expands the inferred row types into their definitions. */
 const declarations = new Map()
+
+/** The main entry is too long for one page, so each of its interfaces and classes gets a page of its own. */
+function hasOwnPage(reflection) {
+  return reflection.kindOf(ReflectionKind.ClassOrInterface) && reflection.parent.name === 'holdfast'
+}
 
 function renderSignatures(context, { signatures }) {
   const texts = signatures.map((signature) => declarations.get(signature))
@@ -14,7 +19,8 @@ function renderSignatures(context, { signatures }) {
     blocks.at(-1).code.push(texts[at])
   }
   const words = new Set(texts.join(' ').match(/\b[A-Z]\w+/g))
-  const links = context.page.model.children
+  const { model } = context.page
+  const links = (hasOwnPage(model) ? model.parent : model).children
     .filter(({ name }) => words.has(name))
     .map((type) => `[${type.name}](${context.urlTo(type)})`)
   return [
@@ -36,11 +42,14 @@ class CompactTheme extends MarkdownTheme {
   }
 }
 
-/** The default router also reserves an unused anchor for `Queue.stats`, which breaks the links to `QueueStats`. */
 class HeadingRouter extends ModuleRouter {
-  buildAnchors(target, page) {
-    if (!(target.kindOf(ReflectionKind.Method) && page.kindOf(ReflectionKind.Module)))
-      super.buildAnchors(target, page)
+  buildChildPages(reflection, pages) {
+    if (!hasOwnPage(reflection)) return super.buildChildPages(reflection, pages)
+    const url = `${reflection.name}.md`
+    this.fullUrls.set(reflection, url)
+    this.sluggers.set(reflection, new Slugger(this.sluggerConfiguration))
+    pages.push({ kind: PageKind.Reflection, model: reflection, url })
+    for (const member of reflection.children ?? []) this.buildAnchors(member, reflection)
   }
 
   /** `Json` is the second heading of its name, after `json()`. The default router also counts members without a heading. */
