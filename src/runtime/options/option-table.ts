@@ -207,7 +207,7 @@ export const OPTIONS = {
     summary: 'Automatic balancing: full evens out replicas and leaders, repair only replaces dead nodes',
     detail:
       "The control leader's settings apply, so set the balancing options alike on all nodes. See " +
-      '[Balancing](../operations/balancing.md).',
+      '[Balancing](../operations/scaling.md#balancing).',
     section: 'Cluster',
   }),
   'dead-node-timeout': option({

@@ -1,5 +1,5 @@
 /**
- * A node's part in automatic balancing (docs/operations/balancing.md). Every node reports to the control leader, carries out
+ * A node's part in automatic balancing (docs/operations/scaling.md). Every node reports to the control leader, carries out
  * leadership transfers and deletes replicas that have moved away. The control leader also runs the `Balancer`.
  */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
