@@ -52,7 +52,7 @@ export type {
 export type Endpoint = { readonly host: string; readonly port: number }
 export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoint | null }
 
-/** Use one for the whole process. `await using` closes it at the end of the block. */
+/** The result of `open()` or `connect()`. Use one for the whole process. `await using` closes it at the end of the block. */
 export interface Database extends AsyncDisposable {
   readonly keys: Keys
   readonly collections: Collections
@@ -175,7 +175,11 @@ export type SubscribeOptions = {
 
 export type Message = { readonly channel: string; readonly text: string; readonly bytes: Uint8Array }
 
-/** The iteration ends when the subscription or its database closes. Leaving the loop closes the subscription. */
+/**
+ * An async iterable of the messages of subscribed channels.
+ *
+ * The iteration ends when the subscription or its database closes. Leaving the loop closes the subscription.
+ */
 export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
   close(): Promise<void>
 }
@@ -185,6 +189,7 @@ type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 // here, inference would remove the identical member of ShardedOptions from O.
 type WithShardKey = { readonly shardBy: NonNullable<unknown> }
 
+/** Creates, lists, changes and drops the tables of a database. */
 export interface Collections extends SchemaChanges {
   /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
   create<const O extends TypedOptions>(
@@ -303,6 +308,7 @@ export interface Collections extends SchemaChanges {
   aliases(options?: ReadOptions): Promise<Record<string, string>>
 }
 
+/** Creates and restores snapshots of tables: `db.snapshots`. */
 export interface Snapshots {
   /**
    * Resolves when the snapshot is durable. Its export continues in the background.
