@@ -184,6 +184,19 @@ test("rows live for their table's TTL after the clock was set back", () =>
     assert.equal(await rows.count(), 0)
   }))
 
+test('a worker that was idle during a suspend runs a new delayed job on time', () =>
+  onHost('idle worker', async (host) => {
+    const queue = host.db.queues.get<string>('jobs')
+    const done: string[] = []
+    queue.work(({ data }) => host.wait(100).then(() => done.push(data)), { concurrency: 2 })
+    await queue.add('before')
+    await host.wait(1_000)
+    host.setError(2 * HOUR_MS)
+    await queue.add('after', { delayMs: 200 })
+    await host.wait(1_000)
+    assert.deepEqual(done, ['before', 'after'])
+  }))
+
 test('a suspend counts as elapsed time, and a jump without a write leaves no offset', () =>
   onHost('suspend', async (host) => {
     await host.db.keys.set('lasting', 1, { ttlMs: DAY_MS })

@@ -5,6 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { toWallMs } from '../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
@@ -37,6 +38,7 @@ const PAGE_SCHEDULES_MAX = 16
 const EXAMINED_PRIORITIES_MAX = 100
 /** It also examines the first job of this many groups: those that have waited longest for a turn. */
 const EXAMINED_GROUPS_MAX = 100
+const OVERDUE_MS = 1_000
 const TURN_JOB_POSITION_AT = READY_PREFIX_BYTES + 8
 
 /** Returns a test of whether each further job fits one reply. The first always does. */
@@ -189,5 +191,15 @@ export function qwait(transaction: KvTransaction, args: Args): Reply {
   const beforeMs = bounded('the time', args[2], 0, Number.MAX_SAFE_INTEGER)
   checkTimeout(args[3])
   const nextMs = openQueue(transaction, args[1]).nextMs()
-  return nextMs !== null && (beforeMs === 0 || nextMs < beforeMs) ? nextMs : null
+  if (nextMs === null || beforeMs === 0 || nextMs < beforeMs) return nextMs
+  return nextMs > beforeMs && isOverdue(transaction, beforeMs) ? nextMs : null
+}
+
+/**
+ * A worker has a timer for `beforeMs`. If it still waits well after that time, the clock has jumped forward, and the timer is too
+ * late for a newer job. The value 1 is no such time: it asks for ready jobs only.
+ */
+function isOverdue(transaction: KvTransaction, beforeMs: number): boolean {
+  if (transaction.machineVersion < FEATURE_VERSIONS.clockOffset || beforeMs === 1) return false
+  return toWallMs(transaction.nowMs, transaction) - beforeMs > OVERDUE_MS
 }
