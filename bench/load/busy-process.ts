@@ -36,7 +36,7 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
   const work = async (_: unknown, caller: number): Promise<void> => {
     do {
       if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
-      else await db.collections.get('texts').count({ filter: `body like "%of%_absent ${caller}%"` })
+      else await db.collections.get('texts').count({ filter: `body like "%absent ${caller}%"` })
       calls += 1
     } while (performance.now() < startedMs + durationMs)
   }

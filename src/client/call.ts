@@ -63,6 +63,9 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
 const SLOW_RATIO = 0.5
 /** A healthy host shares a call only with one that has less than this share of its calls of that operation in progress. */
 const SPARE_LOAD_RATIO = 0.25
+/** An attempt counts as long after this many attempt timeouts on a healthy host. */
+const LONG_CALL_TIMEOUTS = 1.5
+const PATIENCE_MS_MAX = 1_000
 /** A timer that fires this late shows that this process was stalled. */
 const STALL_MS = 20
 
@@ -81,6 +84,8 @@ export class Call<Host extends Endpoint, Result> {
   #rounds = 0
   #lastFailure: unknown
   #firstFailureMs: number | null = null
+  /** Since when the host of the latest attempt has been unhealthy or ejected. */
+  #doubtedSinceMs: number | null = null
   #mayHaveExecuted = false
   #isDone = false
 
@@ -141,6 +146,7 @@ export class Call<Host extends Endpoint, Result> {
     }
     const startedMs = clock.monotonicMs()
     this.#attempts += 1
+    this.#doubtedSinceMs = null
     this.#running.set(host, startedMs)
     pool.countAttempt(host, operation, 1)
     send(host, Math.max(1, Math.ceil(this.#endMs - startedMs))).then(
@@ -187,10 +193,22 @@ export class Call<Host extends Endpoint, Result> {
   /** Undefined: the call keeps waiting. */
   #hostAfterTimeout(slow: Host, isUnhealthy: boolean): Host | undefined {
     const { pool, takeRetry } = this.#context
+    if (!isUnhealthy && !pool.isEjected(slow)) this.#doubtedSinceMs = null
+    else if (!this.#hasDoubtedEnough(slow)) return undefined
     if (isUnhealthy) return this.#freeHosts().find((host) => this.#faultsOf(host) < this.#faultsOf(slow))
     if (pool.isEjected(slow)) return this.#alternativesTo(slow)[0]
     const spare = this.#spareHost(slow)
     return spare !== undefined && takeRetry() ? spare : undefined
+  }
+
+  /** A long call costs more to repeat, and is more likely to meet a short pause of a busy host, so its patience grows with its age. */
+  #hasDoubtedEnough(host: Host): boolean {
+    const { clock, policy } = this.#context
+    const nowMs = clock.monotonicMs()
+    this.#doubtedSinceMs ??= nowMs
+    const ageMs = this.#doubtedSinceMs - (this.#running.get(host) ?? nowMs)
+    const patienceMs = Math.min(PATIENCE_MS_MAX, ageMs - LONG_CALL_TIMEOUTS * policy.attemptTimeoutMs)
+    return nowMs - this.#doubtedSinceMs >= patienceMs
   }
 
   /** A host that has as many such calls in progress would be just as slow, and a second attempt would only add to its load. */

@@ -215,3 +215,22 @@ test('a host that reports good health is ejected if it stays slow, but not for a
   await readFor(200, 1_500)
   assert.match(rig.named('eject').join(), /^eject a@\d+$/)
 })
+
+test('a long call outlasts a short fault of its host, and leaves in a lasting one', async () => {
+  const rig = makeRig({ hedgeAfterMs: NEVER })
+  rig.set('abc', { probe: async () => null })
+  let attempts = 0
+  const send = (): Promise<never> => new Promise(() => attempts++)
+  for (let call = 0; call < 30; call++)
+    void rig.failover.run({ operation: 'op', kind: 'read', send, classify: () => 'answered' })
+  for (const [faultMs, expected] of [
+    [500, 30],
+    [2_000, 40],
+  ] as const) {
+    rig.set('a', { probe: async () => null })
+    await rig.advance(3_000)
+    rig.set('a', { probe: () => Promise.reject(new Error('no quorum')) })
+    await rig.advance(faultMs)
+    assert.equal(attempts, expected)
+  }
+})
