@@ -29,6 +29,7 @@ const REAL_TIME =
   /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/
 
 const SWEEPS = [
+  'sim/availability/run-availability.test.ts',
   'sim/backup/run-cuts.test.ts',
   'sim/commits/run-commits.test.ts',
   'sim/faults/corrupt-log.test.ts',

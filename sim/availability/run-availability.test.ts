@@ -1,0 +1,8 @@
+/** One seed for each fault and control. `node sim/availability/main.ts` runs each with every role and layout. */
+import { test } from 'node:test'
+import { FAULT_NAMES, planAvailability, runAvailability } from './run-availability.ts'
+
+for (let seed = 1; seed <= FAULT_NAMES.length; seed++) {
+  const { fault, role } = planAvailability(seed)
+  test(`no call fails or stalls: ${fault}, ${role} (seed ${seed})`, () => runAvailability(seed))
+}
