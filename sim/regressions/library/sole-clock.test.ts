@@ -145,6 +145,23 @@ for (const errorMs of [2 * HOUR_MS, 2 * DAY_MS, -2 * DAY_MS]) {
     }))
 }
 
+test('a daily schedule runs once and on time after the clock was set back twice', () =>
+  onHost('daily', async (host) => {
+    const due = new Date(Math.floor(host.nowMs / 1_000) * 1_000 + 4_000)
+    const cron = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} * * *`
+    const queue = host.db.queues.get('reports')
+    const secondsLate: number[] = []
+    await queue.schedule('daily', { cron, timeZone: 'UTC', data: 1 })
+    queue.work(() => void secondsLate.push(Math.floor((host.nowMs - due.getTime()) / 1_000)))
+    host.setError(-10_000)
+    // A change of the data keeps the pending tick.
+    await queue.schedule('daily', { cron, timeZone: 'UTC', data: 2 })
+    await host.wait(8_000)
+    host.setError(-20_000)
+    await host.wait(20_000)
+    assert.deepEqual(secondsLate, [0])
+  }))
+
 test('the log, an alert and doctor name the offset until the operator accepts the clock', () =>
   onHost('accept', async (host) => {
     const reports = ({ status } = host): readonly unknown[] => {

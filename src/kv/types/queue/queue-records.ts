@@ -185,6 +185,8 @@ export type StoredSchedule = {
   /** Changes with every update and every tick, so that only one worker fires a tick. */
   readonly revision: number
   readonly nextMs: number
+  /** The clock offset with which `nextMs` was converted to logical time. */
+  readonly clockOffsetMs: number
   /** Only workers interpret the pattern and the time zone: time zone data must not decide the result of a command. */
   readonly cron: ByteString
   readonly timeZone: ByteString
@@ -196,13 +198,14 @@ export type StoredSchedule = {
 }
 
 export function encodeSchedule(schedule: StoredSchedule): ByteString {
-  const { name, revision, nextMs, cron, timeZone, options, lastId, previousId } = schedule
-  const optional = packOptional([options, optionalU64(lastId), optionalU64(previousId)])
+  const { name, revision, nextMs, cron, timeZone, options, lastId, previousId, clockOffsetMs } = schedule
+  const optional = packOptional([options, ...[lastId, previousId, clockOffsetMs].map(optionalU64)])
   return Section.schedule + pack([name, u64Bytes(revision) + u64Bytes(nextMs), cron, timeZone]) + optional
 }
 
 export function parseSchedule(entry: ByteString): StoredSchedule {
-  const [name = '', numbers = '', cron = '', timeZone = '', options = '', last, previous] = unpack(entry, 1)
+  const [name = '', numbers = '', cron = '', timeZone = '', options = '', ...optional] = unpack(entry, 1)
+  const [last, previous, offset] = optional
   const [revision, nextMs] = [readU64(numbers, 0), readU64(numbers, 8)]
   return {
     name,
@@ -213,6 +216,7 @@ export function parseSchedule(entry: ByteString): StoredSchedule {
     options,
     lastId: numberOf(last),
     previousId: numberOf(previous),
+    clockOffsetMs: numberOf(offset),
   }
 }
 

@@ -1,7 +1,7 @@
 /** Cron schedules. A claim reports the due ones; a worker computes the next time and fires the tick with QFIRE. */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import { toLogicalMs } from '../../../base/clock-offset.ts'
+import { toLogicalMs, toWallMs } from '../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'
@@ -54,6 +54,7 @@ export function qschedule(transaction: KvTransaction, args: Args): Reply {
     lastId,
     previousId,
     nextMs: hasSameTimes ? before.nextMs : nextMs,
+    clockOffsetMs: (hasSameTimes ? before : transaction).clockOffsetMs,
   })
   queue.save('qschedule')
   return 1
@@ -79,7 +80,7 @@ export function qunschedule(transaction: KvTransaction, args: Args): Reply {
   return 1
 }
 
-/** QFIRE key name revision nextMs. A next time of 0 ends the schedule. Replies with the job's ID, or nil for a stale revision. */
+/** QFIRE key name revision nextMs. A next time of 0 ends the schedule. Replies with the job's ID, or nil if it adds no job. */
 export function qfire(transaction: KvTransaction, args: Args): Reply {
   const givenMs = bounded('the next time', args[4], 0, TIME_MS_MAX)
   const nextMs = givenMs === 0 ? 0 : toLogicalMs(givenMs, transaction)
@@ -87,6 +88,14 @@ export function qfire(transaction: KvTransaction, args: Args): Reply {
   const schedule = findSchedule(queue, args[2])
   if (schedule?.revision !== identifier(args[3])) return null
   if (nextMs !== 0 && nextMs <= schedule.nextMs) fail(NOT_LATER)
+  const next = { ...schedule, nextMs, clockOffsetMs: transaction.clockOffsetMs }
+  // After the clock was set back, a tick comes due before its wall time. Postpone it, or the job would run now and again then.
+  if (nextMs !== 0 && givenMs <= toWallMs(schedule.nextMs, schedule)) {
+    unlink(queue, schedule)
+    link(queue, next)
+    queue.save('qfire')
+    return null
+  }
   // The order key keeps runs from overlapping, and the deduplication key collapses the ticks that arrive meanwhile.
   const key = `holdfast:schedule:${schedule.name}`
   const data = queue.data(scheduleDataKey(schedule.name))
@@ -96,7 +105,7 @@ export function qfire(transaction: KvTransaction, args: Args): Reply {
   else {
     unlink(queue, schedule)
     const isNew = queue.hasControls && job.id !== schedule.lastId
-    link(queue, { ...schedule, nextMs, ...(isNew && { lastId: job.id, previousId: schedule.lastId }) })
+    link(queue, { ...next, ...(isNew && { lastId: job.id, previousId: schedule.lastId }) })
   }
   queue.save('qfire')
   return formatId(job)
