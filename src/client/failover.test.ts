@@ -234,3 +234,16 @@ test('a long call outlasts a short fault of its host, and leaves in a lasting on
     assert.equal(attempts, expected)
   }
 })
+
+test('new calls avoid an unhealthy host at once, and it is ejected if the fault lasts', async () => {
+  const rig = makeRig()
+  rig.set('a', { probe: async () => ({ unserved: [1], leads: [], dataGroupCount: 1, keyGroup: 1 }) })
+  rig.failover.pool.health.probeAll(0)
+  for (const ejections of [0, 1]) {
+    for (let call = 0; call < 20; call++) {
+      await rig.advance(100)
+      assert.notEqual((await rig.call('once')).value, 'a')
+    }
+    assert.equal(rig.named('eject').length, ejections)
+  }
+})

@@ -35,6 +35,8 @@ type Probes = {
   answeredMs: number
   /** The number of consecutive probes that took much longer than those of another host. */
   slowProbes: number
+  /** The start of the first probe since the last one that found no fault. */
+  unconfirmedSinceMs: number | null
 }
 
 /** The node's time limit for a report, and the client's for the whole probe, in check intervals. */
@@ -62,7 +64,13 @@ export class HostHealth<Host extends Endpoint> {
     this.#slowMs = 2 * policy.hedgeAfterMs
     const last = { report: null, startedMs: NEVER, endedMs: NEVER }
     for (const host of hosts)
-      this.#probes.set(host, { last, pendingSinceMs: null, answeredMs: NEVER, slowProbes: 0 })
+      this.#probes.set(host, {
+        last,
+        pendingSinceMs: null,
+        answeredMs: NEVER,
+        slowProbes: 0,
+        unconfirmedSinceMs: null,
+      })
   }
 
   /** The number of needed groups that the host is known not to serve. */
@@ -74,6 +82,12 @@ export class HostHealth<Host extends Endpoint> {
     for (const id of report?.unserved ?? [])
       if (group === null || id === group || id === CONTROL_GROUP) faults += 1
     return faults
+  }
+
+  /** For how long every probe of the host has found a fault or gone unanswered. */
+  faultyForMs(host: Host): number {
+    const { unconfirmedSinceMs } = this.#probesOf(host)
+    return unconfirmedSinceMs === null ? 0 : this.#clock.monotonicMs() - unconfirmedSinceMs
   }
 
   /** Null if no host claims to lead the group. */
@@ -130,9 +144,11 @@ export class HostHealth<Host extends Endpoint> {
     // A sole host has no alternative, so its health decides nothing.
     if (!isDue || probes.pendingSinceMs !== null || this.#probes.size === 1) return
     probes.pendingSinceMs = startedMs
+    probes.unconfirmedSinceMs ??= startedMs
     const end = (report: Probes['last']['report']): void => {
       probes.pendingSinceMs = null
       probes.last = { report, startedMs, endedMs: this.#clock.monotonicMs() }
+      if (this.faultsOf(host, null) === 0) probes.unconfirmedSinceMs = null
       probes.slowProbes = this.#isSlowProbe(probes.last.endedMs - startedMs) ? probes.slowProbes + 1 : 0
       if (report !== 'failed' && report?.unserved.includes(CONTROL_GROUP) === false)
         this.latestReport = report

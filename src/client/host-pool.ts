@@ -49,6 +49,9 @@ type HostRecord = {
   readonly attempts: Map<string, number>
 }
 
+/** A fault that probes find counts towards an ejection after this many attempt timeouts. */
+const LASTING_FAULT_TIMEOUTS = 3
+
 export class HostPool<Host extends Endpoint> {
   readonly health: HostHealth<Host>
   readonly #options: HostPoolOptions<Host>
@@ -166,11 +169,15 @@ export class HostPool<Host extends Endpoint> {
     for (const { timer } of this.#records.values()) timer?.cancel()
   }
 
-  /** An unhealthy host gets no attempts that could fail, so each check interval counts as one failure. */
+  /**
+   * An unhealthy host gets no attempts that could fail, so each check interval counts as one failure. Calls avoid the host
+   * already, so the count starts late: on a cluster of slow disks, each replica lags now and then.
+   */
   #countIfUnhealthy(host: Host): void {
     const { clock, policy } = this.#options
     const record = this.#recordOf(host)
     const nowMs = clock.monotonicMs()
+    if (this.health.faultyForMs(host) < LASTING_FAULT_TIMEOUTS * policy.attemptTimeoutMs) return
     if (nowMs - record.judgedMs < checkIntervalMs(policy) || !this.health.shouldLeave(host, null)) return
     record.judgedMs = nowMs
     this.failed(host, 'failing')
