@@ -13,6 +13,7 @@ import type { Reply } from '../../../kv/reply.ts'
 import { asList, asNumber, type GatewayPeers } from '../gateway-peers.ts'
 
 const RELAY_AFTER_MS = 250
+const POLL_MS = 100
 /** The first message of a batch carries the batch's ID in this field, which releases before 0.9 ignore. */
 const ID_FIELD = 3
 
@@ -29,6 +30,8 @@ export class Broadcast {
   readonly #options: BroadcastOptions
   /** The ID of the last delivered batch, by the node that published it. */
   readonly #delivered = new Map<number, readonly [incarnation: number, sequence: number]>()
+  /** By member, the unacknowledged batches that have not been relayed, oldest first. Calling one relays it. */
+  readonly #unrelayed = new Map<ReplicaId, Set<() => void>>()
   #lastSequence = 0
 
   /** `deliver` passes an encoded message to the local subscribers, and returns their number. */
@@ -54,19 +57,37 @@ export class Broadcast {
     return Promise.all(peers.members().map((member) => this.#sendTo(member, batch)))
   }
 
+  /** The publisher's later commands wait for the result, so a member that no longer answers pings gets only a short wait. */
   #sendTo(member: ReplicaId, batch: readonly Reply[]): Promise<Counts> {
     const { clock, peers } = this.#options
-    return new Promise((resolve) => {
-      let relayed: Promise<Counts> | null = null
-      const timer = clock.setTimer(RELAY_AFTER_MS, () => {
-        relayed = this.#relay(member, batch)
-        // If the relay fails, keep waiting for the direct answer, unless the member has stopped answering pings too.
-        void relayed.then((counts) => (counts.length > 0 || !peers.isResponsive(member)) && resolve(counts))
-      })
-      void peers.call(member, 'publish', batch).then((counts) => {
-        timer.cancel()
-        resolve(Array.isArray(counts) ? counts : (relayed ?? this.#relay(member, batch)))
-      })
+    const { promise, resolve } = Promise.withResolvers<Counts>()
+    const unrelayed = this.#unrelayed.get(member) ?? new Set()
+    let hasDirectFailed = false
+    const isDirectLost = (): boolean => hasDirectFailed || !peers.isResponsive(member)
+    const poll = (): void => {
+      if (isDirectLost()) resolve([])
+      else timer = clock.setTimer(POLL_MS, poll)
+    }
+    const relay = (): void => {
+      unrelayed.delete(relay)
+      timer.cancel()
+      timer = clock.setTimer(POLL_MS, poll)
+      void this.#relay(member, batch).then(
+        (counts) => (counts.length > 0 || isDirectLost()) && resolve(counts),
+      )
+    }
+    let timer = clock.setTimer(RELAY_AFTER_MS, relay)
+    this.#unrelayed.set(member, unrelayed.add(relay))
+    void peers.call(member, 'publish', batch).then((counts) => {
+      if (Array.isArray(counts)) return resolve(counts)
+      hasDirectFailed = true
+      if (unrelayed.has(relay)) relay()
+    })
+    // Relay the earlier batches first, because the member would drop them after this one.
+    if (isDirectLost()) for (const start of unrelayed) start()
+    return promise.finally(() => {
+      unrelayed.delete(relay)
+      timer.cancel()
     })
   }
 
