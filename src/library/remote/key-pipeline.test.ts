@@ -10,6 +10,7 @@ import type { RespReply } from '../../client/resp-parser.ts'
 import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
 import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
 import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
+import { SESSION_EXPIRED } from '../../kv/sessions/session.ts'
 import { LEASE_LOST } from '../../kv/types/queue/leases.ts'
 import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
 import type { Link } from './remote-nodes.ts'
@@ -87,6 +88,18 @@ test('after a lost connection, calls are resent in order under their request IDs
   assert.deepEqual(third.sent, ['get b'])
   third.reply('2')
   assert.deepEqual(await Promise.all(results), [1, 2, 'outcomeUnknown', '2'])
+})
+
+test('a write with an expired request ID is not resent if a later write may have been applied', async (t) => {
+  const { add, connection } = setUp(t)
+  const results = ['a', 'b', 'c', 'd'].map((key) => add('once', 'incr', key))
+  const first = await connection(0)
+  first.reply(SESSION_EXPIRED, 1, SESSION_EXPIRED)
+  first.close()
+  const second = await connection(1)
+  second.reply(...second.sent.map(() => 2))
+  assert.deepEqual(second.sent, ['incr d 4'])
+  assert.deepEqual(await Promise.all(results), ['deadlineExceeded', 1, 'deadlineExceeded', 2])
 })
 
 test('a write waits for all earlier reads that the session does not record', async (t) => {

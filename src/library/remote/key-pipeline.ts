@@ -313,7 +313,18 @@ export class KeyPipeline {
     entry.id = null
     entry.isRedated = true
     this.#isClockStale = true
-    this.#fail(entry, 'unavailable', new Error('the request ID has expired'))
+    const message = `${entry.request.name} was not applied, because the nodes' clock has jumped`
+    this.#fail(entry, 'unavailable', new FailoverError('deadlineExceeded', message))
+  }
+
+  /** A new session does not order a call against those of the old one, so it must not follow a later call that may have been applied. */
+  #abandonRedated(): void {
+    const lastInDoubt = this.#failed.findLastIndex(({ mayHaveExecuted }) => mayHaveExecuted)
+    for (const [at, entry] of this.#failed.splice(0).entries()) {
+      if (at < lastInDoubt && entry.isRedated && entry.id === null)
+        entry.reject(toHoldfastError(entry.failure))
+      else this.#failed.push(entry)
+    }
   }
 
   #rejectOvertaken(entry: Entry): void {
@@ -349,6 +360,7 @@ export class KeyPipeline {
     this.#link = null
     this.#lastFailure = cause
     while (this.#sent.length > 0) this.#fail(this.#takeSent(), 'unknown', cause)
+    this.#abandonRedated()
     this.#unsent.prepend(this.#failed.splice(0))
     this.#proceed()
   }
