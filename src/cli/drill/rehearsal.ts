@@ -94,6 +94,7 @@ export class Rehearsal {
       'become healthy and catch up',
       (status) =>
         status.storage.state === 'healthy' &&
+        status.storage.slowDisk !== true &&
         findNotReady(status).length === 0 &&
         status.groupsElsewhere.length === 0 &&
         status.unreadyReplicas?.length === 0,
