@@ -3,7 +3,13 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { bucketOf } from '../../../src/collections/sharding.ts'
-import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+import {
+  readEndpointsJson,
+  runHoldfast,
+  startHoldfast,
+  startNodeProcess,
+  temporaryDirectory,
+} from '../holdfast-process.ts'
 import { milvusAddress } from '../milvus-client.ts'
 
 /** The tenant's bucket is in the second group, and the queue in the first. */
@@ -43,5 +49,30 @@ test('the examples of the README print what they show, the first also after its 
       timeout: 120_000,
     })
     assert.deepEqual({ status, stdout }, { status: 0, stdout: shown }, stderr)
+  }
+})
+
+test("the README's wrong delete removes the demo's products, and its restore brings them back", async (t) => {
+  const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8')
+  const row = readme.split('\n').find((line) => line.startsWith('| [A wrong delete]')) ?? assert.fail()
+  const [snapshot, remove, restore, query] = [...row.matchAll(/`holdfast (.*?)`/g)].map(([, line]) => line)
+  const data = await temporaryDirectory(t)
+  const run = async (line = ''): Promise<string> => {
+    const words = [...line.matchAll(/"(.*?)"|\S+/g)].map(([word, quoted]) => quoted ?? word)
+    const { code, out, err } = await runHoldfast(t, [...words, '--data-dir', data])
+    assert.equal(code, 0, err)
+    return out
+  }
+  const demo = startHoldfast(t, ['demo', '--nodes=1', '--random-ports', '--sample-data', '--data-dir', data])
+  try {
+    await demo.waitForOutput(/Stop: +Ctrl-C/)
+    await run(snapshot)
+    await run(remove)
+    assert.doesNotMatch(await run(query), /jacket/)
+    await run(restore)
+    assert.match(await run(query), /red wool jacket/)
+  } finally {
+    demo.kill('SIGTERM')
+    await demo.exited
   }
 })
