@@ -5,7 +5,7 @@
 # installed. Needs root, or sudo without a password.
 set -euo pipefail
 
-packages=(redis-server redis-tools openssl gcc libc6-dev iproute2 prometheus prometheus-redis-exporter haproxy chromium bindfs)
+packages=(redis-server redis-tools openssl gcc libc6-dev iproute2 procps prometheus prometheus-redis-exporter haproxy chromium bindfs)
 case "${1:-}" in
   '') ;;
   bench) packages+=(etcd-server etcd-client strace) ;;
