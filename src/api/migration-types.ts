@@ -85,7 +85,10 @@ export type MigrationProgress = {
 
 export type MigrateOptions = {
   readonly onProgress?: ((progress: MigrationProgress) => void) | undefined
-  /** Refuses a step's second unnamed change before it is applied. By default, such a step runs with a warning. */
+  /**
+   * Refuses a step's second unnamed change, which by default causes a warning. It also refuses a plain write that an
+   * interrupted step could apply twice.
+   */
   readonly requireNames?: boolean | undefined
   /** For development: the name of a completed step to run again, on all rows. Nothing is undone first. */
   readonly redo?: string | undefined

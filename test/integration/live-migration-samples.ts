@@ -18,7 +18,7 @@ type LiveSample = {
   /** Only the second run reaches these. */
   readonly after: readonly Call[]
   readonly isNamed?: true
-  /** The step cannot tell which rows it has missed, so it may stop before it drops `name`. */
+  /** The step drops a source of its copy, which it then cannot repeat, so it may stop before it drops `name`. */
   readonly mayStop?: true
 }
 
@@ -29,6 +29,14 @@ const eachRow =
     for await (const row of scene.a.scan()) await write(scene, row as never)
   }
 const copy = eachRow(({ b }, { id, name, note }) => b.upsert([{ id, name, note }]))
+const copyWithFax = eachRow(({ b }, { id, name, fax }) => b.upsert([{ id, name, fax }]))
+const copyInTransaction: Call = ({ db, a, b }) =>
+  db.transaction(async (tx) => {
+    const rows = await tx.collection(db.collections.get(a.name, PEOPLE)).query({ limit: 99 })
+    await tx.collection(b).upsert(rows.map(({ id, name }) => ({ id, name })))
+  })
+const backfillWithFax: Call = ({ backfill, a }) =>
+  backfill(a, ({ name, fax }) => ({ first: [name, fax].join() }), { where: { first: null } })
 const copyInPlace = eachRow(({ a }, row) => a.update([row.id], firstOf(row)))
 const fill: Call = ({ a }) => a.update({ where: { price: null } }, { price: 1 })
 const backfillWith =
@@ -73,13 +81,19 @@ export const LIVE_SAMPLES: Readonly<Record<string, LiveSample>> = {
     before: [backfillNulls, rename('name')],
     after: [drop('renamed')],
   },
-  'a copy and the drop of another field': {
-    before: [copy, drop('fax')],
+  'a copy and the drop of another field': { before: [copy, drop('fax')], after: [drop('name')] },
+  'a copying transaction and the drop of another field': {
+    before: [copyInTransaction, drop('fax')],
+    after: [drop('name')],
+  },
+  'a backfill and the drop of another field': { before: [backfillNulls, drop('fax')], after: [drop('name')] },
+  'a copy and the drop of one of its sources': {
+    before: [copyWithFax, drop('fax')],
     after: [drop('name')],
     mayStop: true,
   },
-  'a backfill and the drop of another field': {
-    before: [backfillNulls, drop('fax')],
+  'a backfill and the drop of one of its sources': {
+    before: [backfillWithFax, drop('fax')],
     after: [drop('name')],
     mayStop: true,
   },

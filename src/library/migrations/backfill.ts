@@ -7,7 +7,6 @@
  * catch-up pass over the rows that still lack its values.
  */
 
-import { isDeepStrictEqual } from 'node:util'
 import type { Collection, Id, Row, RowKey, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { isIncrement } from '../../api/increment.ts'
@@ -29,9 +28,18 @@ import { declaredFields } from '../tables/collections.ts'
 import { OutsideWriteError } from '../transactions/outside-writes.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
 import { reserveName } from './named-changes.ts'
+import { missedSources, setsOtherFields } from './replay/dry-runs.ts'
 import { changedStep, entryOf, refuseSecondPass } from './replay/function-calls.ts'
 import { historyOf, isUnreadable, restoreNames } from './replay/recorded-calls.ts'
-import { currentStep, keepPrecision, mapRows, outsideStep, type RunningStep } from './running-step.ts'
+import { watchFields, wordsOf } from './replay/used-fields.ts'
+import {
+  currentStep,
+  isStoredAs,
+  keepPrecision,
+  mapRows,
+  outsideStep,
+  type RunningStep,
+} from './running-step.ts'
 import { DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
 
 type Context = {
@@ -84,7 +92,8 @@ async function backfill(
   const filter = toWideJson(conditions)
   const label = options.name
   if (label !== undefined) reserveName(step, 'backfill', label, name)
-  const differsFrom = setsOtherFields.bind(null, db, handle, change)
+  const table = 'get' in handle ? (handle as Collection) : db.collections.get(name)
+  const differsFrom = setsOtherFields.bind(null, table, change)
   const given = { call: 'backfill', name, label, code: String(change), options: filter, differsFrom } as const
   const [entry, isEdited] = await entryOf(step, given)
   if (entry.isDone && label === undefined)
@@ -110,30 +119,58 @@ async function backfill(
 
   // A finished backfill takes newer rows too, unless the step went on to drop or rebuild what its function may read.
   const later = record.appliedAfter(entry).filter((one) => one.name === name && record.unclaimed.has(one))
-  const hasLostSource = later.some(({ call, token }) => token ?? [...DISPLACING, 'dropField'].includes(call))
-  const mayRun = !isSealed && !(position.isDone && hasLostSource)
   const request = { handle, change, conditions, renamed: [], hasNamedPartitions: false, ...history }
+  const mayRun = !isSealed && !(position.isDone && hasLostFields(entry, request, later))
   const continues =
     mayRun && (!position.isDone || label !== undefined || entry.digest.endsWith(digestOf(filter)))
   const { rows } = continues
     ? await new Backfill(context, request, key, entry).run({ ...position, isDone: false })
     : position
+  if (!mayRun && entry.sources === undefined)
+    reportMissed(step, name, await missedSources(table, request, rows))
   // If a later backfill has changed the same fields, their values no longer show which rows this one has missed.
   const isOverwritten = later.some(({ sample }) =>
     sample?.fields.some((one) => entry.sample?.fields.includes(one)),
   )
-  await finish(context, request, entry, isResumed ? { rows, mayCatchUp: mayRun && !isOverwritten } : null)
+  await finish(context, request, entry, isResumed && mayRun && !isOverwritten ? { rows } : null)
+}
+
+/** The fields that the backfill's values come from. `*` stands for all: with the ID, a function can look up the whole row. */
+function sourcesOf({ sources }: Entry, { conditions }: Request): string[] {
+  return sources === undefined || sources.includes('id') ? ['*'] : [...sources, ...wordsOf(conditions)]
+}
+
+/** Whether the `later` calls have replaced the table, or have dropped a field that the backfill or its handle needs. */
+function hasLostFields(entry: Entry, request: Request, later: readonly Entry[]): boolean {
+  if (later.some(({ call, token }) => token ?? DISPLACING.includes(call))) return true
+  const required = declaredFields(request.handle).fields.flatMap(({ name, isOptional }) =>
+    isOptional ? [] : name,
+  )
+  const needed = [...sourcesOf(entry, request), ...(entry.sample?.fields ?? []), ...required]
+  // A field that was renamed before a drop may be the dropped one.
+  return later
+    .slice(0, later.findLastIndex(({ call }) => call === 'dropField') + 1)
+    .some(
+      ({ call, to = '' }) =>
+        ['dropField', 'renameField'].includes(call) && (needed.includes(to) || needed.includes('*')),
+    )
+}
+
+/** Warns of rows that the backfill has missed, and prevents the step from dropping their `sources`. */
+function reportMissed(step: RunningStep, name: string, sources: readonly string[] | null): void {
+  if (sources === null) return
+  step.warn(`cannot backfill all rows that were added to '${name}' while it was interrupted`)
+  for (const field of sources) step.rows.uncopied.push([name, field])
 }
 
 /**
- * Records a backfill as finished. A resumed one first catches up with the rows that it has missed. If it cannot, it reports them,
- * and the step may no longer drop anything from the table.
+ * Records a backfill as finished. A `resumed` one first catches up with the rows that it has missed, or else reports them.
  */
 async function finish(
   context: Context,
   request: Request,
   entry: Entry,
-  resumed: { readonly rows: number; readonly mayCatchUp: boolean } | null,
+  resumed: { readonly rows: number } | null,
 ): Promise<void> {
   const [{ db, step, transport }, { name, sample }] = [context, entry]
   const count = (and: readonly Where[]): Promise<number> =>
@@ -153,7 +190,7 @@ async function finish(
   // The step's own later calls may have cleared values too, so more unfilled rows count only if rows were added or removed.
   const { counts = { total, unfilled } } = entry
   const hasNewUnfilled = unfilled > counts.unfilled && total !== counts.total
-  if (resumed?.mayCatchUp && unfilled > 0) {
+  if (resumed && unfilled > 0) {
     // A result that leaves the row lacking may have been applied in the first pass, so it is discarded.
     const change = async (row: Row): Promise<unknown> => {
       const result = (await request.change(row)) as Row | null
@@ -167,36 +204,15 @@ async function finish(
     entry.counts = { total, unfilled: await count(conditions) }
   } else if (
     hasNewUnfilled ||
-    (resumed?.mayCatchUp && !entry.hasCaughtUp && (await count(request.conditions)) > resumed.rows)
-  ) {
-    step.warn(`cannot backfill all rows that were added to '${name}' while it was interrupted`)
-    step.rows.uncopied.push([name, '*'])
-  } else entry.counts = { total, unfilled }
+    (resumed && !entry.hasCaughtUp && (await count(request.conditions)) > resumed.rows)
+  )
+    reportMissed(step, name, sourcesOf(entry, request))
+  else entry.counts = { total, unfilled }
   await step.record.save(entry, { isDone: true })
   step.rows.unsealed.set(
     entry,
     selected.flatMap(([field, value]) => (value === null ? field : [])),
   )
-}
-
-/**
- * Whether `change` sets other fields in the entry's sample row than the entry's function did. Null if that is unknown. Equal
- * code is checked only if it does not name its fields, as in a loop over field names.
- */
-async function setsOtherFields(
-  db: MigratedDatabase,
-  handle: Request['handle'],
-  change: Request['change'],
-  { sample }: Entry,
-  isSameCode: boolean,
-): Promise<boolean | null> {
-  if (!sample?.fields.length || (isSameCode && sample.fields.some((field) => String(change).includes(field))))
-    return null
-  const table = 'get' in handle ? (handle as Collection) : db.collections.get(handle.name)
-  // The row has been converted since, so even the same function may throw for it.
-  const [outcome] = await Promise.allSettled([table.get([sample.key]).then(([row]) => row && change(row))])
-  const fields = outcome.status === 'fulfilled' ? Object.keys(outcome.value ?? {}) : []
-  return fields.length === 0 ? null : !fields.some((field) => sample.fields.includes(field))
 }
 
 /** One pass over the matching rows. */
@@ -328,16 +344,16 @@ class Backfill {
       : typed.query({ where: { and: [listed, ...conditions] } }))
     const originals = rows.map((row) => byId.get(storedKey(row, shardBy)) ?? row)
     await restoreNames(step.record, transport, handle.name, rows)
+    const used = new Set(this.#entry.sources)
     const startedMs = env.clock.monotonicMs()
-    const changes = await mapRows(env, rows, step.signal, (row) =>
-      change(Object.defineProperties({}, Object.getOwnPropertyDescriptors(row))),
-    )
+    const changes = await mapRows(env, rows, step.signal, (row) => change(watchFields(row, used)))
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed = originals.flatMap((row, at) =>
       changes[at] === null ? [] : [withChanges(row, rows[at] as Row, changes[at], this.#request)],
     )
     const changedFields = originals.map((row, at) => fieldsChangedBy(changes[at] as Row | null, row))
     await this.#recordFields(
+      [...used].slice(0, FIELDS_MAX),
       changedFields.flat(),
       keyOf(originals.find((_, at) => changedFields[at]?.length) ?? (found[0] as Row)),
     )
@@ -354,23 +370,24 @@ class Backfill {
     else await untyped.upsert(changed)
   }
 
-  /** Adds the fields that a batch changes to the entry, before the batch commits. `key` names a row that it changes. */
-  async #recordFields(changed: readonly string[], key: RowKey): Promise<void> {
+  /** Adds the fields that a batch reads and changes to the entry, before the batch commits. `key` names a row that it changes. */
+  async #recordFields(sources: readonly string[], changed: readonly string[], key: RowKey): Promise<void> {
     const { step } = this.#context
-    const { name, sample, supersedes = step.rows.supersededBy('backfill', name) } = this.#entry
+    const { name, sample, supersedes = step.rows.supersededBy(name) } = this.#entry
     const fields = [...new Set([...(sample?.fields ?? []), ...changed])].slice(0, FIELDS_MAX)
-    if (fields.length === sample?.fields.length) return
-    refuseSecondPass(step, this.#entry, fields)
-    await step.record.save(this.#entry, { supersedes, sample: { key, fields } })
+    if (fields.length === sample?.fields.length && sources.length === (this.#entry.sources?.length ?? 0))
+      return
+    if (fields.length !== sample?.fields.length) refuseSecondPass(step, this.#entry, fields)
+    const lostSources = step.rows.lostSources(this.#entry, fields)
+    await step.record.save(this.#entry, { supersedes, lostSources, sources, sample: { key, fields } })
   }
 }
 
 /** The fields in which a function's result differs from the stored row. A function that spreads its row returns the others too. */
 function fieldsChangedBy(result: Row | null, stored: Row): string[] {
-  return Object.entries(result ?? {}).flatMap(([field, value]) => {
-    const old = value instanceof Date ? new Date(stored[field] as string) : stored[field]
-    return value === undefined || isDeepStrictEqual(value, old) ? [] : field
-  })
+  return Object.entries(result ?? {}).flatMap(([field, value]) =>
+    value === undefined || isStoredAs(value, stored[field]) ? [] : field,
+  )
 }
 
 function storedKey(row: Row, shardBy: string): Id {

@@ -31,6 +31,16 @@ export function countUnnamed(step: RunningStep, call: string): () => void {
   return () => void step.unnamed.count--
 }
 
+/** With `requireNames`, refuses a write that a repeated step could apply twice, even if it is the step's only change. */
+export function refuseRepetition(step: RunningStep, call: string): void {
+  if (step.requiresNames && step.block === '')
+    throw stepError(
+      step,
+      `makes a change that could apply twice if the step is interrupted: ${call}`,
+      "Make it in the step's transaction() or backfill(). If it is safe to repeat, put it in once(name, run).",
+    )
+}
+
 /** Refuses a second use of a name in one run, which the journal would mistake for a repetition of the first. */
 export function reserveName(step: RunningStep, call: string, name: unknown, scope: string): void {
   if (typeof name !== 'string') throw invalidArgument(`the name of ${call}() must be a string`)

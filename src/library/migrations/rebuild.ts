@@ -26,6 +26,7 @@ import { splitOptions } from '../tables/declaration.ts'
 import { entryOf } from './replay/function-calls.ts'
 import {
   currentStep,
+  isStoredAs,
   keepPrecision,
   mapRows,
   outsideStep,
@@ -45,12 +46,16 @@ type Request = {
   readonly rules: FieldRules | null
   readonly settings: RebuildOptions
   readonly token: string
+  /** Receives the fields that the copy lacks, and those of `Copy.changed`. */
+  readonly beforeSwitch?: (changed: Iterable<string>) => Promise<void>
 }
 type Copy = {
   /** Reports something that the copy lacks. Throws if `allowLoss` does not list it. */
   readonly lose: (...losses: string[]) => void
   /** The fields that the new definition lacks and `allowLoss` lists. */
   readonly omitted: readonly string[]
+  /** Collects the fields that the transform changes. Null unless the running step has read the table. */
+  readonly changed: Set<string> | null
   readonly transport: HandleTransport
   readonly plan: RebuildPlan
   readonly target: Collection
@@ -105,8 +110,14 @@ async function rebuildInStep(request: Request, key: string | undefined, step: Ru
   if (entry.isDone && key === undefined)
     step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
   if (entry.isDone && record.isDisplaced(entry)) return
-  await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(call, name) })
-  await rebuild(request, entry.number ? `rebuild ${name} ${entry.number} ${step.scope}` : key, step)
+  await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(name) })
+  const beforeSwitch = (changed: Iterable<string>): Promise<void> =>
+    record.save(entry, { lostSources: step.rows.lostSources(entry, changed) })
+  await rebuild(
+    { ...request, beforeSwitch },
+    entry.number ? `rebuild ${name} ${entry.number} ${step.scope}` : key,
+    step,
+  )
   await record.save(entry, { isDone: true })
 }
 
@@ -149,7 +160,9 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       step?.report(progress)
     }
     const sequence = await transport.call('rebuild.freeze', source, token)
+    const changed = step?.rows.usedFields(name).has('*') ? new Set(dropped) : null
     const copied = await copyRows({
+      changed,
       transport,
       plan,
       options,
@@ -172,6 +185,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       transport.policy.warnOnce(`the rebuild of '${source}' loses ${JSON.stringify([...lost])}`, {
         hint: 'With the option allowLoss, a rebuild refuses every loss that it does not list.',
       })
+    if (changed !== null) await request.beforeSwitch?.(changed)
     await transport.call('rebuild.switch', source, token, key, sequence)
   })
 }
@@ -273,7 +287,7 @@ async function copyRows(copy: Copy): Promise<number> {
 }
 
 async function transformRows(
-  { transport, plan, options, transform, rules, signal, lose }: Copy,
+  { transport, plan, options, transform, rules, signal, lose, changed }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
   const withDates = (stored: Row): Row => {
@@ -287,6 +301,8 @@ async function transformRows(
     result
   if (transform === undefined)
     return rules === null ? rows : rows.map((stored) => ({ ...stored, ...withRules({}, stored) }))
+  // The transform may edit a JSON value in place.
+  const originals = changed === null ? [] : structuredClone(rows)
   const results = await mapRows(transport.env, rows, signal, (stored) => transform(withDates(stored)))
   const { schema = {}, dimension, analyzer } = options
   const declared = [
@@ -307,6 +323,7 @@ async function transformRows(
     // Without a schema, only the rows show which fields exist.
     for (const name in stored) if (row[name] === undefined) lose(`field ${name}`)
     for (const name of plan.dateFields) if (name in row) row[name] = keepPrecision(row[name], stored[name])
+    for (const name in originals[at]) if (!isStoredAs(row[name], originals[at][name])) changed?.add(name)
     return row
   })
 }

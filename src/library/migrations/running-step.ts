@@ -3,6 +3,7 @@
  * running step in the async context. This file holds that context, and the helpers that backfills and rebuilds share.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { isDeepStrictEqual } from 'node:util'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RowProgress } from '../../api/migration-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
@@ -114,4 +115,9 @@ export function keepPrecision(value: unknown, stored: unknown): unknown {
     value.getTime() === Date.parse(stored)
     ? stored
     : value
+}
+
+/** Whether a value that the application has returned equals the stored one, in which a date is text. */
+export function isStoredAs(value: unknown, stored: unknown): boolean {
+  return isDeepStrictEqual(value, value instanceof Date ? new Date(stored as string) : stored)
 }

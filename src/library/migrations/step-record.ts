@@ -48,6 +48,8 @@ export type Entry = {
   result?: unknown
   /** The reads and writes that the step made before this call. After it, they may have another effect. */
   supersedes?: RowCalls | undefined
+  /** The fields that the step had used, and that this call removed or converted. `*` is the table. Release 0.8 omits it. */
+  lostSources?: readonly string[]
   /** For the drop of a table that the step had read: a checksum of the first later write to each key. */
   laterWrites?: Record<number, number>
   /** The position of an unnamed backfill or rebuild among those of its table, from 1. It takes the place of a name. */
@@ -60,6 +62,8 @@ export type Entry = {
   counts?: { readonly total: number; readonly unfilled: number }
   /** Set after a catch-up pass, whose rows the backfill's position does not count. */
   hasCaughtUp?: boolean
+  /** The fields that the backfill's function has read. Release 0.8 omits them. */
+  sources?: readonly string[]
   /** A row that the backfill has passed, and the fields that the backfill has changed in any row. */
   sample?: { readonly key: RowKey; readonly fields: readonly string[] } | undefined
   /**

@@ -11,6 +11,7 @@ import { partsOf } from '../../api/write-arguments.ts'
 import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
 import type { HandlePolicy, HandleTransport } from '../handle-policy.ts'
 import { createRebuild } from '../migrations/rebuild.ts'
+import { currentStep } from '../migrations/running-step.ts'
 import { warnOfAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { guardOptions } from '../unknown-options.ts'
@@ -94,7 +95,7 @@ export function createCollection(
   const { policy } = transport
   const thread = checkingReads(transport)
   const decode = createRowDecoder(name, declaration)
-  const { rows, hits } = resultReaders(decode, declaration)
+  const { rows, hits } = resultReaders(name, decode, declaration)
   const query: Collection['query'] = async (options) =>
     rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options)
   return guardOptions<Collection>(policy, 'collection', {
@@ -123,9 +124,12 @@ export function createCollection(
         const page = await trace('collection.scan', name, readPage)
         const found = unpackRows(page.rows)
         await declaration.follower?.follow(found, options.fields)
+        const step = currentStep()
         for (const row of found) {
           signal?.throwIfAborted()
-          yield decode?.(row, options.fields) ?? row
+          decode?.(row, options.fields)
+          step?.rows.watch(name, [row])
+          yield row
         }
         cursor = page.next
       } while (cursor !== null)
@@ -193,6 +197,7 @@ function createIndexes(
 }
 
 function resultReaders(
+  name: string,
   decode: RowDecoder | null,
   { follower }: Declaration,
 ): {
@@ -205,6 +210,7 @@ function resultReaders(
       const following = follower?.follow(found, options.fields)
       if (following) await following
       if (decode !== null) for (const row of found) decode(row, options.fields)
+      currentStep()?.rows.watch(name, found)
       return found
     },
     async hits(read, options) {
@@ -215,6 +221,10 @@ function resultReaders(
       )
       if (following) await following
       if (decode !== null) for (const { row } of found) decode(row, options.fields)
+      currentStep()?.rows.watch(
+        name,
+        found.map(({ row }) => row),
+      )
       return found
     },
   }

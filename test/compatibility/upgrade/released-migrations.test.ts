@@ -75,36 +75,47 @@ for (const release of [RELEASE_0_7, RELEASE_0_8])
     for (const kind of ['plain', 'sharded']) await resume(db, kind)
   })
 
-/** For the other samples, the journal of the release does not show which newer rows the step has missed. */
-const RESUMED_WITH_WRITES = new Map([
-  [
-    RELEASE_0_7,
-    ['a copy to another field and a rename', 'a fill and a rename', 'a copy and the drop of another field'],
-  ],
-  [
-    RELEASE_0_8,
-    [
-      'a copy to another table and a rename',
-      'a fill and a rename',
-      'a fill, a backfill and a drop',
-      'returning and a backfill',
-      'a backfill of all rows',
-      'a backfill and a rename of its source',
-    ],
-  ],
+/** The journal of the release shows that these samples have missed rows, but not that they can safely take them. */
+const STOPPED = new Map([
+  [RELEASE_0_7, /backfill/],
+  [RELEASE_0_8, /^a (copy|backfill) and the drop/],
 ])
+/**
+ * These end as they do on release 0.7, whose journal has no order of calls. The repeated copies find a field missing, and the
+ * finished backfill only warns of newer rows, because their source is not dropped.
+ */
+const UNPROTECTED = [
+  'a copy to another table and a rename',
+  'a copy and the drop of one of its sources',
+  'a fill, a backfill and a drop',
+]
 
-for (const [release, titles] of RESUMED_WITH_WRITES)
-  test(`a step that ${release.name} left unfinished takes the application's later writes`, async () => {
+for (const [release, stopped] of STOPPED)
+  test(`a step that ${release.name} left unfinished takes the application's later writes, or stops`, async (t) => {
     const previous = (await importFromRelease(release, 'src/index.ts')) as typeof current
     await using db = await current.open({ dataDir: ':memory:', listen: { redis: 0 }, onLog: () => {} })
     await using old = await previous.connect(`holdfast://127.0.0.1:${db.endpoints.redis?.port}`)
-    for (const [at, title] of titles.entries()) {
-      const sample = LIVE_SAMPLES[title] ?? assert.fail(title)
-      const reference = await setUpLive(db, `reference${at}`, sample, 'random')
-      const resumed = await setUpLive(db, `resumed${at}`, sample, 'random')
-      await assert.rejects(resumed.interrupt(old), /interrupted/)
-      for (const { write, finish } of [reference, resumed]) await write().then(() => finish(db))
-      assert.deepEqual(await resumed.takeRows(), await reference.takeRows(), title)
+    for (const [at, [title, sample]] of Object.entries(LIVE_SAMPLES).entries()) {
+      if (sample.isNamed || (release === RELEASE_0_7 && UNPROTECTED.includes(title))) continue
+      await t.test(title, async () => {
+        const resumed = await setUpLive(db, `resumed${at}`, sample, 'random')
+        await assert.rejects(resumed.interrupt(old), /interrupted/)
+        await resumed.write()
+        if (stopped.test(title)) {
+          for (const _ of [1, 2]) await assert.rejects(resumed.finish(db), /stops before it drops/)
+          return
+        }
+        const reference = await setUpLive(db, `reference${at}`, sample, 'random')
+        await reference.write()
+        for (const { finish } of [reference, resumed]) await finish(db)
+        assert.deepEqual(await resumed.takeRows(), await reference.takeRows())
+      })
+      // The repeated upsert of that sample clears a backfilled value, so its step must stop in any case.
+      if (stopped.test(title) && title !== 'returning and a backfill')
+        await t.test(`${title}: it finishes without those writes`, async () => {
+          const { interrupt, finish } = await setUpLive(db, `quiet${at}`, sample, 'random')
+          await assert.rejects(interrupt(old), /interrupted/)
+          assert.deepEqual(await finish(db), [`quiet${at}`])
+        })
     }
   })

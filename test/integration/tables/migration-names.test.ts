@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, test } from 'node:test'
+import { inspect } from 'node:util'
 import { increment, type MigrateOptions, type MigrationStep, open, type Row } from '../../../src/index.ts'
 
 type Call = (step: MigrationStep) => Promise<unknown>
@@ -117,7 +118,7 @@ test('a second unnamed change causes one warning, and requireNames refuses it', 
 })
 
 test('the attempts of a transaction count as one change', async () => {
-  const { table, deploy, counts } = await setUp(undefined, { requireNames: true })
+  const { table, deploy, counts, logged } = await setUp()
   const hasRead = Promise.withResolvers<void>()
   const conflict = hasRead.promise.then(() => table.update(['k00'], { price: 6 }))
   await deploy(() =>
@@ -128,7 +129,7 @@ test('the attempts of a transaction count as one change', async () => {
       await tx.collection(table).update(['k00'], cents(row))
     }),
   )
-  assert.deepEqual(await counts(), { 5: 99, 600: 1 })
+  assert.deepEqual([await counts(), logged()], [{ 5: 99, 600: 1 }, []])
 })
 
 for (const order of ['before', 'after'])
@@ -304,4 +305,95 @@ test('a backfill of fields of every type resumes', async () => {
     await deploy(call)
     assert.notEqual((await table.get([1]))[0]?.[field], null, field)
   }
+})
+
+test("requireNames refuses a step's only change if it could apply twice", async () => {
+  const { name, table, add, deploy, interrupt, counts } = await setUp(undefined, { requireNames: true })
+  for (const change of [
+    () => add(1),
+    () => table.update(['k00'], { price: increment(1) }),
+    () => db.keys.increment(name),
+    () => db.queues.get(name).add(1),
+    () => db.transaction((tx) => tx.keys.increment(name)),
+  ])
+    await assert.rejects(deploy(change), /could apply twice/)
+  assert.deepEqual([await counts(), await db.keys.has(name)], [{ 5: 100 }, false])
+  await interrupt(() => db.keys.set(name, 1))
+  await deploy(() => table.update({ where: { tax: null } }, { tax: 1 }))
+})
+
+const WITHOUT_PRICE = {
+  id: 'string',
+  schema: { tenant: 'string', tax: 'integer?', note: 'string?' },
+} as const
+const WITH_PRICE = { id: 'string', schema: { ...WITHOUT_PRICE.schema, price: 'integer?' } } as const
+const SOURCE_LOSSES: Record<string, (name: string, step: MigrationStep) => Promise<unknown>> = {
+  dropped: (name) => collections.dropField(name, 'price'),
+  'renamed and dropped': (name) =>
+    collections.renameField(name, 'price', 'cost').then(() => collections.dropField(name, 'cost')),
+  'dropped from the renamed table': (name) =>
+    collections.rename(name, `${name}_new`).then(() => collections.dropField(`${name}_new`, 'price')),
+  'converted by a backfill': (name, { backfill }) => backfill(name, cents),
+  'converted by a rebuild': (name) => collections.rebuild(name, WITH_PRICE, cents),
+  'dropped by a rebuild': (name) => collections.rebuild(name, WITHOUT_PRICE, () => ({})),
+}
+for (const [what, lose] of Object.entries(SOURCE_LOSSES))
+  test(`a copy keeps its values after its source was ${what}`, async () => {
+    const [{ name, table, deploy, interrupt }, other] = [await setUp(), await setUp()]
+    const run: Call = async (step) => {
+      const [[row = {}]] = await Promise.all([table.get(['k00']), other.table.count()])
+      const tax = row['price'] ?? null
+      for (const target of [table, other.table]) await target.update(['k00'], { tax })
+      await db.keys.setJson(name, tax)
+      await lose(name, step)
+    }
+    await interrupt(run)
+    await deploy(run)
+    const source = what.includes('table') ? collections.get(`${name}_new`) : table
+    for (const target of [source, other.table]) assert.equal((await target.getBy({ id: 'k00' }))?.['tax'], 5)
+    assert.equal(await db.keys.getJson(name), 5)
+  })
+
+test('a copy is repeated after a backfill and a rebuild that leave its source unchanged', async () => {
+  const [{ name, table, deploy, interrupt, pass }, other] = [await setUp(), await setUp()]
+  const calls = [
+    async () => other.table.update(['k00'], { tax: (await table.getBy({ id: 'k00' }))?.['price'] }),
+    pass(taxed),
+    () => collections.rebuild(name, WITH_PRICE, (row) => ({ ...row, note: 'rebuilt' })),
+  ]
+  await interrupt(...calls)
+  await table.update(['k00'], { price: 6 })
+  await deploy(...calls, () => collections.dropField(name, 'price'))
+  assert.equal((await other.counts('tax'))[6], 1)
+})
+
+test('a step can print, clone and edit the rows that it reads', async () => {
+  const { table, deploy } = await setUp()
+  const plain = await table.get(['k00'])
+  await deploy(async () => {
+    const rows = await table.get(['k00'])
+    assert.deepEqual([inspect(rows), structuredClone(rows), rows], [inspect(plain), plain, plain])
+    assert.deepEqual(Object.assign(rows[0] as Row, { price: 6 }), { ...plain[0], price: 6 })
+  })
+})
+
+test('a backfill that has missed rows does not prevent the drop of a field that it does not read', async () => {
+  const { name, table, deploy, interrupt, pass } = await setUp()
+  const calls = [pass(({ price }) => ({ tax: price })), () => collections.dropField(name, 'price')]
+  await interrupt(...calls)
+  await table.insert([{ id: 'a', tenant: 't0' }])
+  assert.deepEqual(await deploy(...calls, () => collections.dropField(name, 'note')), [name])
+})
+
+test('a named backfill finds its rows by a default that where selects', async () => {
+  const { name, add, deploy, interrupt, pass, counts } = await setUp(undefined, { requireNames: true })
+  await collections.addField(name, 'total', 'integer', { default: 0 })
+  const calls: Call[] = [
+    pass(({ price }) => ({ total: price }), { name: 'total', where: { total: 0 } }),
+    ({ once }) => once('note', () => collections.dropField(name, 'note')),
+  ]
+  await interrupt(...calls)
+  await add(50)
+  await deploy(...calls, () => collections.dropField(name, 'price'))
+  assert.deepEqual(await counts('total'), { 5: 150 })
 })

@@ -17,7 +17,7 @@ import { hasCode } from '../../queues/queue-calls.ts'
 import { hasGeneratedIds } from '../../tables/row-changes.ts'
 import { isWrite } from '../../transactions/outside-writes.ts'
 import type { Transport } from '../../transport.ts'
-import { countUnnamed } from '../named-changes.ts'
+import { countUnnamed, refuseRepetition } from '../named-changes.ts'
 import { currentStep, type RunningStep } from '../running-step.ts'
 import { DESTRUCTIVE, DISPLACING, type Entry, isInDoubt, type StepRecord } from '../step-record.ts'
 import { creates, isRedoable, isReset } from './write-rules.ts'
@@ -99,7 +99,7 @@ export function recordSteps<Given extends BatchingTransport>(transport: Given): 
   const addJob: Given['addJob'] = (command) => {
     const step = currentStep()
     if (step === undefined) return inner.addJob(command)
-    return counted(step, 'a job', () =>
+    return counted(step, 'a job', false, () =>
       step.rows.commit(step.block, [], () => inner.addJob(command), OK),
     ) as never
   }
@@ -115,31 +115,48 @@ function callInStep(
   const [{ rows, block }, [first]] = [step, args]
   const send = (): Promise<unknown> => (transport.call as Send)(operation, ...args)
   if (RECORDED.includes(operation)) {
-    const call = (): Promise<unknown> => callRecorded(step, transport, operation, args)
-    return UNCOUNTED.includes(operation) ? call() : counted(step, `${operation}()`, call)
+    const call = async (): Promise<unknown> => {
+      const result = await callRecorded(step, transport, operation, args)
+      const [name, second, third] = args as [string, string, string]
+      if (operation === 'rename') rows.noteRename(name, second)
+      if (operation === 'renameField') rows.noteRename(name, third, second)
+      return result
+    }
+    return UNCOUNTED.includes(operation) ? call() : counted(step, `${operation}()`, true, call)
   }
   if (READS.includes(operation)) return read(step, transport, operation, args)
   const change = changeOf(operation, args)
   if (change !== undefined)
-    return counted(step, `a write to '${change[1]}'`, () =>
+    return counted(step, `a write to '${change[1]}'`, rows.isRepeatable(change), () =>
       rows.write(block, change, send, (recorded) => skippedResult(transport, change, recorded)),
     )
   const statements = statementsOf(operation, args)
-  for (const [method, name] of statements) if (method === 'Query') rows.noteRead(`read${block} ${name}`, name)
+  for (const [, name, kind, given] of statements.filter(([method]) => method === 'Query')) {
+    rows.noteRead(`read${block} ${name}`, name)
+    rows.noteArguments(name, kind, given)
+  }
   const changes = statements.filter(([method]) => method !== 'Query') as RowChange[]
   const isCommit = operation === 'commit' || (operation === 'transact' && !(args[3] as Row)['isAborted'])
   if (isCommit ? changes.length + (args[1] as unknown[]).length === 0 : !isWrite(operation, first))
     return send()
   const skipped = isCommit ? { kind: 'committed', replies: [] } : operation === 'command' ? OK : []
   const write = operation === 'command' ? () => rows.writeKey(first as unknown[], send) : send
-  return counted(step, isCommit ? 'a commit' : 'a write to a key', () =>
+  const isRepeatable =
+    operation === 'command' && /^(m?set|del|qschedule)$/i.test(String((first as unknown[])[0]))
+  return counted(step, isCommit ? 'a commit' : 'a write to a key', isRepeatable, () =>
     rows.commit(block, changes, write, skipped),
   )
 }
 
 /** Makes a call that counts as an unnamed change. One that fails does not count, so a transaction's attempts count as one. */
-async function counted(step: RunningStep, what: string, call: () => Promise<unknown>): Promise<unknown> {
+async function counted(
+  step: RunningStep,
+  what: string,
+  isRepeatable: boolean,
+  call: () => Promise<unknown>,
+): Promise<unknown> {
   const uncount = countUnnamed(step, what)
+  if (!isRepeatable) refuseRepetition(step, what)
   const result = call() as Promise<Row | undefined>
   await result.then(
     (reply) => (reply?.['isStale'] || reply?.['kind'] === 'checksFailed') && uncount(),
@@ -162,7 +179,7 @@ function statementsOf(
   operation: Operation,
   args: unknown[],
 ): readonly (readonly [string, string, ...unknown[]])[] {
-  if (operation === 'readAt') return [['Query', args[2] as string]]
+  if (operation === 'readAt') return [['Query', args[2] as string, args[1], args[3]]]
   if (operation === 'commit') return (args as Parameters<Operations['commit']>)[2]
   if (operation === 'transact')
     return (args as Parameters<Operations['transact']>)[2].map(([statement]) => statement)
@@ -172,6 +189,7 @@ function statementsOf(
 function read(step: RunningStep, transport: Caller, operation: Operation, args: unknown[]): Promise<unknown> {
   const [name, ...rest] = args as [string, ...unknown[]]
   const key = `${operation}${step.block} ${name}`
+  step.rows.noteArguments(name, operation, rest)
   return step.rows.read(key, operation, name, async (current) => {
     const result = (await (transport.call as Send)(operation, current, ...rest)) as Row
     if (!ROW_READS.includes(operation)) return result
@@ -249,8 +267,7 @@ async function callRecorded(
   const digest = sha256Hex(new TextEncoder().encode(toWideJson(args)))
   const isSame = (entry: Entry): boolean => entry.call === call && entry.digest === digest
   const earlier = record.claim(isSame)
-  const supersedes =
-    earlier?.supersedes ?? (DESTRUCTIVE.includes(call) ? rows.supersededBy(call, name) : undefined)
+  const supersedes = earlier?.supersedes ?? (DESTRUCTIVE.includes(call) ? rows.supersededBy(name) : undefined)
   const entry = earlier ?? record.append({ call, name, to, digest, block, target: null })
   // A marker is a row of its own that records a finished schema change. Release 0.7 wrote only these.
   const marker = SCHEMA_CHANGES.includes(call)
@@ -274,7 +291,12 @@ async function callRecorded(
     : revertedBy(record, entry, args)
   if (earlier === undefined && supersedes !== undefined && obsolete.length === 0) rows.refuseAfterSkips(entry)
   if ((call === 'drop' || call === 'dropField') && obsolete.length === 0) rows.requireCopied(name, to)
-  await record.save(entry, resets ? {} : { target: isNew ? null : target, supersedes, isDone: false })
+  const removed = call === 'dropField' ? [to] : DISPLACING.includes(call) && call !== 'rename' ? ['*'] : []
+  const lostSources = rows.lostSources(entry, removed)
+  await record.save(
+    entry,
+    resets ? {} : { target: isNew ? null : target, supersedes, lostSources, isDone: false },
+  )
   // In a step, `create` also restores the indexes that an earlier step has dropped.
   const result = await (transport.call as Send)(call, ...args, ...(call === 'create' ? [true] : [])).catch(
     async (error: unknown) => {

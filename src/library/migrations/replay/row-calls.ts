@@ -13,15 +13,9 @@ import { invalidArgument, isPlainObject } from '../../../api/arguments.ts'
 import type { RowChange } from '../../../api/operations/write-operations.ts'
 import { toWideJson } from '../../../base/json/wide-json.ts'
 import { hasCode } from '../../queues/queue-calls.ts'
-import {
-  type CallSummary,
-  DESTRUCTIVE,
-  type Entry,
-  FIELDS_MAX,
-  type RowCalls,
-  type StepRecord,
-} from '../step-record.ts'
-import { describeWrite, isReset, isSuperseded, removesSource, summariesOf, WRITE } from './write-rules.ts'
+import { type CallSummary, type Entry, FIELDS_MAX, type RowCalls, type StepRecord } from '../step-record.ts'
+import { watchFields, wordsOf } from './used-fields.ts'
+import { describeWrite, isReset, isSuperseded, removesSource, WRITE } from './write-rules.ts'
 
 type Send = () => Promise<unknown>
 
@@ -51,9 +45,12 @@ export class StepRows {
   readonly #relied = new Set<Entry>()
   /** Those of `#relied` that `#compareSources` has yet to check. */
   readonly #unchecked = new Set<Entry>()
-  /** The table of each call in progress. */
+  /** The fields that this run has used, for each table that it has read. */
+  readonly #used = new Map<string, Set<string>>()
+  /** The key of each call in progress. */
   readonly #running: string[] = []
   #isConcurrent = false
+  #hasConcurrentWrites = false
   #resultChars = 0
 
   constructor(record: StepRecord, warn: (message: string) => void) {
@@ -84,11 +81,52 @@ export class StepRows {
       )
   }
 
-  /** Returns `supersedes` for a new entry. Concurrent work on another table may be unfinished, so it is left out. */
-  supersededBy(call: string, name: string): RowCalls | undefined {
-    if (!this.#touched.has(name)) return undefined
-    const isCovered = (key: string): boolean =>
-      key.endsWith(` ${name}`) || (!this.#isConcurrent && (DESTRUCTIVE.includes(call) || !WRITE.test(key)))
+  /** Returns the fields of a table that this run has used. They include `*` if it has read the table at all. */
+  usedFields(name: string): ReadonlySet<string> {
+    return this.#used.get(name) ?? new Set()
+  }
+
+  /** Returns `lostSources` for an entry whose call removes or converts `fields`. */
+  lostSources({ name, lostSources = [] }: Entry, fields: Iterable<string>): string[] {
+    return [...fields].filter((one) => this.usedFields(name).has(one) || lostSources.includes(one))
+  }
+
+  /** Whether a second run of the write would leave the same rows. */
+  isRepeatable(change: RowChange): boolean {
+    return describeWrite(change, this.#succeeded, this.usedFields(change[1])).isRepeatable
+  }
+
+  /** Records which fields the step uses of the rows that a handle is about to return. */
+  watch(name: string, rows: readonly Row[]): void {
+    for (const row of rows) watchFields(row, this.#use(name, []), row)
+  }
+
+  /** Records the fields that a read selects or aggregates by. A count only checks a copy, so it uses none. */
+  noteArguments(name: string, operation: unknown, args: unknown): void {
+    this.#use(name, operation === 'count' || operation === 'get' ? [] : wordsOf(args))
+  }
+
+  /** Carries the used and uncopied fields over to the new name of a table, or with `field`, of one of its fields. */
+  noteRename(name: string, to: string, field?: string): void {
+    this.#compareSources()
+    const table = field === undefined ? to : name
+    const renamed = (one: string): string => (one === field ? to : one)
+    if (this.#used.has(name)) this.#use(table, Array.from(this.usedFields(name), renamed))
+    for (const [, one] of this.uncopied.filter(([other]) => other === name))
+      this.uncopied.push([table, renamed(one)])
+  }
+
+  #use(name: string, fields: readonly string[]): Set<string> {
+    const used = this.#used.get(name) ?? new Set(['*'])
+    for (const field of fields) used.add(field)
+    this.#used.set(name, used)
+    return used
+  }
+
+  /** Returns `supersedes` for a new entry. Concurrent writes to another table may be unfinished, so they are left out. */
+  supersededBy(name: string): RowCalls | undefined {
+    if (!this.#touched.has(name) && !this.#used.has(name)) return undefined
+    const isCovered = (key: string): boolean => tableOf(key) === name || !this.#hasConcurrentWrites
     return structuredClone(
       Object.fromEntries(Object.entries(this.#succeeded).filter(([key]) => isCovered(key))),
     )
@@ -151,7 +189,7 @@ export class StepRows {
     const [method, name] = change
     const key = `${method}${block} ${name}`
     const before = this.#start(key, change)
-    const write = describeWrite(change, this.#succeeded)
+    const write = describeWrite(change, this.#succeeded, this.usedFields(name))
     const ahead = [...this.#record.unclaimed].filter(({ supersedes }) => supersedes?.[key] !== undefined)
     const entry = ahead.find((one) => isSuperseded(write, one, ahead, this.#succeeded))
     const earlier = (entry ?? ahead[0])?.supersedes?.[key]
@@ -174,13 +212,15 @@ export class StepRows {
     return result
   }
 
-  /** Sends a transaction, commit, job or key command. After a read of data that the step has dropped, it returns `skipped` instead. */
+  /** Sends a transaction, commit, job or key command. After a read of data that the step has dropped or converted, it returns `skipped` instead. */
   commit(block: string, changes: readonly RowChange[], send: Send, skipped: unknown): Promise<unknown> {
     const entry = [...this.#record.unclaimed].find(
       (one) =>
         one.block.startsWith(block) &&
-        removesSource(one, one.supersedes ?? {}) &&
-        summariesOf(this.#succeeded, one.name, 'reads').length > 0 &&
+        removesSource(one) &&
+        // The step may have read the table under a former name.
+        (this.#used.has(one.name) ||
+          this.awaited.some(({ call, to }) => call === 'rename' && to === one.name)) &&
         !isReset(this.#record, one),
     )
     if (entry !== undefined) return this.#skip('transactions, jobs and writes to keys', entry, skipped)
@@ -237,13 +277,23 @@ export class StepRows {
     for (const entry of this.#unchecked) {
       if (this.#record.unclaimed.has(entry)) continue
       this.#unchecked.delete(entry)
-      // The reads of a transaction have no checksums, so any remaining field may have changed.
-      if (entry.call === 'dropField' && `read${entry.block} ${entry.name}` in this.#succeeded)
-        this.uncopied.push([entry.name, '*'])
-      for (const [key, { values = {} }] of Object.entries(this.#succeeded))
-        for (const [field, checksum] of Object.entries(values))
-          if ((entry.supersedes?.[key]?.values?.[field] ?? checksum) !== checksum)
-            this.uncopied.push([key.slice(key.lastIndexOf(' ') + 1), field])
+      const { supersedes: earlier = {}, lostSources } = entry
+      const calls = Object.entries(this.#succeeded)
+      // Release 0.8 stored no checksums, but further writes show that there are further rows.
+      const hasMoreRows =
+        !lostSources &&
+        calls.some(([key, { count }]) => WRITE.test(key) && count > (earlier[key]?.count ?? count))
+      for (const [key, { values = {} }] of calls) {
+        const name = tableOf(key)
+        // The reads of a transaction have no checksums, so any field that it has used may have changed.
+        const isUnknown =
+          hasMoreRows || (entry.call === 'dropField' && key === `read${entry.block} ${entry.name}`)
+        for (const field of this.usedFields(name)) {
+          if (field === '*' || (name === entry.name && lostSources?.includes(field))) continue
+          const [before, now] = [earlier[key]?.values?.[field], values[field]]
+          if (isUnknown || (before ?? now) !== (now ?? before)) this.uncopied.push([name, field])
+        }
+      }
     }
   }
 
@@ -262,9 +312,11 @@ export class StepRows {
   /** Records a call once it has succeeded. It keeps no rows, because the readers of the journal may have no grant on the table. */
   async #count(key: string, name: string, position: number, call: Promise<unknown>): Promise<unknown> {
     this.#touched.add(name)
-    this.#isConcurrent ||= this.#running.length > 0 && this.#running[0] !== name
-    this.#running.push(name)
-    const result = await call.finally(() => this.#running.splice(this.#running.lastIndexOf(name), 1))
+    const [other = key] = this.#running
+    this.#isConcurrent ||= tableOf(other) !== name
+    this.#hasConcurrentWrites ||= tableOf(other) !== name && (WRITE.test(key) || WRITE.test(other))
+    this.#running.push(key)
+    const result = await call.finally(() => this.#running.splice(this.#running.lastIndexOf(key), 1))
     const calls = this.#summaryOf(key)
     calls.count = Math.max(calls.count, position + 1)
     const ids = WRITE.test(key) && Array.isArray(result) ? result.map((one: Row) => one['id'] ?? one) : null
@@ -277,6 +329,10 @@ export class StepRows {
     }
     return result
   }
+}
+
+function tableOf(key: string): string {
+  return key.slice(key.lastIndexOf(' ') + 1)
 }
 
 /** The callers add these checksums up, so the order of the rows does not matter. Vectors and bytes are too large for JSON. */

@@ -29,8 +29,12 @@ export function summariesOf(calls: RowCalls, table: string, kind: 'reads' | 'wri
   )
 }
 
-/** Classifies a write. `made` has the calls that this run has made before it. */
-export function describeWrite([method, table, rows, , options = {}]: RowChange, made: RowCalls): Write {
+/** Classifies a write. `made` has the calls that this run has made before it, and `used` the table's fields that it has used. */
+export function describeWrite(
+  [method, table, rows, , options = {}]: RowChange,
+  made: RowCalls,
+  used: ReadonlySet<string>,
+): Write {
   const { changes = {}, increments = [], onConflict, limit } = options
   const { where, filter } = (Array.isArray(rows) ? {} : (rows ?? {})) as { where?: Row; filter?: string }
   const [assigned, filtered] = [Object.keys(changes), Object.keys(where ?? {})]
@@ -40,7 +44,7 @@ export function describeWrite([method, table, rows, , options = {}]: RowChange, 
   const converts =
     assigned.some((field) => filtered.includes(field)) ||
     summariesOf(made, table, 'reads').some(({ values }) =>
-      method === 'Upsert' ? values : assigned.some((field) => values?.[field]),
+      method === 'Upsert' ? values : assigned.some((field) => values?.[field] && used.has(field)),
     )
   const addsRows =
     method === 'Insert' &&
@@ -49,12 +53,10 @@ export function describeWrite([method, table, rows, , options = {}]: RowChange, 
   return { table, isFill, isRepeatable, fields: isSimple ? [...assigned, ...filtered] : ['*'] }
 }
 
-/** Whether the entry's call has removed a table or field that one of `calls` reads. A renamed one can still be read. */
-export function removesSource({ call, name, to = '' }: Entry, calls: RowCalls): boolean {
-  return (
-    ['drop', 'dropField', 'setAlias', 'dropAlias'].includes(call) &&
-    summariesOf(calls, name, 'reads').some(({ values }) => call !== 'dropField' || !values || to in values)
-  )
+/** Whether the entry's call has removed or converted data that the step had used. An entry of release 0.8 shows only the tables. */
+export function removesSource({ call, name, lostSources, supersedes }: Entry): boolean {
+  if (supersedes === undefined || call === 'renameField') return false
+  return (lostSources ?? summariesOf(supersedes, name, 'reads')).length > 0
 }
 
 /**
@@ -64,10 +66,18 @@ export function removesSource({ call, name, to = '' }: Entry, calls: RowCalls): 
  */
 export function isSuperseded(write: Write, entry: Entry, ahead: readonly Entry[], made: RowCalls): boolean {
   const { call, name, to, sample, supersedes: calls = {} } = entry
-  if (removesSource(entry, calls) && (!write.isFill || summariesOf(made, name, 'reads').length > 0))
+  const isDestructive = DESTRUCTIVE.includes(call)
+  if (
+    removesSource(entry) &&
+    (!write.isFill || (isDestructive && summariesOf(made, name, 'reads').length > 0))
+  )
     return true
+  if (!isDestructive && name !== write.table) return false
   const appliesTwice = Object.entries(calls).some(
-    ([key, one]) => WRITE.test(key) && !(one.isRepeatable ?? write.isRepeatable),
+    ([key, one]) =>
+      WRITE.test(key) &&
+      (isDestructive || key.endsWith(` ${name}`)) &&
+      !(one.isRepeatable ?? write.isRepeatable),
   )
   if (appliesTwice && !write.isFill) return true
   if (name !== write.table || call === 'renameField') return false
