@@ -1,7 +1,10 @@
 /**
- * Plans and sends an atomic commit or a transaction: checks, key commands and row changes in one log entry
- * (docs/internals/design/collections/atomic-commits.md). The caller has authorized the checks and commands; this module authorizes the
- * row changes.
+ * An atomic commit or a transaction must apply its checks, key commands and row changes together, but the gateway computes the
+ * new rows from a view that other writes keep changing. The gateway therefore sends everything in one log entry, with guards on
+ * what it has read, and starts again if a shard refuses the entry (docs/internals/design/collections/atomic-commits.md).
+ *
+ * `Committer.#attempt` has the steps of one attempt. The caller has authorized the checks and commands; this module authorizes
+ * the row changes.
  *
  * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error
  * is `outcomeUnknown`.
@@ -11,7 +14,6 @@ import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   bypassedReservation,
@@ -35,10 +37,19 @@ import { guardedStep } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { awaitReplacement } from './await-replacement.ts'
+import {
+  hasClaims,
+  hasJoinedCompletions,
+  hasOutbox,
+  hasReadWatches,
+  hasReceipts,
+  hasReservationReports,
+  hasShardReservations,
+  hasSparseReceipts,
+} from './commit-features.ts'
 import { CommitPlan, type Verdict } from './commit-plan.ts'
 import {
   type CommitRequest,
-  hasOutbox,
   isGroup,
   isTransaction,
   mustWatch,
@@ -137,14 +148,7 @@ class Committer {
     this.#call = call
     this.#request = request
     this.#isDeclined = request.mode.kind === 'transactionGroup' && request.mode.meetsReservation
-    // The session that deduplicates a commit without keys is in the slot of a shard, which changes when a name moves.
-    // The same holds for a commit with jobs, if this attempt or an earlier one finds its table sharded.
-    const needsReceipt =
-      request.checks.length === 0 &&
-      (request.commands.length === 0 || request.commands.some(isJobCommand)) &&
-      call.requestId !== undefined &&
-      call.clusterVersion() >= FEATURE_VERSIONS.nameChanges
-    this.#receipt = needsReceipt ? changeReceipt(call) : null
+    this.#receipt = needsReceipt(call, request) ? changeReceipt(call) : null
   }
 
   async run(): Promise<Ended> {
@@ -208,19 +212,22 @@ class Committer {
 
   async #attempt(resolved: Resolved, retry: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> {
     if (resolved.applied !== undefined) return { result: { outcome: NOTHING, note: resolved.applied.note } }
+
+    // 1. Route the commands, wait for the earlier calls whose rows this one may read, and reserve the shards if it is starving.
     const routing = await this.#route(resolved)
     const { position, mode } = this.#request
     const priority = priorityOf(mode)
     if (resolved.statements.some(({ plan }) => plan.footprint)) await position?.earlierEnded
     if (retry.reserve !== undefined && !(await this.#reserve(retry)))
       return { refusal: 'reserved', shard: '' }
-    const mayWatch = !isSlow && this.#call.clusterVersion() >= FEATURE_VERSIONS.transactions
+
+    // 2. Run the statements on the current rows.
     const plan = new CommitPlan(resolved.statements, mode)
-    // Only a shard can record that a group was declined, which a retry of the request must find.
+    // Send a declined group to its shards anyway. They record the decision, so a retry of this request gets the same answer.
     const verdict: Verdict | null =
       this.#isDeclined && plan.attempts.length > 0
         ? { isStale: true }
-        : await plan.runAll(mayWatch || mustWatch(this.#request) ? 'all' : 'constraints')
+        : await plan.runAll(watchedReads(this.#call, this.#request, isSlow))
     if (verdict === null) return OUTDATED
     const isAborted = mode.kind === 'transaction' && mode.isAborted
     assert(!isAborted || verdict.rejection === undefined, 'an aborted transaction violates no constraint')
@@ -229,28 +236,13 @@ class Committer {
     // Without a request ID or a reservation, the group has nothing to record about a stale attempt.
     if (verdict.isStale && this.#request.tag === null && (priority ?? retry.reserve) === undefined)
       return { result: { outcome: NOTHING, note } }
-    const shared = {
-      ...(note !== undefined && { note }),
-      ...(this.#receipt !== null &&
-        (this.#request.commands.length === 0 || routing.jobs.length > 0) && {
-          request: { id: this.#receipt, delivery: null, result: 0, catalogVersion: resolved.catalogVersion },
-        }),
-      ...retry,
-    }
-    // The session is in the slot of the first shard, and deduplicates the commit unless that shard's name moves. A drop also
-    // deletes that shard's receipt, so each written shard needs its own.
-    const others = this.#call.clusterVersion() >= FEATURE_VERSIONS.executor ? retry : shared
-    const writes = await Promise.all(
-      plan.attempts.map((one) =>
-        commitWriteOf(one, plan.outputOf(one), {
-          shared: one.draft === 0 || plan.outputOf(one).batches.length > 0 ? shared : others,
-          omits,
-          priority,
-        }),
-      ),
-    )
+
+    // 3. Build one guarded write for each shard.
+    const writes = await this.#buildWrites(plan, routing, retry, omits, note)
     if (!writes.every((write) => write !== null)) return OUTDATED
     this.#writes = writes
+
+    // 4. Send the entry, in the order of the client's calls.
     await position?.reached
     // A pipelined commit cannot be planned again once it is sent.
     if (plan.attempts.some((one) => one.lacksConstraint)) return OUTDATED
@@ -274,9 +266,41 @@ class Committer {
     return { resolved, deferred, jobs, mustSplit }
   }
 
+  /** Returns the write of each shard, or null for a shard whose plan is outdated. */
+  #buildWrites(
+    plan: CommitPlan,
+    routing: Routing,
+    retry: RetryGuards,
+    omits: Commit['omits'],
+    note: ByteString | undefined,
+  ): Promise<(ShardWrite | null)[]> {
+    const { commands, mode } = this.#request
+    const { catalogVersion } = routing.resolved
+    const withReceipt = {
+      ...(note !== undefined && { note }),
+      ...(this.#receipt !== null &&
+        (commands.length === 0 || routing.jobs.length > 0) && {
+          request: { id: this.#receipt, delivery: null, result: 0, catalogVersion },
+        }),
+      ...retry,
+    }
+    // The first shard keeps a receipt, because a retry misses the session in its slot after a rename. Every written shard keeps
+    // one too, because dropping the first shard's table deletes that receipt.
+    const ifOnlyRead = hasSparseReceipts(this.#call) ? retry : withReceipt
+    return Promise.all(
+      plan.attempts.map((one) =>
+        commitWriteOf(one, plan.outputOf(one), {
+          shared: one.draft === 0 || plan.outputOf(one).batches.length > 0 ? withReceipt : ifOnlyRead,
+          omits,
+          priority: priorityOf(mode),
+        }),
+      ),
+    )
+  }
+
   /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
   async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (this.#call.clusterVersion() < FEATURE_VERSIONS.transactions || this.#writes.length === 0) return true
+    if (!hasShardReservations(this.#call) || this.#writes.length === 0) return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
       guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
     )
@@ -361,10 +385,25 @@ class Committer {
     if (call.tracked) call.tracked.conflicts += 1
     if (kind === 'reserved') markContended(call, writes)
     // A commit that waits for a claim must not keep its shards reserved meanwhile.
-    if (kind === 'reserved' && call.clusterVersion() >= FEATURE_VERSIONS.claims) this.#writes = []
+    if (kind === 'reserved' && hasClaims(call)) this.#writes = []
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }
+}
+
+/**
+ * Whether the commit needs a receipt in its shards to be applied only once. A commit without keys is deduplicated by a session in
+ * the slot of its first shard, and a retry misses that session if the table's name now refers to another table. The same holds for
+ * a commit with jobs, if this attempt or an earlier one finds its table sharded.
+ */
+function needsReceipt(call: Call, { checks, commands }: CommitRequest): boolean {
+  const mayUseShardSlot = checks.length === 0 && (commands.length === 0 || commands.some(isJobCommand))
+  return mayUseShardSlot && call.requestId !== undefined && hasReceipts(call)
+}
+
+/** Which reads the shards must check. A slow commit stops watching its filters if it may, so that it conflicts less often. */
+function watchedReads(call: Call, request: CommitRequest, isSlow: boolean): 'all' | 'constraints' {
+  return mustWatch(request) || (!isSlow && hasReadWatches(call)) ? 'all' : 'constraints'
 }
 
 /** A pipelined commit cannot be planned again. The client retries it in its ordered session, as after a change of leader. */
@@ -388,7 +427,7 @@ function divideCommands(
   const relayed = new Set(deferred.map(({ command }) => command))
   const commands = all.filter((command) => !relayed.has(command))
   const kept = commands.filter((command) => !stale.has(command))
-  const joins = isGroup(mode) && call.clusterVersion() >= FEATURE_VERSIONS.queueControls
+  const joins = isGroup(mode) && hasJoinedCompletions(call)
   const outbox = outboxPartOf(
     jobs.filter(({ command }) => !stale.has(command)),
     !isTransaction(mode),
@@ -405,12 +444,13 @@ function footprintsOf(resolved: Resolved | null): readonly Footprint[] {
  * it bypasses row reservations. After a shard reports that, its commits honour them for `CONTENDED_MS`, so that no update starves.
  */
 function mayPipeline(
-  { writer, clusterVersion, clock }: Call,
+  call: Call,
   { position, hasFilter }: CommitRequest,
   writes: readonly ShardWrite[],
 ): boolean {
   if (position === undefined || hasFilter === true) return false
-  if (writes.length > 0 && clusterVersion() < FEATURE_VERSIONS.reservationReport) return false
+  if (writes.length > 0 && !hasReservationReports(call)) return false
+  const { writer, clock } = call
   return writes.every(
     ({ shard, guards }) =>
       guards.unchangedSince === undefined && (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),

@@ -18,6 +18,7 @@ import type { Commit } from '../commit-router.ts'
 import type { Call } from '../service/call.ts'
 import { requireTransactions } from '../service/define-constraints.ts'
 import { bytesOfCommand } from '../shard-router.ts'
+import { hasOutbox } from './commit-features.ts'
 import type { Resolved, RowRequest } from './resolve-statements.ts'
 
 /** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. Clients before release 0.7 send no `ticket`. */
@@ -136,10 +137,6 @@ export function obeysShardRule(
     if (error !== null && !isGroup(mode)) throw error
     return error === null
   })
-}
-
-export function hasOutbox({ clusterVersion }: Call): boolean {
-  return clusterVersion() >= FEATURE_VERSIONS.outbox
 }
 
 export function placementOf({ router }: Call, { statements }: Resolved): Placement {
