@@ -5,7 +5,7 @@ import type * as Library from '../../src/connect.ts'
 import { type Draft, HITS, JOB_CONCURRENCY, type Post, type PostClient, USER } from './workload.ts'
 
 const QUEUE = 'announcements'
-const POSTS = {
+export const POSTS = {
   id: 'auto',
   schema: {
     slug: 'string',
@@ -77,9 +77,13 @@ async function createUser(url: string, address: string): Promise<void> {
   }
 }
 
-export async function holdfastClient(checkout: string, url: string): Promise<PostClient> {
+export async function holdfastClient(
+  checkout: string,
+  url: string,
+  options: Library.ConnectOptions = LOGIN,
+): Promise<PostClient> {
   const { connect, increment } = await libraryOf(checkout)
-  const db = await connect(url, LOGIN)
+  const db = await connect(url, options)
   const posts = db.collections.get('posts', POSTS)
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
@@ -109,6 +113,7 @@ export async function holdfastClient(checkout: string, url: string): Promise<Pos
       )
       return () => worker.stop().then(() => assert.deepEqual(errors, []))
     },
+    [Symbol.asyncDispose]: () => db.close(),
     async hasJobs() {
       const { waiting, delayed, active } = await queue.stats()
       return waiting + delayed + active > 0

@@ -55,7 +55,10 @@ export async function postgresClient(
   callers: number,
 ): Promise<PostClient> {
   const workerConnection = callers
-  const { query } = await connectPostgres(Object.assign(new URL(url), { username: USER }).href, callers + 1)
+  const { query, clients } = await connectPostgres(
+    Object.assign(new URL(url), { username: USER }).href,
+    callers + 1,
+  )
   const run = async (connection: number, text: string, ...values: unknown[]): Promise<Post[]> =>
     (await query(connection, text, values)).rows as Post[]
   const pooled = (text: string, ...values: unknown[]): Promise<Post[]> =>
@@ -90,6 +93,7 @@ export async function postgresClient(
         return stopped
       }
     },
+    [Symbol.asyncDispose]: async () => void (await Promise.all(clients.map((client) => client.end()))),
     hasJobs: async () => (await pooled('SELECT id FROM jobs LIMIT 1')).length > 0,
   }
 }

@@ -19,7 +19,7 @@ export type Draft = {
 }
 export type Post = Draft & { readonly id: number; readonly likes: number; readonly announcements: number }
 
-export type PostClient = {
+export type PostClient = AsyncDisposable & {
   /** In one transaction, looks the slug up, inserts the post and enqueues its job. Returns the ID, or null if the slug is taken. */
   publish(draft: Draft): Promise<number | null>
   read(slug: string): Promise<Post | null>

@@ -1,11 +1,12 @@
 /** Starts and stops the servers, each on a free loopback port and in a directory that survives a restart. */
 import assert from 'node:assert/strict'
-import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chownSync, existsSync, realpathSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { settingsFor } from '../../src/env/nearest-index.ts'
 import { canConnect, freePort } from '../../test/compatibility/differential/redis-server.ts'
 import { entryPointOf, RELEASE_0_3 } from '../../tools/previous-release.ts'
@@ -68,20 +69,22 @@ function postgresMemory(data: DataSet): Readonly<Record<string, string>> {
   }
 }
 
+/** With `primaryUrl`, the server is a streaming standby of that server. */
 export async function startPostgres(
   directory: string,
   settings: Readonly<Record<string, string>>,
+  primaryUrl?: string,
 ): Promise<Server> {
   const program = (name: string): string => realpathSync(join(PROGRAMS, 'pgvector/bin', name))
   const isRoot = process.getuid?.() === 0
   const options = { cwd: directory, ...(isRoot ? { uid: NOBODY, gid: NOBODY } : {}) }
   if (!existsSync(join(directory, 'data'))) {
     if (isRoot) chownSync(directory, NOBODY, NOBODY)
-    execFileSync(
-      program('initdb'),
-      ['-D', 'data', '-U', 'bench', '--auth=trust', '--locale=C', '--no-sync'],
-      options,
-    )
+    const [name, ...words] =
+      primaryUrl === undefined
+        ? (['initdb', '-U', 'bench', '--auth=trust', '--locale=C'] as const)
+        : (['pg_basebackup', '-d', primaryUrl, '--write-recovery-conf', '--checkpoint=fast'] as const)
+    await promisify(execFile)(program(name), ['-D', 'data', '--no-sync', ...words], options)
   }
   const port = await freePort()
   const flags = Object.entries({ ...POSTGRES_SETTINGS, ...settings, port }).map(
