@@ -65,6 +65,8 @@ export type RuntimeHost = {
   readonly listeners?: Listeners
   /** If set, a single node fails on corruption that it cannot repair, so that the caller can restore a backup. */
   readonly failsOnCorruption?: boolean
+  /** See `NodeOptions.isOffline`. */
+  readonly isOffline?: boolean
   /** See `Disk.isTemporary`. */
   readonly isTemporary?: boolean
   readonly versionLimit?: NodeOptions['versionLimit']
@@ -165,6 +167,7 @@ async function start(
 function hostOptions(host: Partial<RuntimeHost>, listeners: Listeners): Partial<NodeOptions> {
   return {
     isStandalone: !listeners.peer,
+    isOffline: host.isOffline === true,
     hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
     failsOnCorruption: host.failsOnCorruption === true,
     versionLimit: host.versionLimit,

@@ -129,6 +129,11 @@ export type NodeOptions = {
   readonly defaultNodeId?: NodeId
   /** The node has no peer listener, so it refuses the data directory of a cluster member. */
   readonly isStandalone?: boolean
+  /**
+   * A CLI command runs the node on a closed directory, without the snapshot store, key and retention that the directory's owner
+   * configures. The node therefore uses no store, and leaves exports, restore jobs and snapshot expiry to the owner's next start.
+   */
+  readonly isOffline?: boolean
   /** False for an embedded node that only its host application can call. Default: true. */
   readonly hasClientPorts?: boolean
   /** The only member of a cluster fails on corruption that it cannot repair, instead of serving what is left. */

@@ -294,7 +294,7 @@ export class NodeParts implements RunningNode {
     this.#maintenance.start()
     this.#node.moves = wireMoves(this.#node, this.#collections.warmth)
     this.#collections.start()
-    this.#node.snapshots?.start()
+    if (this.#node.options.isOffline !== true) this.#node.snapshots?.start()
     this.#backups?.start()
     this.#node.archiver?.start()
     this.#scrubber.start()

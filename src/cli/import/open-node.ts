@@ -90,6 +90,7 @@ async function startOffline(
     processId: context.processId,
     logger: errorLogger(context),
     isPretty: true,
+    isOffline: true,
     listeners: { redis: protocol === 'redis', milvus: protocol === 'milvus', http: false, peer: false },
   })
   const target = { address: runtime.endpoints[protocol] as Address, password, tls: undefined }

@@ -19,7 +19,7 @@ export function wireCollectionSnapshots(
     random,
     logger,
     latencies: measurements.latencies,
-    options: { ...SNAPSHOT_DEFAULTS, ...node.options.snapshots },
+    options: { ...SNAPSHOT_DEFAULTS, ...(node.options.isOffline !== true && node.options.snapshots) },
     world: backups ?? null,
     key: node.options.backup?.key ?? null,
     collections: collections.catalog,

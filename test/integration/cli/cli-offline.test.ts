@@ -4,11 +4,13 @@ import type { Buffer } from 'node:buffer'
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { runProgram } from '../../../src/cli/program.ts'
+import { openForReading } from '../../../src/cli/target/open-for-reading.ts'
 import { open } from '../../../src/index.ts'
 import { runCli } from '../cli-node.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
@@ -74,6 +76,44 @@ test('a reading command ignores the addresses that a killed program left in the 
   spawnSync(process.execPath, ['--input-type=module', '-e', program, at('data')])
   assert(existsSync(at('data/endpoints.json')))
   assert.match(await run(['keys', 'show', 'greeting']), /hello/)
+})
+
+test('a command on a closed directory leaves its snapshots and restores to the application', async (t) => {
+  const { run, at } = await setUp(t)
+  const options = { dataDir: at('data'), settings: { 'snapshot-store': at('store') }, onLog: () => {} }
+  const exported = { collection: 'posts', snapshot: 'exported' }
+  await mkdir(at('store'))
+  await using db = await open(options)
+  await (await db.collections.create('posts', { schema: { views: 'integer' } })).insert([{ id: 1, views: 2 }])
+  await db.snapshots.create('posts', 'exported')
+  await db.snapshots.restore(exported, 'first')
+  // A file in place of the store keeps the next export pending, and with it the restore.
+  await rename(at('store'), at('moved'))
+  await writeFile(at('store'), '')
+  await db.snapshots.create('posts', 'pending')
+  const job = await db.snapshots.startRestore({ ...exported, snapshot: 'pending' }, 'second')
+  await db.close()
+  await rm(at('store'))
+  await rename(at('moved'), at('store'))
+
+  const context = {
+    environment: {},
+    processId: process.pid,
+    write() {},
+    writeError() {},
+    exit: () => assert.fail('exit'),
+  }
+  const node = await openForReading({ dataDir: at('data') }, context)
+  // A node looks for pending work once a second.
+  await sleep(1_500)
+  await node.close()
+  assert.equal(existsSync(at('data/snapshots')), false)
+  assert.match(await run(['snapshot', 'list']), /exported .*COMMITTED.*pending .*PENDING/s)
+
+  await using reopened = await open(options)
+  assert.notEqual((await reopened.snapshots.job(job)).state, 'Failed')
+  const third = await reopened.snapshots.restore({ ...exported, snapshot: 'pending' }, 'third')
+  assert.equal(await third.count(), 1)
 })
 
 test('rows are imported into a closed data directory and exported with a filter', async (t) => {
