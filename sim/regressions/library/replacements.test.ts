@@ -121,6 +121,29 @@ test('the retry of a write to the replaced rows does not reach the restored ones
     assert.deepEqual([await updated, await values()], [1, [1, 2]])
   }))
 
+test('a write that the seal divides is not retried, and leaves the restored rows unchanged', (t) =>
+  afterMistake(async ({ db, wait }) => {
+    const notes = await db.collections.create('notes', {
+      shardBy: 'tenant',
+      schema: { tenant: 'integer', value: 'integer' },
+    })
+    await notes.insert(Array.from({ length: 64 }, (_, id) => ({ id, tenant: id, value: 0 })))
+    await db.snapshots.create('notes', 'good')
+    const update = (): Promise<number> => notes.update({ where: { value: 0 } }, { value: increment(1) })
+    const divided = Promise.withResolvers<number>()
+    // The first shard is sealed after the write, and the others before it.
+    intercept(t, SEAL, async (proceed) => {
+      await wait(200)
+      divided.resolve(update())
+      return wait(500).then(proceed)
+    })
+    await Promise.all([
+      db.snapshots.restore({ collection: 'notes', snapshot: 'good' }, 'notes', { replace: true }),
+      assert.rejects(divided.promise, { code: 'partlyWritten', message: /was replaced during the write/ }),
+    ])
+    assert.equal(await update(), 64)
+  }))
+
 test('a transaction does not commit on its reads of the replaced rows', (t) =>
   afterMistake(async ({ db, table, replace }) => {
     intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>

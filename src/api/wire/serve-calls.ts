@@ -18,6 +18,7 @@ import type { TableEntry } from '../../redis/command-table.ts'
 import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
+import { CollectionReplaced } from '../../server/collections/commits/await-replacement.ts'
 import { type Action, describedCollection, type OfCollection } from '../../server/collections/service/call.ts'
 import type { AuthenticatedContext } from '../../server/collections/service/call-dispatcher.ts'
 import type { RunningNode } from '../../server/node-options.ts'
@@ -106,7 +107,7 @@ function encodeOutcome(outcome: Outcome): ByteString {
 }
 
 function verdictOf(error: unknown): FailureVerdict {
-  if (!(error instanceof StorageError)) return 'rejected'
+  if (!(error instanceof StorageError) || error.cause instanceof CollectionReplaced) return 'rejected'
   if (error.name === 'outcomeUnknown' || error.name === 'partlyWritten') return 'unknown'
   // Every node would give the same answer, and the client's retries would delay its other calls.
   if (error.name === 'collectionRebuilding' || error.name === 'rebuildAborted') return 'rejected'

@@ -16,6 +16,9 @@ import type { Call } from '../service/call.ts'
 
 const POLL_MS = 20
 
+/** The cause of a `partlyWritten` that no retry of the request can complete, because its receipts tie it to the sealed shards. */
+export class CollectionReplaced extends Error {}
+
 /**
  * Call after a frozen shard has refused a write that was planned on the collections `planned`. Resolves with true once their
  * replacement has ended, and with false if a rebuild has frozen the shard.

@@ -26,7 +26,7 @@ import type { Planner, StatementResult } from '../statements/row-plan.ts'
 import { programOf, runStatements, soleEffect } from '../statements/run-statements.ts'
 import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
-import { awaitReplacement } from './await-replacement.ts'
+import { awaitReplacement, CollectionReplaced } from './await-replacement.ts'
 import { type AppliedEffect, queueWrite, type SingleWrite } from './fold-updates.ts'
 import { fenceFormerTargets } from './former-targets.ts'
 import { formatNote, noteOf, parseNote } from './notes.ts'
@@ -58,14 +58,33 @@ export async function writeOnce(
   try {
     effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
   } catch (error) {
-    const isFrozen = error instanceof StorageError && error.name === 'collectionRebuilding'
-    if (isFrozen && (await awaitReplacement(call, [collection])))
+    if (isFrozen(error) && (await awaitReplacement(call, [collection])))
       return writeOnce(call, target, planner, accept)
-    throw error
+    throw await explainPartialWrite(call, collection, error)
   }
   const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
   const result = { time, collection, ...plan.summarize(effects) }
   return plan.countDeleted === undefined ? result : { ...result, count: await plan.countDeleted(effects) }
+}
+
+function isFrozen(error: unknown): boolean {
+  return error instanceof StorageError && error.name === 'collectionRebuilding'
+}
+
+/** Returns `error`, or a final one if a replacement sealed some shards of the write and then switched the collection. */
+async function explainPartialWrite(call: Call, collection: Collection, error: unknown): Promise<unknown> {
+  if (!(error instanceof StorageError && error.name === 'partlyWritten' && isFrozen(error.cause)))
+    return error
+  // A failure of the wait must not take the place of `error`, which says that rows were written.
+  const isReplaced = await awaitReplacement(call, [collection])
+    .then((hasEnded) => hasEnded && newestVersion(call, collection).temporary !== undefined)
+    .catch(() => false)
+  if (!isReplaced) return error
+  return storageError('partlyWritten', {
+    message: `collection ${collection.name} was replaced during the write: its previous rows have a part of it, and the restored rows have none`,
+    hint: 'Repeat the write as a new request.',
+    cause: new CollectionReplaced(),
+  })
 }
 
 /** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
