@@ -30,9 +30,12 @@ export function createSnapshots(thread: HandleTransport): Snapshots {
       checkOptions('restore()', options, ['onProgress', 'replace', 'allowSchemaChange'])
       const { onProgress = () => undefined } = options
       if (typeof onProgress !== 'function') throw invalidArgument('onProgress must be a function')
-      await awaitedByStep(waitForJob(thread, await startRestore(thread, from, target, options), onProgress))
+      const job = await awaitedByStep(
+        waitForJob(thread, await startRestore(thread, from, target, options), onProgress),
+      )
       const collection = createCollections(thread).get<R>(target)
-      await collection.load()
+      // A replaced table is loaded already or by its first read, and its user may lack the privilege to load it.
+      if (job.replacedSnapshot === undefined) await collection.load()
       return collection
     },
   }
@@ -57,14 +60,14 @@ async function waitForJob(
   thread: HandleTransport,
   id: number,
   onProgress: NonNullable<RestoreOptions['onProgress']>,
-): Promise<void> {
+): ReturnType<Snapshots['job']> {
   for (let reported = -1; ; await delay(thread.env, POLL_MS)) {
     const job = await thread.call('snapshots.job', id)
     if (job.state === 'Failed')
       throw new HoldfastError({ code: 'restoreFailed', message: `restore job ${id} failed: ${job.reason}` })
     if (job.progress > reported) onProgress(job)
     if (job.warning !== undefined) thread.policy.warnOnce(job.warning)
-    if (job.state === 'Completed') return
+    if (job.state === 'Completed') return job
     reported = job.progress
   }
 }

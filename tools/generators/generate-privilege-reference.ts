@@ -34,7 +34,10 @@ function groupRows(): readonly (readonly string[])[] {
 }
 
 function operationRows(): readonly (readonly string[])[] {
-  const groups = Map.groupBy(Object.entries(OPERATIONS), ([, { privilege }]) => {
+  const groups = Map.groupBy(Object.entries(OPERATIONS), ([, declaration]) => {
+    if (declaration.privilege === 'admin' && declaration.granted !== undefined)
+      return `The \`admin\` role. To [replace a table with its own snapshot](../operations/snapshots.md#undo-a-mistake), the privileges of ${code(declaration.granted.methods)} suffice`
+    const { privilege } = declaration
     if (privilege === 'admin') return 'The `admin` role'
     const commands =
       privilege.commands === true ? ['The [ACL rules](../clients/redis-acl.md) for its commands'] : []

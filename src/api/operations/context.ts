@@ -25,7 +25,7 @@ export type OperationContext = AuthenticatedCall & {
   activity(): Promise<ActivityView>
 }
 
-/** Only for operations that require the admin role, because nothing here checks a privilege. */
+/** Only for operations that require the admin role or check the grants themselves, because nothing here checks a privilege. */
 export type AdminContext = OperationContext & {
   readonly node: RunningNode
   /** Converts a directory path to a `file:` URL. */

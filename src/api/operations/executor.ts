@@ -30,20 +30,33 @@ export function createExecutor(caller: Caller): Executor {
   const { node, toStoreUrl, principal, origin } = caller
   const admit = createRequestWindow()
   const execute = (name: keyof Operations, args: readonly unknown[], options: CallOptions): unknown => {
-    const { privilege, bind, retry } = OPERATIONS[name]
-    const methods = privilege === 'admin' ? [] : (privilege.methods ?? [])
-    const context = new Context(caller, options, admit, methods, args)
-    if (privilege !== 'admin') return invoke(bind(context), name, args)
-    const { isAdmin } = principal.permissions
-    if (!isAdmin || (retry !== 'read' && origin.address !== ''))
-      node.access.audit({
-        user: principal.name,
-        origin,
-        action: name,
-        outcome: isAdmin ? 'allowed' : 'denied',
-      })
-    if (!isAdmin) throw new PermissionDenied(`${name} requires the admin role, which ${principal.name} lacks`)
-    return invoke(bind(Object.assign(context, { node, toStoreUrl })), name, args)
+    const declaration = OPERATIONS[name]
+    if (declaration.privilege !== 'admin') {
+      const { privilege, bind } = declaration
+      return invoke(bind(new Context(caller, options, admit, privilege.methods ?? [], args)), name, args)
+    }
+    const { bind, retry, granted } = declaration
+    const context = Object.assign(new Context(caller, options, admit, granted?.methods ?? [], args), {
+      node,
+      toStoreUrl,
+    })
+    const audit = (outcome: 'allowed' | 'denied'): void => {
+      if (outcome === 'denied' || (retry !== 'read' && origin.address !== ''))
+        node.access.audit({ user: principal.name, origin, action: name, outcome })
+    }
+    if (principal.permissions.isAdmin) {
+      audit('allowed')
+      return invoke(bind(context), name, args)
+    }
+    const deny = (): never => {
+      audit('denied')
+      throw new PermissionDenied(`${name} requires the admin role, which ${principal.name} lacks`)
+    }
+    if (granted === undefined) return deny()
+    return Promise.resolve(invoke(granted.bind(context, deny), name, args)).then((result) => {
+      audit('allowed')
+      return result
+    })
   }
   return (name, args, options) => {
     try {

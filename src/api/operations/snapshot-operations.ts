@@ -43,7 +43,11 @@ export function snapshotOperations({ node, database, toStoreUrl }: AdminContext)
   }
 }
 
-function originOf(database: string, from: RestoreFrom, toStoreUrl: (url: string) => string): RestoreOrigin {
+export function originOf(
+  database: string,
+  from: RestoreFrom,
+  toStoreUrl: (url: string) => string,
+): RestoreOrigin {
   const what = 'the source of a restore'
   if (!isPlainObject(from) || !('url' in from)) {
     checkOptions(what, from, ['collection', 'snapshot'])
@@ -56,7 +60,7 @@ function originOf(database: string, from: RestoreFrom, toStoreUrl: (url: string)
     : { kind: 'url', url }
 }
 
-function modeOf(options: ReplaceOptions): RestoreMode {
+export function modeOf(options: ReplaceOptions): RestoreMode {
   checkOptions('restore()', options, ['replace', 'allowSchemaChange'])
   const { replace = false, allowSchemaChange = false } = options
   if (typeof replace !== 'boolean' || typeof allowSchemaChange !== 'boolean')

@@ -371,22 +371,47 @@ async function checkSchemaChange(
   }))
   assert.equal((await docs.get([1]))[0]?.body, 'rebuilt')
 
-  // A replacement needs more than the grants of an ordinary restore, and the table's readers keep theirs.
+  await checkReplacement({ root, user })
+  // The table's readers keep their grants.
+  assert.equal(await docs.count(), 1)
+
+  await succeeded(node.root.releaseCollection({ collection_name: 'docs_v2' }))
+  assert(await isDenied(reader.create('docs', options)))
+}
+
+/** `docs` is an alias of `docs_v2`, which has one row. */
+async function checkReplacement({ root, user }: Pick<Fixture, 'root' | 'user'>): Promise<void> {
+  // A replacement needs more than the grants of an ordinary restore.
   const saved = { collection: 'docs', snapshot: 'saved' }
   await root.snapshots.create('docs', 'saved')
   await root.collections.get('docs').delete([1])
-  const restorer = await connect(await user('restorer', '-@all', [['RestoreSnapshot', 'default', '*']]))
-  t.after(() => restorer.close())
+  await using restorer = await connect(await user('restorer', '-@all', [['RestoreSnapshot', 'default', '*']]))
   assert(await isDenied(restorer.snapshots.restore(saved, 'docs', { replace: true })))
-  await root.snapshots.restore(saved, 'docs', { replace: true })
-  assert.equal(await docs.count(), 1)
+  const needed: GrantSpec[] = [
+    ['DropCollection', 'default', '*'],
+    ['Insert', 'default', 'docs_v2'],
+    ['Query', 'default', 'docs_v2'],
+  ]
+  for (const at of needed.keys()) {
+    await using lacking = await connect(await user(`lacking${at}`, '-@all', needed.toSpliced(at, 1)))
+    assert(await isDenied(lacking.snapshots.startRestore(saved, 'docs', { replace: true })))
+  }
+  await using replacer = await connect(await user('replacer', '-@all', needed))
+  const { url } = await root.snapshots.create('theirs', 'foreign')
+  for (const [from, target, mode] of [
+    [{ collection: 'theirs', snapshot: 'foreign' }, 'docs', { replace: true }],
+    [{ url }, 'docs', { replace: true }],
+    [saved, 'theirs', { replace: true }],
+    [saved, 'docs', { replace: true, allowSchemaChange: true }],
+    [saved, 'docs_copy', {}],
+  ] as const)
+    assert(await isDenied(replacer.snapshots.startRestore(from, target, mode)))
+  await replacer.snapshots.restore(saved, 'docs', { replace: true })
 
   // The first read of a restored table needs no privilege to load it.
   const job = await root.snapshots.startRestore(saved, 'docs_copy')
   while ((await root.snapshots.job(job)).state !== 'Completed') await delay(10)
-  const querier = await login('querier', ['Query', 'default', 'docs_copy'])
-  assert.equal((await querier.get('docs_copy').get([1])).length, 1)
-
-  await succeeded(node.root.releaseCollection({ collection_name: 'docs_v2' }))
-  assert(await isDenied(reader.create('docs', options)))
+  assert(await isDenied(replacer.snapshots.job(job)))
+  await using querier = await connect(await user('querier', '-@all', [['Query', 'default', 'docs_copy']]))
+  assert.equal((await querier.collections.get('docs_copy').get([1])).length, 1)
 }

@@ -200,7 +200,7 @@ export class SnapshotApi {
   }
 
   /** Validates source and target, and returns the id of the new job. */
-  async restore(origin: RestoreOrigin, target: QualifiedName, mode: RestoreMode = 'create'): Promise<number> {
+  async restore(origin: RestoreOrigin, target: CollectionRef, mode: RestoreMode = 'create'): Promise<number> {
     const { catalog, collections, stores, clusterVersion } = this.#context
     checkName('collection', target.collection)
     const { descriptor, ...source } = await this.#resolve(origin)
