@@ -474,7 +474,10 @@ export class KeyPipeline {
     const link = this.#link
     const stalledTicks = this.#ticks - Math.max(this.#progressTick, this.#connectedTick)
     if (link === null || stalledTicks < 2) return
-    if (this.#options.shouldLeave(link.host) && stalledTicks > CHECKS_PER_TIMEOUT)
+    // A node without a quorum still answers some commands, such as PUBLISH. That must not restart the timeout of the calls behind them.
+    const oldestTick = Math.min(this.#progressTick, this.#sent.toArray()[0]?.startedTick ?? this.#ticks)
+    const waitedTicks = this.#ticks - Math.max(oldestTick, this.#connectedTick)
+    if (this.#options.shouldLeave(link.host) && waitedTicks > CHECKS_PER_TIMEOUT)
       link.connection.close(new Error(`${link.host.name} does not reply`))
   }
 
