@@ -2,20 +2,32 @@
  * Calls that take a `signal`. An abort rejects a read at once, without waiting for the node. It drops a write only if that has not
  * been sent, so a write that rejects with the signal's reason was not applied.
  */
+import { setMaxListeners } from 'node:events'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
 import type { Transport } from './transport.ts'
 
+/** Adding a listener to a signal visits all its listeners, so only this many calls share a derived signal. */
+const DERIVED_USES_MAX = 32
+
 const sources = new WeakMap<AbortSignal, AbortSignal>()
+const latestDerived = new WeakMap<AbortSignal, { readonly signal: AbortSignal; uses: number }>()
 
 /** The application's signal, from which the signal of a call was derived. */
 export function sourceOf(signal: AbortSignal): AbortSignal {
   return sources.get(signal) ?? signal
 }
 
-/** Many calls may share the application's signal, and listeners on it would exceed its limit. */
+/**
+ * Returns a signal that aborts with `given`, and takes any number of listeners. Listeners on the application's own signal would
+ * exceed its limit. Deriving a signal is costly, so the calls of a request share one.
+ */
 function derive(given: AbortSignal): AbortSignal {
+  const latest = latestDerived.get(given)
+  if (latest !== undefined && !given.aborted && latest.uses++ < DERIVED_USES_MAX) return latest.signal
   const signal = AbortSignal.any([given])
+  setMaxListeners(0, signal)
+  latestDerived.set(given, { signal, uses: 1 })
   sources.set(signal, sourceOf(given))
   return signal
 }
@@ -85,6 +97,23 @@ export function unlessAborted<Result>(
     onAbort(signal, () => reject(signal.reason as Error), work(signal)).then(resolve, reject)
     signal.throwIfAborted()
   })
+}
+
+/** Runs `work` for several callers, with a signal that aborts once all of theirs have. */
+export function unlessAllAborted<Result>(
+  signals: readonly AbortSignal[],
+  work: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const all = new AbortController()
+  let watched: AbortSignal | undefined
+  // One listener suffices: it moves to the next signal that has not aborted.
+  const watchNext = (): void => {
+    watched = signals.find(({ aborted }) => !aborted)
+    if (watched === undefined) all.abort()
+    else watched.addEventListener('abort', watchNext, { once: true })
+  }
+  watchNext()
+  return work(all.signal).finally(() => watched?.removeEventListener('abort', watchNext))
 }
 
 /** For transports: removes the signal that `abortable` has appended to the arguments of a call. */

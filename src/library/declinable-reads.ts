@@ -11,6 +11,7 @@ import { Queue } from '../base/containers/queue.ts'
 
 export type PendingRead = {
   readonly read: BatchedRead
+  readonly signal: AbortSignal | undefined
   /** The position among the handle's batched reads. */
   readonly number: number
   /** The read has been answered or sent alone, so the handle will not send it again. */

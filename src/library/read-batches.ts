@@ -14,6 +14,7 @@ import type { Matching } from '../api/where-types.ts'
 import { partsOf } from '../api/write-arguments.ts'
 import { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
+import { unlessAllAborted } from './abortable.ts'
 import { afterTick } from './after-tick.ts'
 import { GroupBackoff } from './commit-groups.ts'
 import { copyIfPlain } from './copy-values.ts'
@@ -75,7 +76,9 @@ export class ReadBatches {
 
   readonly call = (...call: [string, ...unknown[]]): Promise<unknown> => {
     if (this.#isClosing) return Promise.reject(new HoldfastError(CLOSED))
-    const read = this.#copyIfShort(call)
+    const last = call.at(-1)
+    const signal = last instanceof AbortSignal ? last : undefined
+    const read = this.#copyIfShort(signal === undefined ? call : (call.slice(0, -1) as typeof call))
     if (read === null) {
       if (!UNORDERED.has(call[0])) this.#sendReadsBefore(call)
       const result = this.#send(...call)
@@ -83,7 +86,7 @@ export class ReadBatches {
     }
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
-      const pending = { read, number: this.readCount++, isFinal: false, resolve, reject }
+      const pending = { read, signal, number: this.readCount++, isFinal: false, resolve, reject }
       if (read[0] !== 'preview') this.#declinable.add(pending)
       const count = this.#waiting.push(pending)
       if (count === 1) afterTick(this.#flushOrHold)
@@ -96,7 +99,7 @@ export class ReadBatches {
     const earlier = this.#declinable.take(end, isWritten)
     if (earlier.length === 0) return
     this.#waiting = this.#waiting.filter(({ isFinal }) => !isFinal)
-    for (const { read, resolve, reject } of earlier) this.#send(...read).then(resolve, reject)
+    for (const one of earlier) this.#sendAlone(one).then(one.resolve, one.reject)
   }
 
   /** Calls `listener` once, after `previewCount` has fallen and the callers of those previews have continued. */
@@ -130,7 +133,7 @@ export class ReadBatches {
       return null
     if (this.#backoffs.size > 0 && this.#backoffs.get(kindOfRead(call))?.skips()) return null
     if (sizeOf(call) > READ_BYTES_MAX) return null
-    // A transaction has copied its statement. Any other call with a signal is not plain data.
+    // A transaction has copied its statement already.
     return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
   }
 
@@ -179,50 +182,59 @@ export class ReadBatches {
       if (one.read[0] === 'preview') this.#waiting.push(one)
       else {
         this.#declinable.finish(one)
-        one.resolve(this.#send(...one.read))
+        one.resolve(this.#sendAlone(one))
       }
   }
 
+  #sendAlone({ read, signal }: PendingRead): Promise<unknown> {
+    if (signal === undefined) return this.#send(...read)
+    return signal.aborted ? Promise.reject(signal.reason as Error) : this.#send(...read, signal)
+  }
+
+  /** The batch is cancelled once all its callers have aborted. Each caller is rejected sooner, by `abortable`. */
+  #sendBatch(batch: readonly PendingRead[]): Promise<unknown[]> {
+    const reads = batch.map(({ read }) => read)
+    const signals = batch.map(({ signal }) => signal)
+    if (!signals.every((signal) => signal !== undefined)) return this.#transport.call('readBatch', reads)
+    return unlessAllAborted(signals, (signal) => this.#send('readBatch', reads, signal) as Promise<unknown[]>)
+  }
+
   #flush(): void {
-    const batch = this.#waiting
+    let batch = this.#waiting
+    if (batch.some(isAborted)) {
+      this.#settle(batch.filter(isAborted), [])
+      batch = batch.filter((one) => !isAborted(one))
+    }
     this.#waiting = []
     this.#hold?.cancel()
     this.#hold = null
     this.#repliesInHold = 0
     if (batch.length === 0) return
-    if (batch.length === 1) {
-      const result = this.#send(...(batch[0] as PendingRead).read)
-      return this.#settle(batch, [this.#holdUntil(result, 1)])
-    }
-    const sent = this.#transport
-      .call(
-        'readBatch',
-        // The signal of a preview matters only if the preview is long, and is sent again alone.
-        batch.map(({ read }) => (read.at(-1) instanceof AbortSignal ? (read.slice(0, -1) as never) : read)),
-      )
-      .then(
-        (results) => {
-          this.#inFlight.delete(sent)
-          for (const [at, { read }] of batch.entries()) this.#record(read, results[at] !== null)
-          this.#settle(batch, results)
-        },
-        (error: unknown) => {
-          this.#inFlight.delete(sent)
-          if (error instanceof HoldfastError && BATCH_ERRORS.includes(error.code))
-            return this.#settle(batch, [])
-          for (const { reject } of batch) reject(error)
-          this.#answered(batch)
-        },
-      )
+    if (batch.length === 1)
+      return this.#settle(batch, [this.#holdUntil(this.#sendAlone(batch[0] as PendingRead), 1)])
+    const sent = this.#sendBatch(batch).then(
+      (results) => {
+        this.#inFlight.delete(sent)
+        for (const [at, { read }] of batch.entries()) this.#record(read, results[at] !== null)
+        this.#settle(batch, results)
+      },
+      (error: unknown) => {
+        this.#inFlight.delete(sent)
+        if (error instanceof HoldfastError && BATCH_ERRORS.includes(error.code))
+          return this.#settle(batch, [])
+        for (const { reject } of batch) reject(error)
+        this.#answered(batch)
+      },
+    )
     this.#inFlight.set(sent)
     void this.#holdUntil(sent, batch.length)
   }
 
   #settle(batch: readonly PendingRead[], results: readonly unknown[]): void {
-    for (const [at, { read, resolve, isFinal }] of batch.entries()) {
+    for (const [at, one] of batch.entries()) {
       const result = results[at] ?? null
-      if (result !== null) resolve(result)
-      else if (!isFinal) resolve(this.#send(...read))
+      if (result !== null) one.resolve(result)
+      else if (!one.isFinal) one.resolve(this.#sendAlone(one))
     }
     this.#answered(batch)
   }
@@ -241,6 +253,10 @@ export class ReadBatches {
     if (!isAnswered && !this.#backoffs.has(kind)) this.#backoffs.set(kind, new GroupBackoff())
     this.#backoffs.get(kind)?.record(isAnswered)
   }
+}
+
+function isAborted({ signal }: PendingRead): boolean {
+  return signal?.aborted === true
 }
 
 function namesTable(call: readonly unknown[], table: unknown): boolean {

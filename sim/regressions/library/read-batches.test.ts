@@ -4,6 +4,7 @@ import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { ShardView } from '../../../src/collections/view/shard-view.ts'
 import { afterTick } from '../../../src/library/after-tick.ts'
+import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
 import { ShardFeed } from '../../../src/server/collections/feeds/shard-feed.ts'
@@ -61,6 +62,36 @@ scenario('an invalid read fails alone', async ({ db, batch }) => {
       sent: ['readBatch', 'query', 'get'],
     },
   )
+})
+
+scenario(
+  'reads with signals share a batch, and an abort rejects only its own read',
+  async ({ db, batch }) => {
+    const count = ({ signal }: AbortController): Promise<number> => db.collections.get('a').count({ signal })
+    const [kept, early, late] = [new AbortController(), new AbortController(), new AbortController()]
+    const abort = async (controller: AbortController): Promise<void> => controller.abort({ code: 'aborted' })
+    assert.deepEqual(await batch(() => [count(early), count(kept), abort(early)]), {
+      results: ['aborted', 1, undefined],
+      sent: ['count'],
+    })
+    assert.deepEqual(
+      await batch(() => [count(late), count(kept), new Promise<void>(afterTick).then(() => abort(late))]),
+      { results: ['aborted', 1, undefined], sent: ['readBatch'] },
+    )
+  },
+)
+
+scenario('a batch is cancelled once all its reads have aborted', async ({ db }, { mock }) => {
+  const cancels = mock.method(RemoteHost.prototype, 'cancel').mock
+  const controllers = [new AbortController(), new AbortController()]
+  const reads = Promise.allSettled(controllers.map(({ signal }) => db.collections.get('a').count({ signal })))
+  await new Promise<void>(afterTick)
+  for (const controller of controllers) {
+    assert.equal(cancels.callCount(), 0)
+    controller.abort()
+  }
+  assert.equal(cancels.callCount(), 1)
+  await reads
 })
 
 scenario('a preview that cannot be encoded fails alone', async ({ db, batch }) => {
