@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { ConnectionPool } from '../application/connection-pool.ts'
+import { withRequestSignal } from '../application/request-signal.ts'
 import { holdfastClient } from './holdfast-store.ts'
 import { createRequests, type Ledger } from './workload.ts'
 
@@ -11,6 +12,8 @@ export type Setup = {
   /** Null for PostgreSQL. */
   readonly checkout: string | null
   readonly url: string
+  /** Each request passes a signal of its own to its calls. */
+  readonly hasSignals: boolean
   readonly callers: number
   readonly thinkMs: number
   readonly initialPosts: number
@@ -23,7 +26,9 @@ const DRAIN_POLL_MS = 20
 const DRAIN_TIMEOUT_MS = 120_000
 
 process.on('disconnect', () => process.exit())
-const { name, checkout, url, callers, thinkMs, initialPosts } = JSON.parse(process.argv[2] as string) as Setup
+const { name, checkout, url, hasSignals, callers, thinkMs, initialPosts } = JSON.parse(
+  process.argv[2] as string,
+) as Setup
 const pool = new ConnectionPool(callers)
 const client = await (checkout === null
   ? (await import('./postgres-store.ts')).postgresClient(url, pool, callers)
@@ -40,7 +45,7 @@ async function run({ requests = 0, ms = 0, poolSize }: Task): Promise<Done> {
     while (done.latenciesMs.length < requests || performance.now() < endMs) {
       await sleep(-thinkMs * Math.log(1 - random.next()))
       const startMs = performance.now()
-      await request(done)
+      await (hasSignals ? withRequestSignal((options) => request(done, options)) : request(done))
       done.latenciesMs.push(performance.now() - startMs)
     }
   }

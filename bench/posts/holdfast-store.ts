@@ -87,20 +87,25 @@ export async function holdfastClient(
   const posts = db.collections.get('posts', POSTS)
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
-    publish: (draft) =>
+    publish: (draft, options) =>
       db.transaction(async (tx) => {
         if (await tx.collection(posts).getBy({ slug: draft.slug })) return null
         const [post] = await tx.collection(posts).insert([draft], { returning: ['created'] })
         assert(post !== undefined)
         tx.enqueue(queue, { id: post.id })
         return post.id
-      }),
-    read: (slug) => posts.getBy({ slug }),
-    like: async (slug, liked) =>
-      (await posts.update({ where: { slug } }, { likes: increment(1), liked }, { returning: ['likes'] }))[0]
-        ?.likes,
-    search: async (word) =>
-      (await posts.search(word, { fields: ['text'], limit: HITS })).map(({ row }) => row),
+      }, options),
+    read: (slug, options) => posts.getBy({ slug }, options),
+    like: async (slug, liked, options) =>
+      (
+        await posts.update(
+          { where: { slug } },
+          { likes: increment(1), liked },
+          { returning: ['likes'], ...options },
+        )
+      )[0]?.likes,
+    search: async (word, options) =>
+      (await posts.search(word, { fields: ['text'], limit: HITS, ...options })).map(({ row }) => row),
     work() {
       const errors: unknown[] = []
       const worker = queue.work(

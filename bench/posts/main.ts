@@ -5,7 +5,8 @@
  *   node bench/posts/main.ts [--stores holdfast,0.7.0,postgres] [--callers 8] [--think-ms 5] [--rounds 3] [--seconds 10]
  *     [--warm-up 12000] [--posts 10000] [--profile DIRECTORY]
  *
- * `--callers` is per process, `--think-ms` is a mean, and `--warm-up` is a number of requests.
+ * `--callers` is per process, `--think-ms` is a mean, and `--warm-up` is a number of requests. Each request to Holdfast has a
+ * signal, except in the store `no-signals`, which is this checkout too.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -65,11 +66,13 @@ async function load(checkout: string | null): Promise<Loaded> {
 }
 
 async function start(name: string): Promise<Store> {
-  const checkout = name === 'postgres' ? null : checkoutOf(name === 'holdfast' ? PROJECT_ROOT : name)
+  const checkout =
+    name === 'postgres' ? null : checkoutOf(['holdfast', 'no-signals'].includes(name) ? PROJECT_ROOT : name)
+  const hasSignals = checkout !== null && name !== 'no-signals'
   const loaded = await load(checkout)
   const processes: TaskProcess<Task, Done>[] = []
   for (let number = 0; number < PROCESSES; number++) {
-    const setup: Setup = { ...shape, name: `p${number}`, checkout, url: loaded.server.url }
+    const setup: Setup = { ...shape, name: `p${number}`, checkout, hasSignals, url: loaded.server.url }
     processes.push(
       stoppedAtEnd(await startTaskProcess(join(import.meta.dirname, 'application-process.ts'), setup)),
     )

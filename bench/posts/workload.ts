@@ -1,7 +1,9 @@
 /** The requests of an application like the README's, and the check of its final state. A job announces each new post exactly once. */
+
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../sim/world/random.ts'
 import type { Json } from '../../src/connect.ts'
+import type { RequestOptions } from '../application/request-signal.ts'
 
 export const PROCESSES = 4
 export const JOB_CONCURRENCY = 8
@@ -21,11 +23,11 @@ export type Post = Draft & { readonly id: number; readonly likes: number; readon
 
 export type PostClient = AsyncDisposable & {
   /** In one transaction, looks the slug up, inserts the post and enqueues its job. Returns the ID, or null if the slug is taken. */
-  publish(draft: Draft): Promise<number | null>
-  read(slug: string): Promise<Post | null>
+  publish(draft: Draft, options?: RequestOptions): Promise<number | null>
+  read(slug: string, options?: RequestOptions): Promise<Post | null>
   /** Returns the new count. */
-  like(slug: string, at: Date): Promise<number | undefined>
-  search(word: string): Promise<readonly { readonly text: string }[]>
+  like(slug: string, at: Date, options?: RequestOptions): Promise<number | undefined>
+  search(word: string, options?: RequestOptions): Promise<readonly { readonly text: string }[]>
   /** Starts the job worker, and returns the function that stops it. */
   work(): () => Promise<void>
   hasJobs(): Promise<boolean>
@@ -64,24 +66,24 @@ export function createRequests(
   random: SimRandom,
   name: string,
   initialPosts: number,
-): (ledger: Ledger) => Promise<void> {
+): (ledger: Ledger, options?: RequestOptions) => Promise<void> {
   const known = Array.from({ length: initialPosts }, (_, number) => initialSlug(number))
   let drafts = 0
-  return async ({ published, liked }) => {
+  return async ({ published, liked }, options) => {
     const kind = random.below(10)
     if (kind < 4) {
       // All processes compete for every tenth slug.
       const slug = `${++drafts}-${drafts % 10 === 0 ? 'contested' : name}`
-      const id = await client.publish(draftOf(slug))
+      const id = await client.publish(draftOf(slug), options)
       if (id !== null) published.push({ slug, id })
       known.push(slug)
       return
     }
     const slug = random.pick(known)
-    if (kind < 7) checkPost((await client.read(slug)) ?? assert.fail(`${slug} is missing`), slug)
-    else if (kind < 9) liked.push({ slug, likes: await client.like(slug, new Date()) })
+    if (kind < 7) checkPost((await client.read(slug, options)) ?? assert.fail(`${slug} is missing`), slug)
+    else if (kind < 9) liked.push({ slug, likes: await client.like(slug, new Date(), options) })
     else {
-      const hits = await client.search(topicOf(slug))
+      const hits = await client.search(topicOf(slug), options)
       assert(
         hits.length > 0 && hits.every(({ text }) => text.endsWith(topicOf(slug))),
         `wrong hits for ${slug}`,

@@ -1,6 +1,7 @@
-/** Function call counts and CPU profiles of all threads of the processes that were started with `probeEnvironment()`. */
+/** Counts of function calls and promises, and CPU profiles of all threads of the processes that were started with `probeEnvironment()`. */
+import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import type { Profiler } from 'node:inspector'
+import type { Profiler, Runtime } from 'node:inspector'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -23,10 +24,11 @@ async function ask<Result>(
   pids: readonly number[],
   method: string,
   params = {},
+  domain = 'Profiler',
 ): Promise<ThreadResult<Result>[]> {
   const replies = pids.map(async (pid, at) => {
     const socket = connect(join(sockets, String(pid)))
-    socket.write(JSON.stringify({ method: `Profiler.${method}`, params }))
+    socket.write(JSON.stringify({ method: `${domain}.${method}`, params }))
     return ((await json(socket)) as ThreadResult<Result>[]).map((one) => ({
       ...one,
       thread: `${at}-${one.thread}`,
@@ -59,6 +61,33 @@ export async function countCalls(pids: readonly number[], work: () => Promise<un
         add(tally, thread, functionName, url, ranges[0]?.count ?? 0)
   await ask(pids, 'stopPreciseCoverage')
   return tally
+}
+
+/** Runs in each thread. The function that it defines removes the hook, and returns the count. */
+const START_COUNTING = `{
+  let count = 0
+  const stop = process.getBuiltinModule('node:v8').promiseHooks.onInit(() => count++)
+  globalThis.endPromiseCount = () => (stop(), count)
+}`
+
+/** Counts the promises that are created during `work`. Each `await` counts as one. */
+export async function countPromises(pids: readonly number[], work: () => Promise<unknown>): Promise<number> {
+  const evaluate = async (expression: string): Promise<number> => {
+    let sum = 0
+    for (const { thread, result } of await ask<Runtime.EvaluateReturnType>(
+      pids,
+      'evaluate',
+      { expression },
+      'Runtime',
+    )) {
+      assert.equal(result?.exceptionDetails, undefined, `${thread} cannot count promises`)
+      sum += Number(result?.result.value ?? 0)
+    }
+    return sum
+  }
+  await evaluate(START_COUNTING)
+  await work()
+  return evaluate('globalThis.endPromiseCount?.()')
 }
 
 /** Counts the samples during `work` by the function on top of the stack, and saves each thread's profile in `directory`. */

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type * as Holdfast from '../../src/index.ts'
 import { ConnectionPool } from '../application/connection-pool.ts'
+import { withRequestSignal } from '../application/request-signal.ts'
 import { handoffCalls } from './handoffs.ts'
 import { holdfastStore } from './holdfast-store.ts'
 import type { SubjectName } from './report.ts'
@@ -25,6 +26,8 @@ export type Task = {
   readonly callers: number
   readonly calls?: number
   readonly ms?: number
+  /** Each request passes a signal of its own to its calls. */
+  readonly hasSignals?: boolean
   /** Repeats the task for each size of PostgreSQL's pool, and keeps the best. */
   readonly tunesPool?: boolean
 }
@@ -53,7 +56,8 @@ async function run(task: Task): Promise<Done> {
   const work = async (caller: number): Promise<void> => {
     while (calls < (task.calls ?? 0) || performance.now() - startMs < (task.ms ?? 0)) {
       calls++
-      await call(Math.floor(Math.random() * Math.floor(users / task.callers)) * task.callers + caller)
+      const user = Math.floor(Math.random() * Math.floor(users / task.callers)) * task.callers + caller
+      await (task.hasSignals ? withRequestSignal((options) => call(user, options)) : call(user))
     }
   }
   await Promise.all(Array.from({ length: task.callers }, (_, caller) => work(caller)))

@@ -26,15 +26,23 @@ export async function holdfastStore(db: Database): Promise<ChatStore> {
       for (const one of data)
         await Promise.all([users.insert([one.user]), messages.insert(one.messages), notes.insert(one.notes)])
     },
-    get: async (id) => (await users.get([id]))[0],
-    recent: (owner) =>
-      messages.query({ where: { owner }, fields, orderBy: { created: 'desc' }, limit: RECENT_MESSAGES }),
-    search: async (owner, vector) =>
-      (await notes.search(vector, { where: { owner }, fields, limit: HITS })).map(({ row }) => row),
-    commit: ({ id, sent }, message) =>
+    get: async (id, options) => (await users.get([id], options))[0],
+    recent: (owner, options) =>
+      messages.query({
+        where: { owner },
+        fields,
+        orderBy: { created: 'desc' },
+        limit: RECENT_MESSAGES,
+        ...options,
+      }),
+    search: async (owner, vector, options) =>
+      (await notes.search(vector, { where: { owner }, fields, limit: HITS, ...options })).map(
+        ({ row }) => row,
+      ),
+    commit: ({ id, sent }, message, options) =>
       db.transaction(async (tx) => {
         await tx.collection(users).update([id], { sent })
         await tx.collection(messages).insert([message])
-      }),
+      }, options),
   }
 }

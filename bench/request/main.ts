@@ -44,6 +44,7 @@ const { values } = parseArgs({
     callers: { type: 'string' },
     before: { type: 'string' },
     quick: { type: 'boolean', default: false },
+    'compare-signals': { type: 'boolean', default: false },
     rounds: { type: 'string' },
     seconds: { type: 'string' },
     'warm-up': { type: 'string' },
@@ -70,9 +71,16 @@ const settle = (windowMs: number): Promise<void> => (values.quick ? Promise.reso
 const subjects: Subject[] = []
 const measurements: Measurement[] = []
 
-async function prepare(name: SubjectName, label: string, root: string, results: Cells): Promise<void> {
+async function prepare(
+  name: SubjectName,
+  label: string,
+  root: string,
+  results: Cells,
+  hasSignals = HANDLES.includes(name),
+): Promise<void> {
   console.error(`${label}: loading`)
-  const subject = await startSubject(name, root, values.quick ? CALLERS : 4 * CALLERS)
+  const started = await startSubject(name, root, values.quick ? CALLERS : 4 * CALLERS)
+  const subject: Subject = { ...started, run: (task) => started.run({ ...task, hasSignals }) }
   subjects.push(subject)
 
   for (const load of loads.filter((each) => subject.calls.includes(LOADS[each].call))) {
@@ -124,8 +132,14 @@ try {
   const before: Cells = {}
   for (const name of names) {
     await prepare(name, name, PROJECT_ROOT, run.cells)
-    if (values.before !== undefined && HANDLES.includes(name))
-      await prepare(name, `${name}-before`, checkoutOf(values.before), before)
+    if ((values.before !== undefined || values['compare-signals']) && HANDLES.includes(name))
+      await prepare(
+        name,
+        `${name}-before`,
+        checkoutOf(values.before ?? PROJECT_ROOT),
+        before,
+        !values['compare-signals'],
+      )
   }
   // The vector indexes are built first, because a subject that waited for them would lose its optimized code.
   await settle(2_000)

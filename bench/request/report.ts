@@ -66,17 +66,20 @@ export function renderRequest({ cells, rounds, measureMs }: RequestRun, before: 
       short(median(cell.perSecond)) + (ratio === null || name === 'postgres' ? '' : `; ${ratioSpread(ratio)}`)
     )
   }
-  const cpuRatio: Show = (cell, load, name) => {
-    const earlier = before[`${name}/${load}`]
-    return earlier === undefined || earlier === cell ? DASH : ratioByRound(cell.cpuUs, earlier.cpuUs)
-  }
+  const ratioOf =
+    (figure: 'perSecond' | 'cpuUs'): Show =>
+    (cell, load, name) => {
+      const earlier = before[`${name}/${load}`]
+      return earlier === undefined || earlier === cell ? DASH : ratioByRound(cell[figure], earlier[figure])
+    }
   const poolSize = cells['postgres/turns']?.poolSize
   const all = Object.keys(LOADS) as LoadName[]
   return [
     render('Turns/s; ÷ PostgreSQL (range)', all.slice(0, 2), rate),
     render('Mean latency, µs', all.slice(2), (cell) => short(1e6 / median(cell.perSecond))),
     render('CPU time of client and server, µs', all, (cell) => short(median(cell.cpuUs))),
-    render('CPU time, after ÷ before (range)', all, cpuRatio),
+    render('Rate, after ÷ before (range)', all, ratioOf('perSecond')),
+    render('CPU time, after ÷ before (range)', all, ratioOf('cpuUs')),
     render('JavaScript function calls', all, (cell) => short(cell.functionCalls ?? null)),
     `Medians of ${rounds} rounds, of ${measureMs / 1_000} s with ${CALLERS} callers and ${SHORT_MS / 1_000} s with one.`,
     poolSize === undefined ? '\n' : ` PostgreSQL was fastest with a pool of ${poolSize}.\n`,

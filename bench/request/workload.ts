@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { createSimRandom } from '../../sim/world/random.ts'
+import type { RequestOptions } from '../application/request-signal.ts'
 
 export const DIMENSION = 384
 export const RECENT_MESSAGES = 20
@@ -22,7 +23,7 @@ export const LOADS = {
 export type LoadName = keyof typeof LOADS
 export type CallName = (typeof LOADS)[LoadName]['call']
 /** No two callers use one `user` at a time. */
-export type Calls = Partial<Record<CallName, (user: number) => Promise<unknown>>>
+export type Calls = Partial<Record<CallName, (user: number, options?: RequestOptions) => Promise<unknown>>>
 
 export type User = { readonly id: string; readonly name: string; readonly sent: number }
 export type Message = {
@@ -42,11 +43,11 @@ export type Text = { readonly id: string; readonly body: string }
 
 export type ChatStore = {
   load(data: readonly UserData[]): Promise<void>
-  get(user: string): Promise<User | undefined>
-  recent(user: string): Promise<readonly Text[]>
-  search?(user: string, vector: Float32Array): Promise<readonly Text[]>
+  get(user: string, options?: RequestOptions): Promise<User | undefined>
+  recent(user: string, options?: RequestOptions): Promise<readonly Text[]>
+  search?(user: string, vector: Float32Array, options?: RequestOptions): Promise<readonly Text[]>
   /** Writes both rows atomically, and resolves after the sync. */
-  commit(user: User, message: Message): Promise<void>
+  commit(user: User, message: Message, options?: RequestOptions): Promise<void>
 }
 
 const messageOf = (owner: string, created: number): Message => ({
@@ -79,27 +80,27 @@ export async function loadChat(store: ChatStore, users: number): Promise<Calls> 
     assert.equal(rows.at(-1)?.body, TEXT)
   }
   const steps = {
-    get: async (user) =>
-      assert.equal((await store.get(stateOf(user).user.id))?.sent, stateOf(user).user.sent),
-    recent: async (user) =>
-      check(await store.recent(stateOf(user).user.id), RECENT_MESSAGES, stateOf(user).newest.id),
-    search: async (user) => {
+    get: async (user, options) =>
+      assert.equal((await store.get(stateOf(user).user.id, options))?.sent, stateOf(user).user.sent),
+    recent: async (user, options) =>
+      check(await store.recent(stateOf(user).user.id, options), RECENT_MESSAGES, stateOf(user).newest.id),
+    search: async (user, options) => {
       const { id, owner, vector } = stateOf(user).notes[Math.floor(random.next() * NOTES_PER_USER)] as Note
-      check(await store.search?.(owner, vector), HITS, id)
+      check(await store.search?.(owner, vector, options), HITS, id)
     },
-    commit: (user) => {
+    commit: (user, options) => {
       const state = stateOf(user)
       state.user = { ...state.user, sent: state.user.sent + 1 }
       state.newest = messageOf(state.user.id, state.user.sent)
-      return store.commit(state.user, state.newest)
+      return store.commit(state.user, state.newest, options)
     },
   } satisfies Calls
   if (store.search === undefined) return { get: steps.get, recent: steps.recent, commit: steps.commit }
   const inOrder = Object.values(steps)
   return {
     ...steps,
-    turn: async (user) => {
-      for (const step of inOrder) await step(user)
+    turn: async (user, options) => {
+      for (const step of inOrder) await step(user, options)
     },
   }
 }

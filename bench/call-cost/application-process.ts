@@ -1,0 +1,62 @@
+/** One caller of one build, in its own process. It loads a table, and then answers each task. A wrong result ends the process. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import type * as Holdfast from '../../src/index.ts'
+
+/** `location` is the node's URL for `connect`, and the data directory for `open`. */
+export type Setup = { readonly name: 'open' | 'connect'; readonly root: string; readonly location: string }
+export type CallName = 'get' | 'getBy' | 'query' | 'insert' | 'update' | 'transaction'
+/** Runs until it has reached both `calls` and `ms`. The reply is the calls per second. */
+export type Task = { readonly call: CallName; readonly calls?: number; readonly ms?: number }
+
+const ROWS = 10_000
+const TEAMS = 100
+const PAGE_ROWS = 20
+/** Coprime with `ROWS`, so the calls visit every row. */
+const STRIDE = 7_919
+
+process.on('disconnect', () => process.exit())
+const { name, root, location } = JSON.parse(process.argv[2] as string) as Setup
+const { open, connect, increment } = (await import(join(root, 'src/index.ts'))) as typeof Holdfast
+const db = await (name === 'connect' ? connect(location) : open({ dataDir: location }))
+const users = await db.collections.create('users', {
+  schema: { email: 'string', team: 'integer', joined: 'integer', visits: 'integer' },
+  unique: ['email'],
+  indexes: [['team', 'joined']],
+})
+const userOf = (id: number) => ({ id, email: `${id}@example.com`, team: id % TEAMS, joined: id, visits: 0 })
+await users.insert(Array.from({ length: ROWS }, (_, id) => userOf(id)))
+let nextId = ROWS
+let visitedId = 0
+
+const CALLS: Record<CallName, (id: number) => Promise<unknown>> = {
+  get: async (id) => assert.equal((await users.get([id]))[0]?.joined, id),
+  getBy: async (id) => assert.equal((await users.getBy({ email: userOf(id).email }))?.id, id),
+  async query(id) {
+    const where = { team: id % TEAMS }
+    assert.equal(
+      (await users.query({ where, orderBy: { joined: 'desc' }, limit: PAGE_ROWS })).length,
+      PAGE_ROWS,
+    )
+  },
+  insert: () => users.insert([userOf(nextId++)]),
+  update: async (id) => assert.equal(await users.update([id], { visits: increment(1) }), 1),
+  transaction: (id) =>
+    db.transaction(async (tx) => {
+      const [user = assert.fail(`no user ${id}`)] = await tx.collection(users).get([id])
+      await tx.collection(users).update([id], { visits: user.visits + 1 })
+    }),
+}
+
+async function run({ call, calls = 0, ms = 0 }: Task): Promise<number> {
+  const startMs = performance.now()
+  let done = 0
+  for (; done < calls || performance.now() - startMs < ms; done++) {
+    visitedId = (visitedId + STRIDE) % ROWS
+    await CALLS[call](visitedId)
+  }
+  return (1_000 * done) / (performance.now() - startMs)
+}
+
+process.on('message', (task: Task) => void run(task).then((perSecond) => process.send?.(perSecond)))
+process.send?.('ready')

@@ -1,0 +1,133 @@
+/**
+ * The cost of one caller's table calls, through `open()` and `connect()`.
+ *
+ * Timings are too noisy to fail a build. So this counts the JavaScript function calls and promises of each call, in all threads of
+ * the application and the node, and exits with 1 if a count exceeds its budget. `--top N` lists the most called functions.
+ * With `--before`, it instead compares the rates with those of a release or another checkout, in alternating rounds.
+ *
+ *   node bench/call-cost/main.ts [--only open,connect] [--calls get,getBy] [--top N]
+ *   node bench/call-cost/main.ts --before 0.8.0 [--rounds 5] [--warm-up 12000]
+ */
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { numberOption } from '../../tools/number-option.ts'
+import { checkoutOf } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { holdfastServer, temporaryDirectory } from '../application/servers.ts'
+import { startTaskProcess } from '../application/task-process.ts'
+import { choose } from '../choose.ts'
+import {
+  countCalls,
+  countPromises,
+  probeEnvironment,
+  renderTally,
+  totalOf,
+} from '../probes/thread-profiles.ts'
+import { short, table } from '../reports/markdown.ts'
+import { ratioByRound } from '../reports/round-ratios.ts'
+import { summarize } from '../reports/rounds.ts'
+import type { CallName, Setup, Task } from './application-process.ts'
+
+type Handle = Setup['name']
+type Subject = AsyncDisposable & { readonly pids: number[]; readonly run: (task: Task) => Promise<number> }
+
+/** About 15% above the counts. Lower a budget when a change saves work. */
+const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, promises: number]>> = {
+  get: { open: [0, 0], connect: [0, 0] },
+  getBy: { open: [0, 0], connect: [0, 0] },
+  query: { open: [0, 0], connect: [0, 0] },
+  insert: { open: [0, 0], connect: [0, 0] },
+  update: { open: [0, 0], connect: [0, 0] },
+  transaction: { open: [0, 0], connect: [0, 0] },
+}
+const COUNTED_CALLS = 400
+/** Background work can only add to a count, so a count above its budget is repeated. */
+const COUNTS_MAX = 3
+const ROUND_MS = 500
+
+const { values } = parseArgs({
+  options: {
+    only: { type: 'string', default: 'open,connect' },
+    calls: { type: 'string', default: Object.keys(BUDGETS).join() },
+    top: { type: 'string' },
+    before: { type: 'string' },
+    rounds: { type: 'string', default: '5' },
+    'warm-up': { type: 'string', default: '12000' },
+  },
+})
+const calls = choose('--calls', values.calls, Object.keys(BUDGETS) as CallName[])
+
+async function start(name: Handle, root: string): Promise<Subject> {
+  const variables = probeEnvironment()
+  const server =
+    name === 'connect' ? await holdfastServer(undefined, join(root, 'src/cli/main.js'), variables) : null
+  const setup: Setup = { name, root, location: server?.url ?? join(temporaryDirectory(), 'data') }
+  const path = join(import.meta.dirname, 'application-process.ts')
+  const child = await startTaskProcess<Task, number>(path, setup, variables)
+  return {
+    pids: server === null ? [child.pid] : [child.pid, server.pid],
+    run: child.run,
+    async [Symbol.asyncDispose]() {
+      await child.stop()
+      await server?.stop()
+    },
+  }
+}
+
+/** Returns the table cell for a count. */
+async function checkCount(budget: number, count: () => Promise<number>): Promise<string> {
+  for (let attempt = 1; ; attempt++) {
+    const perCall = Math.round((await count()) / COUNTED_CALLS)
+    if (perCall <= budget) return `${perCall} of ${budget}`
+    if (attempt < COUNTS_MAX) continue
+    process.exitCode = 1
+    return `${perCall} EXCEEDS ${budget}`
+  }
+}
+
+async function checkBudgets(handle: Handle): Promise<string> {
+  await using subject = await start(handle, PROJECT_ROOT)
+  const rows: string[][] = []
+  for (const call of calls) {
+    const work = (): Promise<number> => subject.run({ call, calls: COUNTED_CALLS })
+    const [functionCalls, promises] = BUDGETS[call][handle]
+    // V8 counts only the functions that are warm.
+    await work()
+    rows.push([
+      call,
+      await checkCount(functionCalls, () => countCalls(subject.pids, work).then(totalOf)),
+      await checkCount(promises, () => countPromises(subject.pids, work)),
+    ])
+    if (values.top === undefined) continue
+    const tally = await countCalls(subject.pids, work)
+    console.log(`${call}\n${renderTally(tally, COUNTED_CALLS, numberOption('--top', values.top))}\n`)
+  }
+  return table([`${handle}()`, 'Function calls', 'Promises'], rows)
+}
+
+async function compareRates(handle: Handle, build: string): Promise<string> {
+  await using earlier = await start(handle, checkoutOf(build))
+  await using current = await start(handle, PROJECT_ROOT)
+  const rows: string[][] = []
+  for (const call of calls) {
+    const warmUp = { call, calls: numberOption('--warm-up', values['warm-up']) }
+    await Promise.all([earlier.run(warmUp), current.run(warmUp)])
+    const [before, after]: [number[], number[]] = [[], []]
+    for (let round = 0; round < numberOption('--rounds', values.rounds); round++) {
+      before.push(await earlier.run({ call, ms: ROUND_MS }))
+      after.push(await current.run({ call, ms: ROUND_MS }))
+    }
+    rows.push([
+      call,
+      short(summarize(before).median),
+      short(summarize(after).median),
+      ratioByRound(after, before),
+    ])
+  }
+  return table([`${handle}(), calls/s`, build, 'This checkout', 'Ratio (range)'], rows)
+}
+
+for (const handle of choose<Handle>('--only', values.only, ['open', 'connect']))
+  console.log(
+    await (values.before === undefined ? checkBudgets(handle) : compareRates(handle, values.before)),
+  )
