@@ -1,6 +1,7 @@
 /** The interface between the Redis gateway and the library's operations, which are in `api`. */
 import type { Origin, Principal } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
+import type { CancelSignal } from '../base/cancellation.ts'
 import type { StorageError } from '../base/errors/errors.ts'
 import type { MemoryLease } from '../base/memory-lease.ts'
 import type { ErrorReply, Reply } from '../kv/reply.ts'
@@ -12,7 +13,7 @@ import type { DataRequest, ReservePosition } from './data-request.ts'
 export type CallMemory = { readonly lease: MemoryLease; readonly refusal: StorageError | null }
 
 /** Resolves with the encoded outcome, and never rejects. */
-export type CallHandler = (call: ParsedCall, signal: AbortSignal, memory: CallMemory) => Promise<ByteString>
+export type CallHandler = (call: ParsedCall, signal: CancelSignal, memory: CallMemory) => Promise<ByteString>
 
 export type CallHandlerFactory = (caller: {
   readonly principal: Principal
@@ -41,5 +42,5 @@ export type KeySession = {
    * Waits until a blocking command may find data, without consuming any. Resolves with the arguments for the next attempt,
    * with an error, or with null if the wait was interrupted.
    */
-  awaitData(request: BlockingRequest, signal: AbortSignal | undefined): Promise<Reply>
+  awaitData(request: BlockingRequest, signal: CancelSignal | undefined): Promise<Reply>
 }

@@ -31,7 +31,7 @@ function stallViews(t: TestContext, { nodes }: SimCluster): { started: number; s
       if (request.isBrief) return { kind: 'declined' }
       signal?.throwIfAborted()
       reads.started += 1
-      await new Promise((resolve) => signal?.addEventListener('abort', resolve))
+      await new Promise<void>((resolve) => signal?.addEventListener('abort', resolve))
       reads.stopped += 1
       throw signal?.reason
     }

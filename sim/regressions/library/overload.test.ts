@@ -1,10 +1,10 @@
 /** Busy nodes and outages: abandoned work stops, retries do not multiply load, and deadlines hold. */
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import type { Collection, ConnectOptions, Database } from '../../../src/api/api.ts'
+import type { CancelSignal } from '../../../src/base/cancellation.ts'
 import { DECLINED } from '../../../src/server/collections/view-messages.ts'
 import { isSaturated } from '../../../src/server/diagnosis/examine-load.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
@@ -15,7 +15,7 @@ type Rig = ConnectScenario & {
   readonly db: Database
   readonly rows: Collection
   /** The reads of `SLOW` that the views have started. Each takes `SCAN_MS`. */
-  readonly scans: { readonly signal: AbortSignal | undefined; readonly client: unknown }[]
+  readonly scans: { readonly signal: CancelSignal | undefined; readonly client: unknown }[]
   readonly timeout: (delayMs: number) => AbortSignal
   /** The error code or `ok`, and the seconds until the call ended. */
   readonly outcome: (call: Promise<unknown>) => Promise<string>
@@ -51,7 +51,10 @@ function scenario(
             if (inspect(request, { depth: null }).includes('424242')) {
               if (request.isBrief) return DECLINED
               scans.push({ signal, client: request.client })
-              await Promise.race([wait(SCAN_MS), once(signal as AbortSignal, 'abort')])
+              await Promise.race([
+                wait(SCAN_MS),
+                new Promise<void>((resolve) => signal?.addEventListener('abort', resolve)),
+              ])
               signal?.throwIfAborted()
             }
             return ask(shard, request, since, signal)

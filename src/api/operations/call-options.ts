@@ -1,5 +1,6 @@
 /** The caller and the options of an operation. */
 import type { Origin, Principal } from '../../auth/access.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import type { MemoryLease } from '../../base/memory-lease.ts'
 import type { DedupTag } from '../../kv/command.ts'
 
@@ -9,7 +10,7 @@ export type CallOptions = {
   /** Equal in all attempts of one remote call, which may run on several nodes at once. Null: the call is not retried. */
   readonly requestId: DedupTag | null
   /** Aborts when the caller stops waiting. */
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
   /** The working memory of the call, which the transport releases. */
   readonly lease?: MemoryLease | undefined
   /** The size of the encoded arguments of a remote call. It saves traversing them for an estimate. */

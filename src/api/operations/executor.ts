@@ -1,6 +1,7 @@
 /** Executes operations for one caller: the application of an embedded node, or one connection to the Redis port. */
 
 import type { Origin, Principal } from '../../auth/access.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { UNLEASED_VALUES_MAX } from '../../base/memory-lease.ts'
 import { PermissionDenied } from '../../collections/request/request-error.ts'
@@ -76,7 +77,7 @@ class Context implements OperationContext {
   readonly origin: Origin
   readonly database: string
   readonly requestId: CallOptions['requestId']
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
   readonly lease: CallOptions['lease']
   readonly bytes: number | undefined
   readonly keys: KeySession

@@ -2,6 +2,8 @@
  * Backpressure for callers without a socket: requests beyond the window wait instead of overloading the node. Each kind of read
  * waits in a lane of its own, and all other requests share one lane, which keeps their order. The lanes take turns.
  */
+
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { Backlog } from '../../base/containers/backlog.ts'
 
 const WINDOW_REQUESTS = 1_024
@@ -18,7 +20,7 @@ const SMALL_BYTES = 64 * 1024
 export type RequestWindow = <Result>(
   bytes: number,
   start: () => Promise<Result>,
-  signal?: AbortSignal,
+  signal?: CancelSignal,
   read?: string,
   collection?: unknown,
   count?: number,
@@ -26,7 +28,7 @@ export type RequestWindow = <Result>(
 
 type Waiting = {
   readonly bytes: number
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
   readonly begin: () => void
 }
 type Lane = { readonly waiting: Backlog<Waiting>; running: number }
@@ -64,7 +66,7 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
   return <Result>(
     bytes: number,
     start: () => Promise<Result>,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     read?: string,
     collection?: unknown,
     count = 1,

@@ -11,6 +11,7 @@ import { createRequestWindow } from '../../api/operations/request-window.ts'
 import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
+import { Cancellation } from '../../base/cancellation.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import { redact } from '../../base/display/redaction.ts'
 import { LOG_LEVELS } from '../../base/log-levels.ts'
@@ -103,7 +104,7 @@ const lifecycle = {
 
 export type ThreadOperations = Operations & typeof lifecycle
 
-const cancellable = new Map<number, AbortController>()
+const cancellable = new Map<number, Cancellation>()
 
 /** Reads need no order among each other, and the key session orders commands and commits. */
 const CONCURRENT: ReadonlySet<string> = new Set([
@@ -202,9 +203,8 @@ function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease)
     return unorderedExecutor(operation as keyof Operations, args, CALL_OPTIONS)
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
     return executor(operation as keyof Operations, args, { lease, ...CALL_OPTIONS })
-  const controller = new AbortController()
-  const { signal } = controller
-  cancellable.set(id, controller)
+  const signal = new Cancellation()
+  cancellable.set(id, signal)
   if (operation !== 'subscribe')
     return executor(operation as keyof Operations, args, { ...CALL_OPTIONS, signal, lease }).finally(() =>
       cancellable.delete(id),

@@ -3,6 +3,7 @@
  * samples expire when a call ends or a report is read.
  */
 
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import { InFlight } from '../../base/in-flight.ts'
 import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
@@ -53,7 +54,7 @@ export class Activity {
     return call
   }
 
-  endWith(call: TrackedCall, outcome: Promise<unknown>, signal: AbortSignal | undefined): void {
+  endWith(call: TrackedCall, outcome: Promise<unknown>, signal: CancelSignal | undefined): void {
     const end = (failure?: { readonly error: unknown }): void => {
       this.#running.delete(call.id)
       call.unlink()

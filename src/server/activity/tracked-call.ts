@@ -1,6 +1,7 @@
 /** The accounting of one row call while it runs. The statements report to it, and `Activity` adds it to the totals at its end. */
 
 import type { Origin, Principal } from '../../auth/access.ts'
+import { Cancellation, type CancelSignal } from '../../base/cancellation.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Program } from '../../collections/executor/program.ts'
@@ -52,8 +53,8 @@ export class TrackedCall {
     staleMembers: readonly number[]
   } | null = null
   #isShaped = false
-  #controller: AbortController | undefined
-  #linked: AbortSignal | undefined
+  #cancellation: Cancellation | undefined
+  #linked: CancelSignal | undefined
 
   constructor(id: number, method: string, caller: Caller, collection: Collection | null, startedMs: number) {
     this.id = id
@@ -126,32 +127,32 @@ export class TrackedCall {
   }
 
   /** A signal that also aborts on `cancel`. */
-  signalFor(signal: AbortSignal | undefined): AbortSignal | undefined {
+  signalFor(signal: CancelSignal | undefined): CancelSignal | undefined {
     if (!this.isRead || this.id === 0 || signal?.aborted === true) return signal
-    this.#controller ??= new AbortController()
+    this.#cancellation ??= new Cancellation()
     if (signal !== this.#linked) {
       this.unlink()
       this.#linked = signal
-      signal?.addEventListener('abort', this)
+      signal?.addEventListener('abort', this.#onAbort)
     }
-    return this.#controller.signal
+    return this.#cancellation
   }
 
   /** The listener of the caller's signal. */
-  handleEvent(): void {
+  readonly #onAbort = (): void => {
     this.isAbandoned = true
-    this.#controller?.abort(this.#linked?.reason)
+    this.#cancellation?.abort(this.#linked?.reason)
   }
 
   unlink(): void {
-    this.#linked?.removeEventListener('abort', this)
+    this.#linked?.removeEventListener('abort', this.#onAbort)
   }
 
   /** The error is permanent, so no client sends the read again. */
   cancel(): void {
     this.isAbandoned = true
-    this.#controller ??= new AbortController()
-    this.#controller.abort(
+    this.#cancellation ??= new Cancellation()
+    this.#cancellation.abort(
       storageError('cancelled', {
         message: 'an administrator cancelled the read',
         hint: 'Check its cost with holdfast top before you repeat it.',

@@ -1,6 +1,7 @@
 /** The node's interface to the in-memory views that hold and search loaded shards. Calls take effect in order. */
 
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { extractBatch } from '../../collections/record-batch.ts'
 import type { ShardSelection, ShardStatus } from './view-host/shard-status.ts'
 import type { SegmentIndexes } from './view-host/vector-indexes/segment-indexes.ts'
@@ -36,7 +37,12 @@ export interface CollectionViews {
    * Rejects if the search thread dies, or with the reason of `signal` once that aborts, which also stops the
    * work.
    */
-  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number, signal?: AbortSignal): Promise<ViewReply>
+  ask(
+    shard: ByteString,
+    request: ViewRequest,
+    sinceSeconds: number,
+    signal?: CancelSignal,
+  ): Promise<ViewReply>
   /** Resolves once every batch applied before the call has been processed, even if the views were lost since. */
   settled(): Promise<void>
   status(selection?: ShardSelection): Promise<readonly ShardStatus[]>

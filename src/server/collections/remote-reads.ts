@@ -6,6 +6,7 @@
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
@@ -37,7 +38,7 @@ export type ShardRead = {
   readonly request: ViewRequest
   /** The view must have applied every record batch below this sequence. */
   readonly next: number
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
   /** The replica declines unless the indexes that the read may use are ready. */
   readonly needsWarmView?: boolean
 }

@@ -6,6 +6,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { expiredBefore } from '../../collections/catalog/row-life.ts'
@@ -81,7 +82,7 @@ export class ShardReader {
     shard: ByteString,
     request: ViewRequest,
     isStrong: boolean,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     early?: Promise<number>,
   ): Promise<ViewReply> {
     const next = isStrong ? await (early ?? this.nextSequence(shard)) : 1
@@ -94,7 +95,7 @@ export class ShardReader {
   }
 
   /** Reads a view that has applied at least every record batch below `next`. */
-  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: CancelSignal): Promise<ViewReply> {
     if (request.snapshot?.step === 'open') return this.#askUntilServed(shard, request, next, signal)
     if (request.snapshot !== undefined) return this.#askHolder({ shard, request, next, signal })
     const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
@@ -109,7 +110,7 @@ export class ShardReader {
   async run(
     request: ProgramRequest,
     targets: readonly ProgramTarget[],
-    signal?: AbortSignal,
+    signal?: CancelSignal,
   ): Promise<ViewReply | null> {
     const { feeds, views, collectionNameOf } = this.#sources
     const isReady = ({ shard, table, sequence }: ProgramTarget): boolean => {
@@ -145,7 +146,7 @@ export class ShardReader {
   }
 
   /** Whether another node has the shard in memory. Rejects with the reason of `signal` once that aborts. */
-  async isLoadedOn(holder: ReplicaId, shard: ByteString, signal: AbortSignal): Promise<boolean> {
+  async isLoadedOn(holder: ReplicaId, shard: ByteString, signal: CancelSignal): Promise<boolean> {
     const request = {
       kind: 'count',
       choice: { expression: '', values: new Map(), partitions: null },
@@ -157,7 +158,7 @@ export class ShardReader {
     shard: ByteString,
     request: ViewRequest,
     next: number,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
   ): Promise<ViewReply> {
     if (request.isBrief) return DECLINED
     const { clock, feeds } = this.#sources
@@ -230,7 +231,7 @@ export class ShardReader {
     feed: ShardFeed,
     shard: ByteString,
     request: ViewRequest,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     nowMs = this.#sources.clock.wallMs(),
   ): Promise<ViewReply | null> {
     const { views } = this.#sources

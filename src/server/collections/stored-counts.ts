@@ -5,6 +5,7 @@
  * Failure model: null means that this node cannot read the shard now. A failed engine read rejects.
  */
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import {
   type Collection,
   type Collections,
@@ -59,7 +60,7 @@ export type StoredCountRequest = {
   readonly question: StoredQuestion
   /** The replica must have applied every record batch below this sequence number. */
   readonly next: number
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
 }
 
 export class StoredCounts {

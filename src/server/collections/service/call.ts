@@ -2,6 +2,7 @@
 
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import type { ByteString } from '../../../base/bytes.ts'
+import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import {
@@ -56,7 +57,7 @@ export type PortContext = {
   /** For the audit log. Default: the Milvus port and `address`. */
   readonly origin?: Origin
   /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: CancelSignal | undefined
   /** Equal in all attempts of a write. Milvus clients send it as a header instead. */
   readonly requestId?: string | undefined
   /** The working memory of the call, which its port releases. If it is absent, the service opens a lease. */
@@ -108,7 +109,7 @@ export type OfDatabase = { readonly db_name: string }
 export type OfCollection = OfDatabase & { readonly collection_name: string }
 
 /** The signal for a read of a view. It also aborts if an administrator cancels the call. */
-export function readSignal({ tracked, signal }: Pick<Call, 'tracked' | 'signal'>): AbortSignal | undefined {
+export function readSignal({ tracked, signal }: Pick<Call, 'tracked' | 'signal'>): CancelSignal | undefined {
   return tracked === undefined ? signal : tracked.signalFor(signal)
 }
 

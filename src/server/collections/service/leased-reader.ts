@@ -1,6 +1,7 @@
 /** The shard reader of one call. It charges every reply to the call's memory lease, and every read to its client's turn. */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { readLeased } from '../leased-reads.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
@@ -52,7 +53,7 @@ export class LeasedReader implements Reader {
     shard: ByteString,
     request: ViewRequest,
     isStrong: boolean,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     early?: Promise<number>,
   ): Promise<ViewReply> {
     request.client = clientOf(this.#reader, this.#port)
@@ -64,7 +65,7 @@ export class LeasedReader implements Reader {
   run(
     request: ProgramRequest & Pick<ViewRequest, 'client'>,
     targets: readonly ProgramTarget[],
-    signal?: AbortSignal,
+    signal?: CancelSignal,
   ): Promise<ViewReply | null> {
     if (request.program.goal === 'read') request.client = clientOf(this.#reader, this.#port)
     const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
@@ -74,7 +75,7 @@ export class LeasedReader implements Reader {
     )
   }
 
-  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: AbortSignal): Promise<ViewReply> {
+  askAt(shard: ByteString, request: ViewRequest, next: number, signal?: CancelSignal): Promise<ViewReply> {
     request.client = clientOf(this.#reader, this.#port)
     const part = { shard }
     this.#attempts.push(part)

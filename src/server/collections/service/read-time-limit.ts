@@ -1,4 +1,6 @@
 /** The option `max-read-time`: cancels the queries and searches of any protocol that take too long. */
+
+import { Cancellation } from '../../../base/cancellation.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { CallDispatcher } from './call-dispatcher.ts'
@@ -15,11 +17,11 @@ export function limitReadTime(calls: CallDispatcher, clock: Clock, limitMs = 0):
       const { signal } = context
       if (!READ_METHODS.has(method) || signal?.aborted === true)
         return calls.run(method, request, action, context)
-      const limit = new AbortController()
+      const limit = new Cancellation()
       const forward = (): void => limit.abort(signal?.reason)
       signal?.addEventListener('abort', forward)
       const timer = clock.setTimer(limitMs, () => limit.abort(storageError('readTimeout', { message })))
-      return calls.run(method, request, action, { ...context, signal: limit.signal }).finally(() => {
+      return calls.run(method, request, action, { ...context, signal: limit }).finally(() => {
         timer.cancel()
         signal?.removeEventListener('abort', forward)
       })

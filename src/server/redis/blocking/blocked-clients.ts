@@ -1,6 +1,7 @@
 /** The blocked clients of one gateway: their timeouts, and their tickets (places in the wait queues of the group leaders). */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { GroupId, ReplicaId } from '../../../base/ids.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Random } from '../../../env/random.ts'
@@ -134,14 +135,14 @@ export class BlockedClients {
   }
 
   /** Waits in the same queue as `block`, but takes no data, so no pop yields to it. See `KeySession.awaitData`. */
-  awaitData(request: BlockingRequest, submit: Submit, signal: AbortSignal | undefined): Promise<Reply> {
+  awaitData(request: BlockingRequest, submit: Submit, signal: CancelSignal | undefined): Promise<Reply> {
     const once = (command: ParsedCommand): Promise<Reply> =>
       new Promise((resolve) => submit(command, resolve))
     const execute = (command: ParsedCommand): Promise<Reply> =>
       command.info === request.command.info ? probeData(request, command, once) : once(command)
     return new Promise((resolve) => {
       const { client } = this.#start(request, execute, resolve)
-      signal?.addEventListener('abort', () => client.interrupt(null), { once: true })
+      signal?.addEventListener('abort', () => client.interrupt(null))
     })
   }
 
