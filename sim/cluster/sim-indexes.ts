@@ -7,6 +7,7 @@
  * The thresholds are scaled down from thousands of rows to dozens.
  */
 import assert from 'node:assert/strict'
+import { READ_PLANNER } from '../../src/api/operations/reads/plan-forwarded.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import type {
@@ -70,6 +71,7 @@ export class SimIndexes {
     )
     const postings = this.#openPostings(random.fork('postings'), logger)
     const host = new ViewHost(indexes, null, files, undefined, undefined, postings)
+    host.planner = READ_PLANNER
     const pauses = random.fork('maintenance')
     host.maintenance.runWith(function step(steps): void {
       clock.setTimer(pauses.next() * STEP_PAUSE_MS_MAX, () => {

@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { READ_PLANNER } from '../../src/api/operations/reads/plan-forwarded.ts'
 import { serveCalls } from '../../src/api/wire/serve-calls.ts'
 import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'
@@ -20,6 +21,7 @@ import type { Raft } from '../../src/raft/raft.ts'
 import { groupEngineName, groupOfDroppedEngine } from '../../src/replica/open-group.ts'
 import { LANGUAGE_PACKAGES } from '../../src/runtime/language-packages.ts'
 import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
+import { ViewHost } from '../../src/server/collections/view-host/view-host.ts'
 import { startNode } from '../../src/server/node.ts'
 import type { NodeOptions, RunningNode, World } from '../../src/server/node-options.ts'
 import { createSimHasher } from '../access/sim-hasher.ts'
@@ -228,7 +230,9 @@ export class SimNode {
       if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} hit a bug`, { cause }))
     }
     const logger = watchLogger(this.#world.log.logger(this.host), checkError)
-    this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? createLocalViews()
+    this.views =
+      this.#indexes?.views(clock, random.fork('indexes'), logger) ??
+      createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER }))
     const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))

@@ -8,7 +8,7 @@
  *
  *   request   a value (api/wire/value-codec.ts) of the type `Encoded`
  *   reply     f64 × 3: length of the rows, 1 for hits or 0 for rows, rows examined or -1; rows (collections/rows-codec.ts); f32 scores
- *             or, for a program: f64 × 3: -1, two unused; a value
+ *             or, for the executor: f64 × 3: -1, two unused; a value
  */
 import { Buffer } from 'node:buffer'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
@@ -30,9 +30,8 @@ const NAMES =
   `batches bounds by bytes changes choice claimed client clockOffsetMs compared conclusion count draft dynamicKeys effects encoded expansion expected
 expression examined field fields filter firstKey goal groupBy hashes increments insertedRows isAborted isBrief isDescending isNullFirst keepsPartitions keys kind
 limit members metric name narrowed nextFieldId nowMs offset onConflict onTakenKey operations orderBy partition partitions path program queries queryCount
-result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches`.split(
-    /\s/,
-  )
+result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches
+catalogVersion clusterVersion number read sequence shape shard`.split(/\s/)
 
 /** The codec has no maps, so a choice travels as a list. */
 type EncodedChoice = [
@@ -84,7 +83,7 @@ export class ReadSlots {
 
   /** Returns false if the reply must travel as a message. */
   writeReply(slot: number, reply: ViewReply): boolean {
-    if (reply.kind === 'executed') {
+    if (reply.kind === 'executed' || reply.kind === 'answered') {
       this.#numbers[slot * SLOT_NUMBERS] = -1
       return this.#encoder.encodeAt(reply, slot * SLOT_BYTES + HEADER_BYTES, (slot + 1) * SLOT_BYTES) !== null
     }

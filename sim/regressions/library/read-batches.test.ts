@@ -23,6 +23,11 @@ type Scenario = ConnectScenario & {
 const read = async (db: Database, name: string): Promise<unknown> =>
   (await db.collections.get(name).get([1]))[0]?.['text']
 
+/** Makes the sole voter obtain each sequence as the nodes of a cluster do, so that a test can delay or change it. */
+function requireRounds(mock: TestContext['mock']): void {
+  mock.getter(ShardFeed.prototype, 'currentSequence', () => null)
+}
+
 /** In the tables `a` and `b`, the text of row 1 is the table's name. */
 function scenario(
   title: string,
@@ -134,6 +139,7 @@ scenario(
   'a shard without a quorum does not block the reads of other shards',
   async ({ db, wait }, { mock }) => {
     const quorum = Promise.withResolvers<void>()
+    requireRounds(mock)
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
     const { nextSequence } = ShardReader.prototype
     let unavailable: string | undefined
@@ -211,6 +217,7 @@ scenario(
 )
 
 scenario('a read waits for a view that is behind its read index', async ({ db, wait }, { mock }) => {
+  requireRounds(mock)
   const sequences = mock.method(ShardReader.prototype, 'nextSequence').mock
   await read(db, 'a')
   const applied = await (sequences.calls.at(-1)?.result ?? assert.fail())
@@ -232,6 +239,7 @@ scenario('a view with an outdated table executes no statement', async ({ db }, {
 scenario(
   'reads that are out of step share a batch only while the node is slow',
   async ({ db, batch, wait }, { mock }) => {
+    requireRounds(mock)
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
     const { nextSequence } = ShardReader.prototype
     let delayMs = 0
@@ -262,6 +270,7 @@ scenario(
       await mayEnd.promise
     })
     await written.promise
+    requireRounds(mock)
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
     const { nextSequence } = ShardReader.prototype
     mock.method(ShardReader.prototype, 'nextSequence', async function (this: ShardReader, shard: string) {

@@ -13,8 +13,10 @@ export type CallOptions = {
   readonly signal: CancelSignal | undefined
   /** The working memory of the call, which the transport releases. */
   readonly lease?: MemoryLease | undefined
-  /** The size of the encoded arguments of a remote call. It saves traversing them for an estimate. */
+  /** The size of the arguments, if the transport knows it. It saves traversing them for an estimate. */
   readonly bytes?: number | undefined
+  /** The transport sends the result with the value codec, so the result may contain an `EncodedValue`. */
+  readonly acceptsEncoded?: boolean
 }
 
 export type AuthenticatedCall = CallOptions & { readonly principal: Principal; readonly origin: Origin }

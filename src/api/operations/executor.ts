@@ -27,6 +27,9 @@ export type Executor = (
   options: CallOptions,
 ) => Promise<unknown>
 
+/** The operations that return the results of their reads unchanged. */
+const RETURNS_READS: ReadonlySet<string> = new Set(['get', 'query', 'count', 'preview', 'readBatch'])
+
 export function createExecutor(caller: Caller): Executor {
   const { node, toStoreUrl, principal, origin } = caller
   const admit = createRequestWindow()
@@ -34,10 +37,14 @@ export function createExecutor(caller: Caller): Executor {
     const declaration = OPERATIONS[name]
     if (declaration.privilege !== 'admin') {
       const { privilege, bind } = declaration
-      return invoke(bind(new Context(caller, options, admit, privilege.methods ?? [], args)), name, args)
+      return invoke(
+        bind(new Context(caller, options, admit, privilege.methods ?? [], name, args)),
+        name,
+        args,
+      )
     }
     const { bind, retry, granted } = declaration
-    const context = Object.assign(new Context(caller, options, admit, granted?.methods ?? [], args), {
+    const context = Object.assign(new Context(caller, options, admit, granted?.methods ?? [], name, args), {
       node,
       toStoreUrl,
     })
@@ -80,6 +87,7 @@ class Context implements OperationContext {
   readonly signal: CancelSignal | undefined
   readonly lease: CallOptions['lease']
   readonly bytes: number | undefined
+  readonly acceptsEncoded: boolean
   readonly keys: KeySession
   readonly #node: RunningNode
   readonly #admit: RequestWindow
@@ -91,6 +99,7 @@ class Context implements OperationContext {
     options: CallOptions,
     admit: RequestWindow,
     methods: readonly string[],
+    name: string,
     args: readonly unknown[],
   ) {
     this.#args = args
@@ -101,6 +110,8 @@ class Context implements OperationContext {
     this.signal = options.signal
     this.lease = options.lease
     this.bytes = options.bytes
+    // Any other operation may inspect the rows that it reads.
+    this.acceptsEncoded = options.acceptsEncoded === true && RETURNS_READS.has(name)
     this.keys = caller.keys
     this.#node = caller.node
     this.#admit = admit

@@ -22,7 +22,13 @@ import { type RowBlock, valuesIn } from '../../collections/values/row-block.ts'
 import { comparedIn } from '../../server/collections/commits/commit-plan.ts'
 import { guardOf } from '../../server/collections/commits/read-guards.ts'
 import { type PlannedStatement, statementOf } from '../../server/collections/commits/resolve-statements.ts'
-import { type Action, databaseOf, newestVersion } from '../../server/collections/service/call.ts'
+import {
+  type Action,
+  type Call,
+  databaseOf,
+  newestVersion,
+  type OfCollection,
+} from '../../server/collections/service/call.ts'
 import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { refusalError } from '../../server/collections/service/read-rows.ts'
 import type { StatementResult } from '../../server/collections/statements/row-plan.ts'
@@ -39,9 +45,16 @@ import type { Layout } from '../staged-writes.ts'
 import type { Id, Row } from '../value-types.ts'
 import { partsOf } from '../write-arguments.ts'
 import { fieldsOf } from './error-fields.ts'
+import { forwardRead } from './reads/forward-read.ts'
 import { withoutDropped } from './row-encoding.ts'
 import type { ReadClient } from './service-client.ts'
-import { type Drawn, type Observed, type Statement, statementRequest } from './transaction-statements.ts'
+import {
+  type Drawn,
+  type Observed,
+  readArgumentsOf,
+  type Statement,
+  statementRequest,
+} from './transaction-statements.ts'
 import { version7Digest } from './version-7-digests.ts'
 import { idsOf, objectsOf, type RowChange, requestOf } from './write-operations.ts'
 
@@ -115,7 +128,7 @@ function preview(caller: ReadClient, given: PreviewRequest): Promise<Preview> {
   const request = statementRequest(caller, statement, drawn, { kind: 'preview', omitsRows })
   if (!Array.isArray(rows) || !Array.isArray(deleted))
     throw invalidArgument('the earlier changes must be arrays')
-  const read: Action<Collection, Preview> = async (call, collection) => {
+  const planHere: Action<Collection, Preview> = async (call, collection) => {
     requireTransactions(call, 'a transaction')
     const planned = statementOf(call, newestVersion(call, collection), request)
     const earlier = earlierChanges(planned, rows, deleted).map((change) =>
@@ -125,6 +138,19 @@ function preview(caller: ReadClient, given: PreviewRequest): Promise<Preview> {
       const result = await runPreview(planned, earlier, given, drawn)
       if (result !== null) return result
     }
+  }
+  const read: typeof planHere = (call, collection) => {
+    // Only the gateway plans writes, which include the transaction's earlier changes.
+    const isPlainRead = statement[0] === 'Query' && rows.length + deleted.length === 0
+    if (
+      !caller.forwardsReads ||
+      !isPlainRead ||
+      statement[2] === 'aggregate' ||
+      !isNamedBy(call, request, collection)
+    )
+      return planHere(call, collection)
+    const watches = given.isPartial ? 'all' : 'ifCostly'
+    return forwardRead(call, collection, [...readArgumentsOf(statement[2], statement[3]), watches], planHere)
   }
   const selection = statement[0] === 'Query' ? statement[3][0] : statement[2]
   return caller.read(request.method, request.collection_name, read, given, selection, request.revealsRows)
@@ -172,11 +198,7 @@ async function runPreview(
     ...drawn,
   }
   const reply: Mutable<Preview> = { collection: collection.id, observed, ...sharding }
-  if (
-    mayGuard &&
-    shards[0] !== undefined &&
-    collectionNamed(known, databaseOf(call, request), request.collection_name) === collection
-  )
+  if (mayGuard && shards[0] !== undefined && isNamedBy(call, request, collection, known))
     observed.guard = guardOf(attempts.all[0] as ShardAttempt, shards[0], known.version)
   if (isPartial) reply.watches = shards.map(({ watches }) => watches)
   const needsLayout =
@@ -192,6 +214,16 @@ async function runPreview(
   if (mayInsert && idFieldOf(collection.schema).isAutoId && outcome[0] !== undefined)
     observed.firstKey = outcome[0].result
   return reply
+}
+
+/** A guard records the version of the catalog, so it is valid only if the statement's name has this collection there. */
+function isNamedBy(
+  call: Call,
+  target: OfCollection,
+  collection: Collection,
+  catalog = call.catalog.known,
+): boolean {
+  return collectionNamed(catalog, databaseOf(call, target), target.collection_name) === collection
 }
 
 type Mutable<Record> = { -readonly [Name in keyof Record]: Record[Name] }

@@ -3,26 +3,15 @@
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { sliceRows } from '../../collections/gather-rows.ts'
-import { parseOrderBy } from '../../collections/request/order-by.ts'
-import { resolveQueryOutput } from '../../collections/request/output-fields.ts'
-import { timeZoneOf } from '../../collections/request/property-values.ts'
-import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
-import { idFieldOf, shardKeyOf } from '../../collections/sharding.ts'
+import { shardKeyOf } from '../../collections/sharding.ts'
 import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
 import { type Action, type Call, requireVersion } from '../../server/collections/service/call.ts'
 import { queryRows, requireCursors, withSeed } from '../../server/collections/service/query-rows.ts'
-import { PlanCache } from '../../server/collections/statements/plan-cache.ts'
-import {
-  planAggregate,
-  planLookup,
-  planRowQuery,
-  runRead,
-} from '../../server/collections/statements/read-statements.ts'
-import type { RowPlan } from '../../server/collections/statements/row-plan.ts'
+import { planAggregate, runRead } from '../../server/collections/statements/read-statements.ts'
 import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
-import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
-import { type MayPack, packBlock, packRows, type ResultRows } from '../packed-rows.ts'
+import { checkOptions, invalidArgument } from '../arguments.ts'
+import { packRows, type ResultRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
 import {
@@ -32,25 +21,20 @@ import {
   checkAggregateOptions,
   prepareAggregate,
 } from './reads/aggregate.ts'
+import { forwardRead } from './reads/forward-read.ts'
 import { countBy, type GroupOptions } from './reads/grouped-counts.ts'
-import { cursorAt, parseCursor } from './reads/query-cursor.ts'
-import {
-  byIds,
-  countOption,
-  FILTER_OPTIONS,
-  filterOf,
-  namedRows,
-  numberOption,
-  offsetOf,
-  outputOf,
-  QUERY_OPTIONS,
-} from './reads/read-options.ts'
+import { cursorAt } from './reads/query-cursor.ts'
+import { byIds, countOption, FILTER_OPTIONS } from './reads/read-options.ts'
 import { type Cursor, type Page, readBucketPage, readPage } from './reads/row-pages.ts'
-import { storedIds, visibleOutput } from './row-keys.ts'
-import type { ServiceClient } from './service-client.ts'
-import { comparedOf } from './write-operations.ts'
-
-type OrderedQuery = QueryOptions & { readonly orderBy?: OrderBy; readonly after?: string | null | undefined }
+import {
+  type DrawSeed,
+  type OrderedQuery,
+  planQuery,
+  type ReadArguments,
+  type RowRead,
+  rowReadOf,
+} from './reads/row-reads.ts'
+import type { ReadClient, ServiceClient } from './service-client.ts'
 
 type ResultPage = { readonly rows: ResultRows; readonly next: RowPage<Row>['next'] }
 
@@ -74,32 +58,20 @@ export type RowOperations = {
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
 }
 
-export const ORDERED_QUERY_OPTIONS: readonly ((typeof QUERY_OPTIONS)[number] | 'orderBy')[] = [
-  ...QUERY_OPTIONS,
-  'orderBy',
-]
-
 const DEFAULT_PAGE_ROWS = 100
 
-const INVALID_ORDER = "orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }"
-
-type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
-
-const projections = new PlanCache<Projection>()
-
-export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperations {
-  const run = <Result>(name: string, read: RowRead, input: unknown): Promise<Result> =>
-    caller.read(
-      'Query',
-      name,
-      async (call, collection) =>
-        read.output(collection, await runRead(call, collection, read.planner(call, collection))) as Result,
-      input,
-    )
+export function rowOperations(caller: Omit<ReadClient, 'targetOf'>): RowOperations {
+  const run = <Result>(name: string, ...args: ReadArguments): Promise<Result> => {
+    const read = rowReadOf(args)
+    const planHere: Action<Collection, Result> = async (call, collection) =>
+      read.output(collection, await runRead(call, collection, read.planner(call, collection))) as Result
+    const forward: typeof planHere = (call, collection) => forwardRead(call, collection, args, planHere)
+    return caller.read('Query', name, caller.forwardsReads ? forward : planHere, args[1])
+  }
   return {
-    get: (name, ids, options, mayPack) => run(name, lookupRead(ids, options, mayPack), ids),
-    query: (name, options, mayPack) => run(name, queryRead(options, mayPack), options),
-    count: async (name, options) => run(name, countRead(options), options),
+    get: (name, ids, options, mayPack) => run(name, 'get', ids, options, mayPack),
+    query: (name, options, mayPack) => run(name, 'query', options, undefined, mayPack),
+    count: async (name, options) => run(name, 'count', options, undefined, false),
     page(name, options) {
       checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
       return caller.read('Query', name, (call, collection) => runPage(call, collection, options), options)
@@ -135,85 +107,6 @@ export function rowOperations(caller: Pick<ServiceClient, 'read'>): RowOperation
         (call, collection) => countBy(call, collection, field, options),
         options,
       )
-    },
-  }
-}
-
-/** A read with checked options. Single calls and transactions plan it alike. */
-export type RowRead = { readonly [Name in 'planner' | 'output' | 'compared']: NonNullable<RowRequest[Name]> }
-/** Returns the seed of a random sample. */
-type DrawSeed = (call: Call) => number
-
-export function lookupRead(
-  ids: readonly RowKey[],
-  options: Pick<QueryOptions, 'fields'> = {},
-  mayPack?: MayPack,
-): RowRead {
-  checkOptions('get()', options, ['fields'])
-  return readOf(options, mayPack, (_call, collection, { output }) => {
-    const { schema } = collection
-    return planLookup(collection, namedRows(schema, storedIds(schema, ids)), output)
-  })
-}
-
-export function queryRead(
-  options: Omit<OrderedQuery, 'after'>,
-  mayPack?: MayPack,
-  drawSeed?: DrawSeed,
-): RowRead {
-  checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
-  return readOf(options, mayPack, (call, collection, projection) => {
-    const request = planQuery(collection, options, projection)
-    const filter = withSeed(drawSeed ? { u32: () => drawSeed(call) } : call.random, request.filter)
-    return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter })
-  })
-}
-
-export function countRead(options: Filter, drawSeed?: DrawSeed): RowRead {
-  checkOptions('count()', options, FILTER_OPTIONS)
-  return {
-    ...queryRead({ fields: ['count(*)'], ...options }, false, drawSeed),
-    output: (_, { count }) => count,
-  }
-}
-
-export function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): RowRead {
-  checkAggregateOptions(options)
-  let prepared: ReturnType<typeof prepareAggregate>
-  return {
-    planner(call, collection) {
-      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
-      prepared = prepareAggregate(call, collection, options)
-      const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
-      return planAggregate(call, collection, filter, prepared.aggregation)
-    },
-    output: (_, { groups = [] }) => prepared.resultOf(groups),
-    compared: () => undefined,
-  }
-}
-
-function readOf(
-  options: OrderedQuery,
-  mayPack: MayPack,
-  plan: (call: Call, collection: Collection, projection: Projection) => RowPlan,
-): RowRead {
-  let planned: Collection | undefined
-  let projection: Projection
-  const projectionIn = (collection: Collection): Projection => {
-    if (collection !== planned) projection = projectionOf(collection, options)
-    planned = collection
-    return projection
-  }
-  return {
-    planner: (call, collection) => plan(call, collection, projectionIn(collection)),
-    output(collection, { count, rows }) {
-      const { output } = projectionIn(collection)
-      if (output === null) return [{ 'count(*)': count }]
-      return rows === null ? [] : packBlock(collection.schema, rows, output, mayPack)
-    },
-    compared(collection) {
-      const { output } = projectionIn(collection)
-      return output === null ? undefined : comparedOf(output, offsetOf(options, null))
     },
   }
 }
@@ -257,54 +150,17 @@ export function cursorOfRow(
   })
 }
 
-function projectionOf(collection: Collection, options: OrderedQuery): Projection {
-  const { schema, properties } = collection
-  const order = orderOf(options.orderBy)
-  const key = options.fields === undefined ? `*${order}` : JSON.stringify(outputOf(options)) + order
-  const known = projections.get(collection, key)
-  if (known) return known
-  const output = resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] })
-  // A composite key starts with the ID, and every index ends with that key.
-  const orderBy = parseOrderBy(schema, order, 'orderBy').map((one, at, { length }) =>
-    at === length - 1 && one.field === idFieldOf(schema).id
-      ? { ...one, field: primaryKeyOf(schema).id }
-      : one,
-  )
-  return projections.set(collection, key, { output: output && visibleOutput(schema, output), orderBy })
-}
-
-export function planQuery(
-  collection: Collection,
-  options: OrderedQuery,
-  { output, orderBy }: Projection = projectionOf(collection, options),
-): QueryRequest {
-  const filter = withTimeZone(filterOf(collection.schema, options), timeZoneOf(collection.properties))
-  // As in Milvus, -1 means no limit.
-  const limit = numberOption('limit', options.limit) === -1 ? null : countOption('limit', options.limit, 1)
-  if (limit === null && filter.expression === '' && output !== null)
-    throw invalidArgument('a query without a filter needs a limit')
-  const offset = offsetOf(options, limit)
-  const plan = {
-    partitions: [],
-    filter,
-    output,
-    orderBy,
-    limit,
-    offset,
-    consistency: ConsistencyLevel.strong,
+export function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): Pick<RowRequest, keyof RowRead> {
+  checkAggregateOptions(options)
+  let prepared: ReturnType<typeof prepareAggregate>
+  return {
+    planner(call, collection) {
+      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
+      prepared = prepareAggregate(call, collection, options)
+      const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
+      return planAggregate(call, collection, filter, prepared.aggregation)
+    },
+    output: (_, { groups = [] }) => prepared.resultOf(groups),
+    compared: () => undefined,
   }
-  const after = options.after ?? ''
-  return after === '' ? plan : { ...plan, after: parseCursor(collection, orderBy, after) }
-}
-
-function orderOf(orderBy: OrderBy | undefined): string {
-  if (orderBy === undefined) return ''
-  if (!isPlainObject(orderBy)) throw invalidArgument(INVALID_ORDER)
-  let text = ''
-  for (const field of Object.keys(orderBy)) {
-    const order: unknown = orderBy[field]
-    if (order === 'asc' || order === 'desc') text += `${text === '' ? '' : ','}${field}:${order}`
-    else if (order !== undefined) throw invalidArgument(INVALID_ORDER)
-  }
-  return text
 }

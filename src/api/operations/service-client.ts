@@ -12,6 +12,7 @@ import {
   type Action,
   type Call,
   describedCollection,
+  findCollection,
   newestVersion,
   type OfCollection,
 } from '../../server/collections/service/call.ts'
@@ -24,8 +25,9 @@ import { collectionToRead, isSchemaChange } from '../../server/collections/servi
 import { READ_METHODS } from '../../server/collections/service/read-time-limit.ts'
 import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
-import { invalidArgument } from '../arguments.ts'
+import { BATCHED_READS_MAX, invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
+import { FORWARDED_BYTES_MAX } from './reads/forward-read.ts'
 import type { RequestWindow } from './request-window.ts'
 import { expectedValues } from './row-keys.ts'
 import { sizeOf } from './value-size.ts'
@@ -37,9 +39,11 @@ const READS_ROWS: ReadonlySet<string> = new Set([...READ_METHODS, 'Delete', 'Upd
  */
 const LOAD_ATTEMPTS_MAX = 30
 
-export type ReadClient = Pick<ServiceClient, 'read' | 'targetOf'>
+export type ReadClient = Pick<ServiceClient, 'read' | 'targetOf'> & { readonly forwardsReads?: boolean }
 
 export class ServiceClient {
+  /** Whether the views may plan this operation's reads and encode their results (forward-read.ts). */
+  readonly forwardsReads: boolean
   readonly #service: CallDispatcher
   readonly #context: AuthenticatedContext
   readonly #database: string
@@ -53,12 +57,13 @@ export class ServiceClient {
    */
   constructor(
     service: CallDispatcher,
-    { principal, origin, database, requestId: tag, signal, lease, bytes }: AuthenticatedCall,
+    { principal, origin, database, requestId: tag, signal, lease, bytes, acceptsEncoded }: AuthenticatedCall,
     admit: RequestWindow,
     methods: readonly string[],
     valueCount = 0,
   ) {
     const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
+    this.forwardsReads = acceptsEncoded === true && (bytes ?? 0) <= BATCHED_READS_MAX * FORWARDED_BYTES_MAX
     this.#service = service
     this.#context = { principal, origin, signal, requestId, lease, valueCount, loadsOnUse: true }
     this.#database = database
@@ -92,8 +97,16 @@ export class ServiceClient {
     revealsRows = false,
   ): Promise<Result> {
     const expected = (shardKey: Field): string[] => expectedValues(shardKey, selection)
-    const read: Action<OfCollection, Result> = async (call, target) =>
-      await readWithNewFields(call, await collectionToRead(call, target, undefined, expected), action)
+    const read: Action<OfCollection, Result> = (call, target) => {
+      const catalog = call.catalog.readNow()
+      if (catalog === null)
+        return collectionToRead(call, target, undefined, expected).then((found) =>
+          readWithNewFields(call, found, action),
+        )
+      // An earlier attempt of this call may have requested sequences under another catalog.
+      call.earlySequences.discard()
+      return readWithNewFields(call, findCollection(catalog, call, target), action)
+    }
     return this.run(method, name, revealsRows ? authorized('Query', read) : read, input)
   }
 

@@ -3,10 +3,11 @@
 import { isCount } from '../../base/json/json-shape.ts'
 import type { ReadGuard } from '../../server/collections/commits/read-guards.ts'
 import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
-import type { Call } from '../../server/collections/service/call.ts'
 import { invalidArgument } from '../arguments.ts'
+import type { MayPack } from '../packed-rows.ts'
 import { isVersion7Digest, STAGED_ROWS_MAX } from '../staged-writes.ts'
-import { aggregateRead, countRead, lookupRead, queryRead } from './row-operations.ts'
+import { type DrawSeed, type ReadArguments, rowReadOf } from './reads/row-reads.ts'
+import { aggregateRead } from './row-operations.ts'
 import type { ReadClient } from './service-client.ts'
 import { version7Digest } from './version-7-digests.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
@@ -46,13 +47,11 @@ export function statementRequest(
   const [method, name, operation, args] = statement
   if (!READS.includes(operation) || !Array.isArray(args))
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
-  const drawSeed = ({ random }: Call): number => (drawn.seed ??= random.u32())
+  const drawSeed: DrawSeed = ({ random }) => (drawn.seed ??= random.u32())
   const { planner, output, compared } =
-    operation === 'get'
-      ? lookupRead(args[0], args[1], args[2] === true && 'formerNames')
-      : operation === 'query'
-        ? queryRead(args[0], args[1], drawSeed)
-        : (operation === 'count' ? countRead : aggregateRead)(args[0], drawSeed)
+    operation === 'aggregate'
+      ? aggregateRead(args[0], drawSeed)
+      : rowReadOf(readArgumentsOf(operation, args), drawSeed)
   const { db_name, collection_name } = caller.targetOf(method, name)
   return {
     db_name,
@@ -65,6 +64,13 @@ export function statementRequest(
     expectation: use.expectation,
     member: use.member,
   }
+}
+
+/** Converts the `args` of a transaction's read for the planner. */
+export function readArgumentsOf(operation: ReadArguments[0], args: readonly unknown[]): ReadArguments {
+  return operation === 'get'
+    ? [operation, args[0], args[1], args[2] === true && 'formerNames']
+    : [operation, args[0], undefined, args[1] as MayPack]
 }
 
 /** A write that the client has answered without a preview is `'staged'`: each of its rows or IDs must change exactly one row. */

@@ -3,8 +3,7 @@
 import { isDate } from 'node:util/types'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Compared } from '../../collections/executor/program.ts'
-import { idsOfFields, tableOf, withKeyField } from '../../collections/executor/table.ts'
+import { tableOf, withKeyField } from '../../collections/executor/table.ts'
 import {
   type OutputFields,
   resolveOutputFields,
@@ -33,6 +32,7 @@ import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { hasCommitResult, partsOf } from '../write-arguments.ts'
 import type { InsertOptions, Returning } from '../write-types.ts'
 import { selectionOf } from './reads/read-options.ts'
+import { comparedOf } from './reads/row-reads.ts'
 import { isInt64, rowSource } from './row-encoding.ts'
 import { visibleOutput } from './row-keys.ts'
 import type { ReadClient, ServiceClient } from './service-client.ts'
@@ -266,10 +266,6 @@ function wantedFields(
 
 function returnedFields(collection: Collection, wanted: Returned | undefined): readonly number[] | undefined {
   return wanted && withKeyField(tableOf(collection), outputOf(collection, wanted).fields)
-}
-
-export function comparedOf({ fields, dynamicKeys }: OutputFields, offset: number): Compared {
-  return { fields: idsOfFields(fields), dynamicKeys, offset }
 }
 
 function upsertOf(

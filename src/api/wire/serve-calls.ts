@@ -66,6 +66,7 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
         if (Object.hasOwn(OPERATIONS, operation))
           result = await execute(operation as keyof Operations, decodeArguments(chunks, bytes), {
             bytes,
+            acceptsEncoded: true,
             database,
             requestId,
             signal,

@@ -8,6 +8,7 @@
 
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
+import type { ByteString } from '../../base/bytes.ts'
 import { pooledArray } from '../../collections/pooled-array.ts'
 import { DIGITS_MAX } from '../../collections/values/exact-json.ts'
 import { setMember } from '../../collections/values/stored-values.ts'
@@ -68,6 +69,15 @@ const knownWords = new Int32Array((knownStrings.length * SHORT_STRING_CHARS) / 4
 const NO_NAMES: readonly string[] = []
 const NO_SPACE = new RangeError('the value exceeds its space')
 
+/** A value that another thread has encoded. The encoder copies its bytes, so the receiver decodes the value itself. */
+export class EncodedValue {
+  readonly bytes: ByteString
+
+  constructor(bytes: ByteString) {
+    this.bytes = bytes
+  }
+}
+
 export function encodeValue(value: unknown): Buffer {
   const encoder = new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   encoder.value(value, 0)
@@ -90,6 +100,18 @@ export function withEncoding<Result>(
   const result = use(encoder.bytes, encoder.at, encoder.isExtended)
   if (encoder.bytes.length <= SPARE_BYTES_MAX) spareEncoder = encoder
   return result
+}
+
+/** Encodes a value that every release can decode. Null if it exceeds the limits of releases before 0.7, or is not plain data. */
+export function encodeIfPortable(value: unknown): ByteString | null {
+  try {
+    return withEncoding(value, (bytes, length, isExtended) =>
+      isExtended ? null : bytes.latin1Slice(0, length),
+    )
+  } catch {
+    // The caller keeps the value, and its validation or its transport reports what is wrong with it.
+    return null
+  }
 }
 
 /** `budget` bounds the memory of the result: one byte of input can describe an object. */
@@ -141,9 +163,16 @@ export class Encoder {
     else if (depth >= SHALLOW_DEPTH) this.#deep(value)
     else if (Array.isArray(value)) this.#array(value, depth + 1)
     else if (ArrayBuffer.isView(value) && isTypedArray(value)) this.#typedArray(value)
+    else if (value instanceof EncodedValue) this.#copy(value)
     else if (isPlainObject(value)) this.#object(value, depth + 1)
     else if (isDate(value)) this.#float64(Tag.date, value.getTime())
     else throw notPlain(`${Object.prototype.toString.call(value)} cannot be sent`)
+  }
+
+  #copy({ bytes }: EncodedValue): void {
+    // This only reserves the space. The bytes start with their own tag, which overwrites this one.
+    this.#tag(Tag.null, bytes.length - 1)
+    this.at += this.bytes.latin1Write(bytes, this.at - 1, bytes.length) - 1
   }
 
   #deep(root: unknown): void {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
 import { parentPort } from 'node:worker_threads'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
+import type { CallOptions } from '../../api/operations/call-options.ts'
 import { fieldsOf } from '../../api/operations/error-fields.ts'
 import { createExecutor, type Executor } from '../../api/operations/executor.ts'
 import { resolveCommand } from '../../api/operations/key-operations.ts'
@@ -42,8 +43,6 @@ import { MessageSender, receiveMessages } from '../thread-channel.ts'
 import { isUnordered, messageOf } from '../transport.ts'
 import { ApplicationMemory } from './application-memory.ts'
 import { resolveEmbeddedOptions } from './embedded-options.ts'
-
-const CALL_OPTIONS = { database: DEFAULT_DATABASE, requestId: null, signal: undefined }
 
 exitWithAncestors()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
@@ -158,15 +157,16 @@ async function execute(request: ToWorker): Promise<void> {
   }
   const lease = (runtime?.node.collections.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.embedded)
   try {
+    const requestBytes = sizeOf(request.args)
     // The memory limit of a key write would count the copies of the previous result as used.
     const wait =
-      holdRequest(lease, sizeOf(request.args)) ??
+      holdRequest(lease, requestBytes) ??
       (operation === 'command' || operation === 'transaction' ? application.untilDelivered() : null)
     if (wait !== null) {
       isPaused = true
       await wait.finally(() => setImmediate(unpause))
     }
-    const value = await run(request, lease)
+    const value = await run(request, lease, requestBytes)
     const readBytes = largeKeyReadBytes(request, value)
     if (readBytes > 0) await lease.hold('delivery', readBytes * COPY_COSTS.delivery)
     const bytes = postResult(id, value)
@@ -196,17 +196,21 @@ function postResult(id: number, value: unknown): number {
   return bytes
 }
 
-function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease): Promise<unknown> {
+function run(
+  { id, operation, args, isAbortable }: ToWorker,
+  lease: MemoryLease,
+  bytes: number,
+): Promise<unknown> {
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as NodeOptions)
   if (isUnordered(operation, args))
-    return unorderedExecutor(operation as keyof Operations, args, CALL_OPTIONS)
+    return unorderedExecutor(operation as keyof Operations, args, callOptions())
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
-    return executor(operation as keyof Operations, args, { lease, ...CALL_OPTIONS })
+    return executor(operation as keyof Operations, args, callOptions(lease, bytes))
   const signal = new Cancellation()
   cancellable.set(id, signal)
   if (operation !== 'subscribe')
-    return executor(operation as keyof Operations, args, { ...CALL_OPTIONS, signal, lease }).finally(() =>
+    return executor(operation as keyof Operations, args, callOptions(lease, bytes, signal)).finally(() =>
       cancellable.delete(id),
     )
   const parser = new ReplyParser((reply) => {
@@ -216,6 +220,10 @@ function run({ id, operation, args, isAbortable }: ToWorker, lease: MemoryLease)
   const [isPattern, names] = args as [boolean, ByteString[]]
   const push = (bytes: ByteString): void => parser.receive(bytesToBuffer(bytes))
   return (runtime as Runtime).node.subscribe({ kind: isPattern ? 'pattern' : 'channel', names, push, signal })
+}
+
+function callOptions(lease?: MemoryLease, bytes?: number, signal?: Cancellation): CallOptions {
+  return { database: DEFAULT_DATABASE, requestId: null, acceptsEncoded: true, lease, bytes, signal }
 }
 
 function createLogger(lowest: LogEntry['level'], bound: LogFields): Logger {

@@ -79,6 +79,11 @@ export class ImmediateReads<Command, Reply> {
     return true
   }
 
+  /** The log index of the state that `read` sees. */
+  get index(): number {
+    return this.#store.applied.position.index
+  }
+
   /** Returns undefined if the read must go through `Reader`. */
   read(command: Command): Reply | undefined {
     this.#untilClockRead -= 1

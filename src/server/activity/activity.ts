@@ -68,6 +68,7 @@ export class Activity {
   }
 
   record(call: TrackedCall, nowMs: number, failure?: { readonly error: unknown }): void {
+    call.resolveShape()
     const tookMs = nowMs - call.startedMs
     this.#latencies.record(call, tookMs, failure)
     if (failure?.error instanceof PermissionDenied) return
@@ -108,6 +109,7 @@ export class Activity {
     const [sum, unfinished] = [new CallTotals(Number.POSITIVE_INFINITY), new CallTotals()]
     const running: RunningCall[] = []
     for (const call of this.#running.values()) {
+      call.resolveShape()
       const ageMs = nowMs - call.startedMs
       unfinished.add(call, ageMs, ageMs >= SLOW_MS)
       const collection = call.collection && collectionWithId(catalog, call.collection.id)

@@ -6,7 +6,7 @@ import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Program } from '../../collections/executor/program.ts'
 import type { OrderKey } from '../../collections/view/row-order.ts'
-import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
+import type { StatementShape, ViewReply, ViewRequest } from '../collections/view-messages.ts'
 import { type FilterShape, NO_FILTER, type ShapedFilter, shapeOf } from './query-shape.ts'
 
 /** The methods that are tracked, and their names in reports. */
@@ -53,6 +53,7 @@ export class TrackedCall {
     staleMembers: readonly number[]
   } | null = null
   #isShaped = false
+  #planShape: (() => StatementShape | undefined) | undefined
   #cancellation: Cancellation | undefined
   #linked: CancelSignal | undefined
 
@@ -105,6 +106,24 @@ export class TrackedCall {
     if (!this.isRead || conclusion.kind !== 'done') return
     for (const { result } of conclusion.effects.at(-1) ?? [])
       this.rowsReturned += this.operation === 'count' ? 1 : result
+  }
+
+  /** The view plans a forwarded read, and reports its shape in the reply. `planShape` finds the shape if it is needed sooner. */
+  onForwarded(collection: Collection, number: number, planShape: () => StatementShape | undefined): void {
+    this.#onShard(collection, number)
+    this.#planShape = planShape
+  }
+
+  onAnswered({ shape, count, rowsExamined }: Extract<ViewReply, { kind: 'answered' }>): void {
+    this.#setShape(shape.kind, shape.filter ?? null, shape.orderBy)
+    this.rowsExamined += rowsExamined
+    this.rowsReturned += shape.kind === 'count' ? 1 : count
+  }
+
+  /** Call before reading `operation`, `filter` and `order`, which a running or failed forwarded read has not set. */
+  resolveShape(): void {
+    const shape = this.#isShaped ? undefined : this.#planShape?.()
+    if (shape !== undefined) this.#setShape(shape.kind, shape.filter ?? null, shape.orderBy)
   }
 
   /** Asks the view to report its rows. Each request is built for one read, so it needs no copy. */

@@ -57,6 +57,8 @@ export class CollectionCatalog {
   #isStale = false
   #isRefreshing = false
   #isRead = false
+  /** The log index at which `readNow` last found `known` to be current. */
+  #confirmedIndex = -1
   #catchingUp: Promise<number> | null = null
   /** The cached block of unused row ids, [next, end). */
   #ids = { next: 0, end: 0 }
@@ -111,6 +113,19 @@ export class CollectionCatalog {
         },
       },
     )
+  }
+
+  /** A linearizable read without a wait, which only a sole voter can serve. Null: the caller must use `read`. */
+  readNow(): Collections | null {
+    const reads = this.#sources.router()?.immediateReads(CONTROL_GROUP) ?? null
+    if (reads === null) return null
+    // Only a log entry changes the catalog, so one check holds until the next entry is applied.
+    if (reads.index !== this.#confirmedIndex) {
+      const reply = reads.read({ kind: 'readCollections', known: this.#known.version })
+      if (reply === undefined || this.#learn(reply) > this.#known.version) return null
+      this.#confirmedIndex = reads.index
+    }
+    return this.#known
   }
 
   /** A linearizable read. A sole voter answers it within the event loop iteration. */

@@ -21,6 +21,7 @@ const SIZED: ReadonlySet<ViewRequest['kind']> = new Set([
   'groups',
   'aggregate',
   'program',
+  'forwarded',
 ])
 
 /** Afterwards `part` of the lease holds the memory of the reply. An allowance in `request` is a gateway's, and stays in effect. */
@@ -58,7 +59,7 @@ export async function readLeased(
       await lease.hold(
         part,
         allowedBytes * cost,
-        allowedBytes * ('fields' in request || 'program' in request ? vectorCost : cost),
+        allowedBytes * ('fields' in request || 'program' in request || 'read' in request ? vectorCost : cost),
       )
     }
   } finally {

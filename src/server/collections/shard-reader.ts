@@ -22,7 +22,7 @@ import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-re
 import type { ShardRouter } from './shard-router.ts'
 import { SlowScanLog } from './slow-scan-log.ts'
 import type { StoredCounts, StoredQuestion } from './stored-counts.ts'
-import { DECLINED, type ProgramRequest, type ViewReply, type ViewRequest } from './view-messages.ts'
+import { DECLINED, type ExecutorRequest, type ViewReply, type ViewRequest } from './view-messages.ts'
 
 /** How long a read waits for a shard to load. Clients have their own deadlines. */
 const LOAD_TIMEOUT_MS = 10_000
@@ -108,7 +108,7 @@ export class ShardReader {
 
   /** Runs a program beside this node's views. Null unless all of them are ready, and have the planned tables throughout. */
   async run(
-    request: ProgramRequest,
+    request: ExecutorRequest,
     targets: readonly ProgramTarget[],
     signal?: CancelSignal,
   ): Promise<ViewReply | null> {

@@ -23,7 +23,7 @@ const DEFAULT_EXPANSION = { expansion: 64, isDefaultExpansion: true }
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
 /** Validates only the properties that decoding relies on. The view reports any other invalid property as a failed read. */
 const isRequest = objectWith({
-  kind: (kind) => isString(kind) && kind !== 'program',
+  kind: (kind) => isString(kind) && kind !== 'program' && kind !== 'forwarded',
   choice: objectWith({ values: listOf(tupleOf(isString, () => true)) }),
 })
 const isStatistics = objectWith({
@@ -95,7 +95,10 @@ const Kind = {
 } as const
 
 export function writeReply(reply: ViewReply, writer: ByteWriter): void {
-  assert(reply.kind !== 'executed' && reply.kind !== 'declined', 'a program runs on the node that planned it')
+  assert(
+    reply.kind !== 'executed' && reply.kind !== 'answered' && reply.kind !== 'declined',
+    'a program runs on the node that planned it',
+  )
   if (reply.rowsExamined !== undefined) {
     writer.u8(Kind.rowsExamined)
     writer.varint(reply.rowsExamined)

@@ -4,9 +4,10 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import type { Bounds, Metric } from '../../collections/distance/metric.ts'
-import type { Execution, Program } from '../../collections/executor/program.ts'
+import type { Execution, Program, RowFilter } from '../../collections/executor/program.ts'
 import type { Table } from '../../collections/executor/table.ts'
 import type { Expiry } from '../../collections/filter/expired-rows.ts'
 import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
@@ -35,6 +36,8 @@ export type ShardDefinition = {
   readonly source?: IndexSource
   /** A view without it runs no programs. */
   readonly table?: Table
+  /** A view without it plans no forwarded reads. */
+  readonly collection?: Collection
 }
 /** The collection from which a restore or rebuild took its rows. Its index files may fit them. */
 export type IndexSource = {
@@ -119,11 +122,37 @@ export type ProgramRequest = {
   readonly resultBytesMax?: number
 }
 
+/** A read of the library that one of this node's own views plans and answers. The gateway has authorized it on `shard`. */
+export type ForwardedRequest = {
+  readonly kind: 'forwarded'
+  /** The encoded arguments, which only the `ReadPlanner` understands. */
+  readonly read: ByteString
+  readonly shard: ByteString
+  /** The position of `shard` in its collection. */
+  readonly number: number
+  readonly clusterVersion: number
+  /** The catalog that resolved the read's name, and its read index. The guard of a preview records both. */
+  readonly catalogVersion: number
+  readonly sequence: number
+  readonly nowMs: number
+  readonly resultBytesMax?: number
+}
+
+/** The requests that the executor serves. */
+export type ExecutorRequest = ProgramRequest | ForwardedRequest
+
+/** What the activity report shows of a statement. */
+export type StatementShape = {
+  readonly kind: string
+  readonly filter?: RowFilter | undefined
+  readonly orderBy?: readonly OrderKey[] | undefined
+}
+
 export type SlowScan = { readonly shard: ByteString; readonly plan: ReadPlan }
 
 /** Fields are named by their ids; the primary key is always returned. */
 type RowsQuestion =
-  | ProgramRequest
+  | ExecutorRequest
   /** The first rows by `orderBy`, and then by ascending key. */
   | {
       readonly kind: 'query'
@@ -194,6 +223,14 @@ type ReadResult =
       /** The rows examined in each shard. */
       readonly examined: readonly number[]
     })
+  /** The small result of a forwarded read, encoded for the client. `count` is the number of rows that it has found. */
+  | {
+      readonly kind: 'answered'
+      readonly result: ByteString
+      readonly shape: StatementShape
+      readonly count: number
+      readonly rowsExamined: number
+    }
   | { readonly kind: 'declined' }
   | { readonly kind: 'rows'; readonly rows: Rows }
   | { readonly kind: 'count'; readonly count: number }

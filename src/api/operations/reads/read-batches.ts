@@ -44,6 +44,7 @@ function runAll(
   // An operation starts its read synchronously.
   let position = 0
   const client: ReadClient = {
+    forwardsReads: caller.forwardsReads,
     targetOf: (method, name) => caller.targetOf(method, name),
     read(method, name, action, _input, _selection, revealsRows) {
       return read(position, revealsRows ? [method, 'Query'] : [method], caller.targetOf(method, name), action)

@@ -40,9 +40,9 @@ import type { ExplainOptions } from '../../schema-types.ts'
 import type { Explanation, HybridSearchOptions, Id, QueryOptions, SearchOptions } from '../../value-types.ts'
 import { encodeVector } from '../row-encoding.ts'
 import { visibleOutput, visiblePlan } from '../row-keys.ts'
-import { ORDERED_QUERY_OPTIONS, planQuery } from '../row-operations.ts'
 import type { ReadClient } from '../service-client.ts'
 import { countOption, filterOf, numberOption, offsetOf, outputOf, QUERY_OPTIONS } from './read-options.ts'
+import { ORDERED_QUERY_OPTIONS, planQuery } from './row-reads.ts'
 
 const SEARCH_LIMIT = 10
 const ALL_FIELDS = ['*']

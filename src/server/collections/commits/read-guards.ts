@@ -12,7 +12,7 @@ import type { RowOperation, ShardOutput } from '../../../collections/executor/pr
 import { ReadSet } from '../../../collections/executor/read-set.ts'
 import { DataType } from '../../../collections/schema.ts'
 import type { Watch, Watches } from '../../../collections/shard/watches.ts'
-import type { ShardAttempt } from '../statements/shard-attempt.ts'
+import type { PlannedShard, ShardAttempt } from '../statements/shard-attempt.ts'
 import { parsed } from '../statements/shard-routing.ts'
 
 /** The read saw this version of the catalog, and every record batch below `sequence`. The client returns it unchanged. */
@@ -23,7 +23,7 @@ const GUARDED_ROWS_MAX = 2_048
 
 /** For a read that has seen no row of its transaction. Undefined if no guard can cover it. */
 export function guardOf(
-  { call, collection, sequence }: ShardAttempt,
+  { call, collection, sequence }: PlannedShard,
   { watches, narrowed }: ShardOutput,
   catalogVersion: number,
 ): ReadGuard | undefined {

@@ -235,6 +235,16 @@ export class ShardFeed {
     return this.#isLoaded && this.#next >= Math.min(next, this.#waiters.missed)
   }
 
+  /**
+   * The shard's next sequence, as a linearizable read would return it now. A sole voter that has applied its commit index has
+   * passed every acknowledged batch to this feed. Null on any other replica, which needs a ReadIndex round.
+   */
+  get currentSequence(): number | null {
+    const group = this.#group
+    if (!this.#isLoaded || this.#late.size > 0 || group.beginImmediateReads() === null) return null
+    return isServed(group.store.scope, this.shard) ? this.#next : null
+  }
+
   hasReached(next: number): boolean {
     return this.#isLoaded && this.#next >= next
   }

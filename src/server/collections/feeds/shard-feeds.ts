@@ -311,6 +311,7 @@ export class ShardFeeds {
     const source = indexSourceOf(collection)
     const definition = {
       table: tableOf(collection),
+      collection,
       schema,
       graphs,
       scalarIndexes: scalarIndexesOf(collection),

@@ -111,6 +111,11 @@ class CheckedCatalog {
     return this.#checked ?? assert.fail('the call was not authorized')
   }
 
+  readNow(): Collections | null {
+    const collections = this.#call.catalog.readNow()
+    return collections !== null && this.#check(collections) ? collections : null
+  }
+
   async read(): Promise<Collections> {
     const collections = await this.#call.catalog.read()
     return this.#check(collections) ? collections : this.reread()

@@ -12,7 +12,7 @@ import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { TrackedCall } from '../../activity/tracked-call.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
-import type { ProgramRequest, ViewReply, ViewRequest } from '../view-messages.ts'
+import type { ExecutorRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import { isAuthorized } from './authorize.ts'
 import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
 
@@ -74,8 +74,8 @@ class BriefReader implements Reader {
     return served(await this.#reader.askAt(shard, brief(request), await this.nextSequence(shard)))
   }
 
-  run(request: ProgramRequest, targets: readonly ProgramTarget[]): Promise<ViewReply | null> {
-    return this.#reader.run(brief(request), targets)
+  run(request: ExecutorRequest, targets: readonly ProgramTarget[]): Promise<ViewReply | null> {
+    return this.#reader.run(brief(request), targets).then((reply) => reply && served(reply))
   }
 
   /** Only a program that the views have not run reads so. */

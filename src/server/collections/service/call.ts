@@ -81,7 +81,7 @@ type LeaderRound = { readonly term: number; readonly reply: Promise<ByteString |
 export type Call = Omit<CollectionParts, 'catalog'> &
   PortContext & {
     /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
-    readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
+    readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'readNow' | 'change' | 'allocateIds'>
     readonly lease: MemoryLease
     readonly access: Access
     readonly principal: Principal
@@ -155,11 +155,15 @@ export function requireDatabase(collections: Collections, name: string): Databas
 }
 
 /** Rejects a feature below cluster version 3, because nodes before release 0.3 would ignore it and return different results. */
-export function requireVersion3(call: Call, feature: string): void {
+export function requireVersion3(call: Pick<Call, 'clusterVersion'>, feature: string): void {
   requireVersion(call, 3, feature)
 }
 
-export function requireVersion({ clusterVersion }: Call, version: number, feature: string): void {
+export function requireVersion(
+  { clusterVersion }: Pick<Call, 'clusterVersion'>,
+  version: number,
+  feature: string,
+): void {
   if (clusterVersion() < version)
     throw new RequestError(
       'unimplemented',

@@ -5,7 +5,7 @@ import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { readLeased } from '../leased-reads.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
-import type { ProgramRequest, ViewReply, ViewRequest } from '../view-messages.ts'
+import type { ExecutorRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import type { Call, PortContext } from './call.ts'
 
 type Reader = Call['reader']
@@ -63,15 +63,16 @@ export class LeasedReader implements Reader {
   }
 
   run(
-    request: ProgramRequest & Pick<ViewRequest, 'client'>,
+    request: ExecutorRequest & Pick<ViewRequest, 'client'>,
     targets: readonly ProgramTarget[],
     signal?: CancelSignal,
   ): Promise<ViewReply | null> {
-    if (request.program.goal === 'read') request.client = clientOf(this.#reader, this.#port)
+    if (request.kind === 'forwarded' || request.program.goal === 'read')
+      request.client = clientOf(this.#reader, this.#port)
     const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
     this.#attempts.push(part)
     return readLeased(this.#lease, part, request, (one) =>
-      this.#reader.run(one as ProgramRequest, targets, signal),
+      this.#reader.run(one as ExecutorRequest, targets, signal),
     )
   }
 

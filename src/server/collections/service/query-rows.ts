@@ -45,6 +45,10 @@ export function requireCursors(call: Call): void {
 }
 
 export function withSeed(random: Pick<Random, 'u32'>, filter: Filter): Filter {
-  if (!/random_sample/i.test(filter.expression)) return filter
+  if (!takesSample(filter.expression)) return filter
   return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
+}
+
+export function takesSample(expression: string): boolean {
+  return /random_sample/i.test(expression)
 }

@@ -65,7 +65,7 @@ export async function collectionToRead(
 }
 
 export function choiceOf(
-  call: Call,
+  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   { expression, values }: Filter,
   partitions: readonly string[],

@@ -14,13 +14,22 @@ import { requireLoaded } from '../service/read-rows.ts'
 import { mergeEffects, type RowPlan, type StatementResult } from './row-plan.ts'
 import { programOf, runStatements, soleEffect } from './run-statements.ts'
 import { type RowsNamed, resolveSelection, rowFilterOf, selectionIn } from './select-rows.ts'
-import { ShardAttempt } from './shard-attempt.ts'
+import { type PlannedShard, ShardAttempt } from './shard-attempt.ts'
 import { routeValues, valuesOfFilter } from './shard-routing.ts'
+
+/** What the planning of a read uses of its call. The views' thread can supply it too. */
+export type PlanContext = Pick<Call, 'clusterVersion'> & { readonly random: Pick<Call['random'], 'u32'> }
+/** The plan of a read. Unlike that of a write, it never waits and needs no part of the node. */
+export type ReadStatement = Omit<RowPlan, 'operationIn'> & { operationIn(shard: PlannedShard): RowOperation }
 
 const NO_CONTENT = (): never => assert.fail('a read has no request tag')
 
 /** Without `output`, the result is a count. */
-export function planLookup(collection: Collection, ids: RowsNamed, output: OutputFields | null): RowPlan {
+export function planLookup(
+  collection: Collection,
+  ids: RowsNamed,
+  output: OutputFields | null,
+): ReadStatement {
   const selected = resolveSelection(collection, ids)
   const fields = withKeyField(tableOf(collection), output?.fields ?? [])
   return {
@@ -40,7 +49,11 @@ export function planLookup(collection: Collection, ids: RowsNamed, output: Outpu
 }
 
 /** The filter must have its seed, if it takes a sample. */
-export function planRowQuery(call: Call, collection: Collection, request: QueryRequest): RowPlan {
+export function planRowQuery(
+  call: PlanContext,
+  collection: Collection,
+  request: QueryRequest,
+): ReadStatement {
   const { output, offset } = request
   const { shards, shardValues } = routeValues(collection, valuesOfFilter(collection.schema, request.filter))
   const orderBy = output === null || request.orderBy.length === 0 ? undefined : request.orderBy
@@ -93,12 +106,16 @@ export function planAggregate(
 }
 
 /** Each shard runs a program of its own, because their views may be on different nodes. */
-export async function runRead(call: Call, collection: Collection, plan: RowPlan): Promise<StatementResult> {
+export async function runRead(
+  call: Call,
+  collection: Collection,
+  plan: ReadStatement,
+): Promise<StatementResult> {
   const run = (number: number): Promise<Execution> => {
     const attempt = new ShardAttempt(call, collection, number)
     return runStatements(
       [attempt],
-      programOf('read', 'constraints', [{ operations: [plan.operationIn(attempt) as RowOperation] }]),
+      programOf('read', 'constraints', [{ operations: [plan.operationIn(attempt)] }]),
     )
   }
   try {

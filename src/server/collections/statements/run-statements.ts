@@ -92,7 +92,7 @@ function prefetch({ members }: Program, stores: readonly GatewayStore[]): Promis
   return Promise.allSettled(byDraft.map(([draft, own]) => (stores[draft] as GatewayStore).prefetch(own)))
 }
 
-function withDecodedRows(reply: Extract<ViewReply, { readonly kind: 'executed' }>): Execution {
+export function withDecodedRows(reply: Extract<ViewReply, { readonly kind: 'executed' }>): Execution {
   const { conclusion, encoded } = reply
   let next = 0
   for (const effects of conclusion.kind === 'done' ? conclusion.effects : [])

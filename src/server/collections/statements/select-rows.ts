@@ -15,7 +15,7 @@ import { narrow } from '../../../collections/values/exact-json.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from '../service/call.ts'
 import { choiceOf, partitionIdsOf, requireLoaded } from '../service/read-rows.ts'
-import type { ShardAttempt } from './shard-attempt.ts'
+import type { PlannedShard } from './shard-attempt.ts'
 import {
   blockOfKeys,
   keysInShard,
@@ -74,7 +74,7 @@ export function selectRows(
 
 /** A lookup by key cannot omit the rows of released and dropped partitions, so those need the filter. */
 export function selectionIn(
-  { call, collection, number }: ShardAttempt,
+  { call, collection, number }: PlannedShard,
   { filter, named, keys, route }: Selected,
 ): RowSelection {
   requireLoaded(collection)
@@ -84,7 +84,7 @@ export function selectionIn(
 }
 
 export function rowFilterOf(
-  call: Call,
+  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   filter: Filter,
   partitionNames: readonly string[] = [],

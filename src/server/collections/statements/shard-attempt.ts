@@ -14,6 +14,11 @@ import { type Call, newestVersion } from '../service/call.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { readAfterRound } from './leader-reads.ts'
 
+/** The part of an attempt that the planning of a read uses. */
+export type PlannedShard = Pick<ShardAttempt, 'collection' | 'number' | 'draft' | 'sequence'> & {
+  readonly call: Pick<Call, 'clusterVersion'>
+}
+
 export class ShardAttempt {
   readonly call: Call
   readonly collection: Collection

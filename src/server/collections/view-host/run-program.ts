@@ -7,6 +7,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors/errors.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
 import { expiredBefore } from '../../../collections/catalog/row-life.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { executeProgram } from '../../../collections/executor/execute.ts'
@@ -48,13 +49,23 @@ import type { Segment } from '../../../collections/view/segment.ts'
 import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { readUnique, uniqueLookupOf } from '../../../collections/view/unique-lookup.ts'
-import { DECLINED, type ProgramRequest, type SlowScan, type ViewReply } from '../view-messages.ts'
+import { soleEffect } from '../statements/run-statements.ts'
+import {
+  DECLINED,
+  type ForwardedRequest,
+  type ProgramRequest,
+  type SlowScan,
+  type StatementShape,
+  type ViewReply,
+} from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
 
 /** The commit repeats a read that has examined fewer rows. */
 const COSTLY_ROWS = 512
 /** A larger result crosses the threads in its encoding, which the gateway can forward. */
 const CELL_BYTES_MAX = 2_048
+/** The rows of a forwarded read up to this size are encoded for the client here, without a memory lease. */
+const ANSWERED_BYTES_MAX = 16 * 1024
 const DECLINED_ERRORS = [RequestError, FilterError, AnswerTooLarge, LanguageLibraryError, TextIndexTooLarge]
 
 /** What the stores of one program share. */
@@ -68,6 +79,50 @@ type Run = {
   readonly checkCancelled: () => void
 }
 
+/** `program` has only `operation`. `resultOf` converts its rows to the result that the client expects. */
+export type PlannedRead = {
+  readonly operation: RowOperation
+  readonly program: Program
+  resultOf(execution: Execution): unknown
+}
+
+/** The library's part of a forwarded read. Each method returns null to leave its work to the gateway. */
+export type ReadPlanner = {
+  plan(request: ForwardedRequest, collection: Collection): PlannedRead | null
+  encode(result: unknown): ByteString | null
+}
+
+/** Plans and runs a forwarded read. A large result or a slow scan gets the reply of a program, which the gateway accounts for. */
+export function* runForwarded(
+  request: ForwardedRequest,
+  planner: ReadPlanner | null,
+  views: ReadonlyMap<ByteString, Hosted>,
+  checkCancelled: () => void,
+): Task<ViewReply> {
+  const { shard, nowMs, resultBytesMax = Number.POSITIVE_INFINITY } = request
+  const collection = views.get(shard)?.definition.collection
+  if (planner === null || collection === undefined) return DECLINED
+  const planned = planner.plan(request, collection)
+  if (planned === null) return DECLINED
+  const answer: typeof replyOf = (program, execution, stores, run) => {
+    const { result: count, rows } = soleEffect(execution.conclusion)
+    const isSmall =
+      run.slowScans.length === 0 && (rows === undefined || blockBytes(rows) <= ANSWERED_BYTES_MAX)
+    const result = isSmall ? planner.encode(planned.resultOf(execution)) : null
+    if (result === null) return replyOf(program, execution, stores, run)
+    const { kind, filter, orderBy }: StatementShape = planned.operation
+    const { rowsExamined } = stores[0] as ViewStore
+    return { kind: 'answered', result, shape: { kind, filter, orderBy }, count, rowsExamined }
+  }
+  const revisions = [collection.schema.revision ?? 0]
+  return yield* runProgram(
+    { kind: 'program', program: planned.program, shards: [shard], revisions, nowMs, resultBytesMax },
+    views,
+    checkCancelled,
+    answer,
+  )
+}
+
 export function* runProgram(
   {
     program,
@@ -79,6 +134,7 @@ export function* runProgram(
   }: ProgramRequest,
   views: ReadonlyMap<ByteString, Hosted>,
   checkCancelled: () => void,
+  answer: typeof replyOf = replyOf,
 ): Task<ViewReply> {
   const run: Run = {
     nowMs,
@@ -106,7 +162,7 @@ export function* runProgram(
   }
   try {
     const execution = yield* runWhile(executeProgram(program, stores), isCurrent)
-    return execution === null ? DECLINED : replyOf(program, execution, stores, run)
+    return execution === null ? DECLINED : answer(program, execution, stores, run)
   } catch (error) {
     if (error instanceof NeedsMemory)
       return { kind: 'needsMemory', bytes: Math.ceil(run.bytes + error.bytes) }

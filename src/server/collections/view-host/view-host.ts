@@ -50,7 +50,7 @@ import {
 import { DeletionCounts } from './deletion-counts.ts'
 import { KnownFilters } from './known-filters.ts'
 import type { PostingsFiles } from './postings-files.ts'
-import { runProgram } from './run-program.ts'
+import { type ReadPlanner, runForwarded, runProgram } from './run-program.ts'
 import { ScalarIndexBuilds } from './scalar-index-builds.ts'
 import { type ShardSelection, type ShardStatus, statusOf } from './shard-status.ts'
 import type { SpillFiles } from './spill-files.ts'
@@ -89,6 +89,8 @@ export class ViewHost {
   readonly #files: SpillFiles | null
   readonly #postings: PostingsFiles | undefined
   readonly #hasMemoryFor: MemoryCheck | undefined
+  /** Without a planner, the views decline forwarded reads, and the gateway plans them. */
+  planner: ReadPlanner | null = null
   readonly pins: ViewPins
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
   readonly maintenance: ViewMaintenance = new ViewMaintenance()
@@ -346,7 +348,9 @@ export class ViewHost {
       const task =
         request.kind === 'program'
           ? runProgram(request, this.#shards, read.checkCancelled)
-          : this.#read(read, prepared)
+          : request.kind === 'forwarded'
+            ? runForwarded(request, this.planner, this.#shards, read.checkCancelled)
+            : this.#read(read, prepared)
       return request.isBrief ? withinSteps(task, BRIEF_STEPS_MAX, DECLINED) : task
     }
     return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
@@ -359,7 +363,7 @@ export class ViewHost {
     prepared?: Prepared,
     pinned?: PinnedChoice['pinned'],
   ): Task<ViewReply> {
-    assert(request.kind !== 'program', 'a program reads no snapshot')
+    assert(request.kind !== 'program' && request.kind !== 'forwarded', 'a program reads no snapshot')
     if (request.kind === 'deleted') return this.#deletions.sum(shard, request.first, request.next)
     const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled, pinned)
     const revision = request.schemaRevision ?? hosted.schema.revision ?? 0
