@@ -61,6 +61,11 @@ export class ScalarIndex {
     return other.name === this.name ? this : other
   }
 
+  /** Undefined until a read has used the index on this segment. */
+  partOf(segment: Segment): SegmentIndex | undefined {
+    return this.#parts.get(segment)
+  }
+
   memoryBytesOf(segment: Segment): number {
     return this.#parts.get(segment)?.memoryBytes ?? 0
   }

@@ -11,9 +11,10 @@ import type { Task } from '../task.ts'
 import type { Segment } from '../view/segment.ts'
 import { IndexKeys } from './index-keys.ts'
 import type { KeyColumn } from './key-column.ts'
+import { isBelow, type KeyRange } from './key-ranges.ts'
 import type { Box } from './restriction.ts'
 import { searchRun } from './search-run.ts'
-import { mergeEntries, sortEntries } from './sort-entries.ts'
+import { bisect, gallop, mergeEntries, sortEntries } from './sort-entries.ts'
 
 const RECENT_ENTRIES_MAX = 2_048
 /** Rows whose keys are extracted per step. */
@@ -64,15 +65,29 @@ export class SegmentIndex {
       if (this.#update.next().done === true) this.#update = null
       else yield
     }
-    const { count, aliveCount } = this.#segment
-    const deadRows = count - aliveCount
-    // A purge visits every entry, so it waits until deletions or skipped entries have cost about as much.
-    const isDue = deadRows - this.#purgedRows > count / 8 || this.skippedEntries > this.#sortedEntries / 2
-    if (!isDue || this.#update !== null) return
+    if (!this.#isPurgeDue || this.#update !== null) return
     this.#main = this.#withoutDead(this.#main)
     this.#recent = this.#withoutDead(this.#recent)
-    this.#purgedRows = deadRows
+    this.#purgedRows = this.#segment.count - this.#segment.aliveCount
     this.skippedEntries = 0
+  }
+
+  /** A purge visits every entry, so it waits until deletions or skipped entries have cost about as much. */
+  get #isPurgeDue(): boolean {
+    const { count, aliveCount } = this.#segment
+    return count - aliveCount - this.#purgedRows > count / 8 || this.skippedEntries > this.#sortedEntries / 2
+  }
+
+  /** As `find`, for one range of the first column and in one step. Null if `catchUp` has work to do first. */
+  findNow({ low, high }: KeyRange): Uint32Array[] | null {
+    if (this.#sortedRows < this.#segment.count || this.#isPurgeDue) return null
+    const parts: Uint32Array[] = []
+    for (const run of [this.#main, this.#recent]) {
+      const from = bisect(run, 0, run.length, (entry) => isBelow(this.keys, entry, low))
+      const to = gallop(run, from, (entry) => isBelow(this.keys, entry, high), run.length)
+      if (to > from) parts.push(run.subarray(from, to))
+    }
+    return parts
   }
 
   /** See `IndexKeys.bind`. */

@@ -5,7 +5,7 @@ import { type KeyRange, rangesOf, targetOf } from '../scalar-index/key-ranges.ts
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { Task } from '../task.ts'
 import { isEquality } from './access-paths.ts'
-import { entryCountOf, searchIndex } from './index-lookup.ts'
+import { entryCountOf, type IndexSpan, searchIndex } from './index-lookup.ts'
 import type { ReadTrace } from './read-plan.ts'
 import { placeOf } from './row-places.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
@@ -48,7 +48,7 @@ export function* readUnique<Result>(
   const segments = view.segments.slice()
   const snapshots = segments.map((segment) => segment.openSnapshot())
   try {
-    const spans = yield* searchIndex(index, [[ranges]], snapshots)
+    const spans = searchNow(index, ranges, segments) ?? (yield* searchIndex(index, [[ranges]], snapshots))
     if (spans === null) return null
     const places: number[] = []
     for (const { segment, part, entries } of spans) {
@@ -65,4 +65,21 @@ export function* readUnique<Result>(
   } finally {
     for (const snapshot of snapshots) snapshot.segment.closeSnapshot(snapshot)
   }
+}
+
+/** As `searchIndex`, without its nested tasks. Null unless there is one range, and the index covers every row. */
+function searchNow(
+  index: ScalarIndex,
+  ranges: readonly KeyRange[],
+  segments: readonly Segment[],
+): IndexSpan[] | null {
+  if (ranges.length !== 1) return null
+  const spans: IndexSpan[] = []
+  for (let segment = 0; segment < segments.length; segment++) {
+    const part = index.partOf(segments[segment] as Segment)
+    const runs = part?.findNow(ranges[0] as KeyRange)
+    if (!part || !runs) return null
+    for (const entries of runs) spans.push({ segment, part, entries })
+  }
+  return spans
 }

@@ -59,6 +59,7 @@ import {
   type ViewReply,
 } from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
+import { preparedLookup, prepareLookup } from './prepared-lookups.ts'
 
 /** The commit repeats a read that has examined fewer rows. */
 const COSTLY_ROWS = 512
@@ -298,14 +299,25 @@ class ViewStore implements RowStore {
 
   *query(query: RowQuery, compiled?: Filter): Task<RowBlock> {
     const trace = new ReadTrace()
-    const choice = this.#choiceOf(query.filter, trace, compiled)
+    const { table } = this
     const { view } = this.#hosted
-    const lookup =
-      query.limit > 0 ? uniqueLookupOf(choice, this.table.unique, view.scalarIndexes, query.isProbe) : null
+    const { filter, limit } = query
+    let choice: PinnedChoice | undefined
+    let lookup =
+      limit > 0 && this.#sinceSeconds === 0 ? preparedLookup(table, filter, view.scalarIndexes) : null
+    if (lookup === null && limit > 0) {
+      choice = this.#choiceOf(filter, trace, compiled)
+      lookup = uniqueLookupOf(choice, table.unique, view.scalarIndexes, query.isProbe)
+      if (lookup !== null) prepareLookup(table, filter, lookup.index)
+    }
     const found =
       lookup &&
       (yield* readUnique(view, lookup, trace, (segments, places) => this.#rowsAt(segments, places, query)))
-    const rows = found ?? (yield* view.read(choice, (read) => this.#queryIn(read, query)))
+    const rows =
+      found ??
+      (yield* view.read(choice ?? this.#choiceOf(filter, trace, compiled), (read) =>
+        this.#queryIn(read, query),
+      ))
     this.#record(trace, rows.count)
     return rows
   }
