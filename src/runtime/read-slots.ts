@@ -6,9 +6,10 @@
  * A slot belongs to one thread at a time. The message with its number transfers ownership, and orders the memory accesses of
  * the two threads.
  *
- *   request   a value (api/wire/value-codec.ts) of the type `Encoded`
+ *   request   a value (api/wire/value-codec.ts) of the type `Encoded` or `EncodedForwarded`
  *   reply     f64 × 3: length of the rows, 1 for hits or 0 for rows, rows examined or -1; rows (collections/rows-codec.ts); f32 scores
- *             or, for the executor: f64 × 3: -1, two unused; a value
+ *             or, for a program: f64 × 3: -1, two unused; a value
+ *             or, for an answered read: f64 × 3: -2, rows found, rows examined; two values: its result and its shape key
  */
 import { Buffer } from 'node:buffer'
 import { Decoder, Encoder } from '../api/wire/value-codec.ts'
@@ -24,14 +25,17 @@ const SLOT_COUNT = 64
 const SLOT_BYTES = 64 * 1024
 const SLOT_NUMBERS = SLOT_BYTES / Float64Array.BYTES_PER_ELEMENT
 const HEADER_BYTES = 3 * Float64Array.BYTES_PER_ELEMENT
+/** These replace the length of the rows in the header of a reply. */
+const [EXECUTED, ANSWERED] = [-1, -2]
 
 /** The frequent property names, which take one byte each. Any other is spelt out. */
 const NAMES =
   `batches bounds by bytes changes choice claimed client clockOffsetMs compared conclusion count draft dynamicKeys effects encoded expansion expected
 expression examined field fields filter firstKey goal groupBy hashes increments insertedRows isAborted isBrief isDescending isNullFirst keepsPartitions keys kind
 limit members metric name narrowed nextFieldId nowMs offset onConflict onTakenKey operations orderBy partition partitions path program queries queryCount
-result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches
-catalogVersion clusterVersion number read sequence shape shard`.split(/\s/)
+result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches`.split(
+    /\s/,
+  )
 
 /** The codec has no maps, so a choice travels as a list. */
 type EncodedChoice = [
@@ -40,6 +44,20 @@ type EncodedChoice = [
   partitions: readonly number[] | null,
 ]
 type Encoded = [shard: ByteString, sinceSeconds: number, request: { choice?: EncodedChoice | RowChoice }]
+
+/** A forwarded read is the most frequent request, and a list decodes faster than an object. */
+type EncodedForwarded = [
+  shard: ByteString,
+  read: ByteString,
+  number: number,
+  clusterVersion: number,
+  catalogVersion: number,
+  sequence: number,
+  nowMs: number,
+  resultBytesMax: number,
+  client: string | number | undefined,
+  isBrief: true | undefined,
+]
 
 export class ReadSlots {
   readonly buffer: SharedArrayBuffer
@@ -61,19 +79,15 @@ export class ReadSlots {
   /** Returns false if the request must travel as a message. */
   writeRequest(slot: number, shard: ByteString, request: ViewRequest, sinceSeconds: number): boolean {
     if (slot >= SLOT_COUNT) return false
-    const choice = 'choice' in request ? request.choice : null
-    const plain =
-      choice === null
-        ? request
-        : { ...request, choice: [choice.expression, [...choice.values], choice.partitions] }
-    return (
-      this.#encoder.encodeAt([shard, sinceSeconds, plain], slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES) !==
-      null
-    )
+    const list = listOf(shard, request, sinceSeconds)
+    return this.#encoder.encodeAt(list, slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES) !== null
   }
 
   readRequest(slot: number, checkCancelled: () => void): Read {
-    const [shard, sinceSeconds, request] = this.#decoder.decodeAt(slot * SLOT_BYTES) as Encoded
+    const list = this.#decoder.decodeAt(slot * SLOT_BYTES) as Encoded | EncodedForwarded
+    if (list.length !== 3)
+      return { shard: list[0], request: forwardedOf(list), sinceSeconds: 0, checkCancelled }
+    const [shard, sinceSeconds, request] = list
     if (request.choice !== undefined) {
       const [expression, values, partitions] = request.choice as EncodedChoice
       request.choice = { expression, values: new Map(values), partitions }
@@ -83,8 +97,16 @@ export class ReadSlots {
 
   /** Returns false if the reply must travel as a message. */
   writeReply(slot: number, reply: ViewReply): boolean {
-    if (reply.kind === 'executed' || reply.kind === 'answered') {
-      this.#numbers[slot * SLOT_NUMBERS] = -1
+    if (reply.kind === 'answered') {
+      this.#numbers[slot * SLOT_NUMBERS] = ANSWERED
+      this.#numbers[slot * SLOT_NUMBERS + 1] = reply.count
+      this.#numbers[slot * SLOT_NUMBERS + 2] = reply.rowsExamined
+      const end = (slot + 1) * SLOT_BYTES
+      const next = this.#encoder.encodeAt(reply.result, slot * SLOT_BYTES + HEADER_BYTES, end)
+      return next !== null && this.#encoder.encodeAt(reply.shapeKey, next, end) !== null
+    }
+    if (reply.kind === 'executed') {
+      this.#numbers[slot * SLOT_NUMBERS] = EXECUTED
       return this.#encoder.encodeAt(reply, slot * SLOT_BYTES + HEADER_BYTES, (slot + 1) * SLOT_BYTES) !== null
     }
     if (
@@ -109,7 +131,15 @@ export class ReadSlots {
   readReply(slot: number): ViewReply {
     const length = this.#numbers[slot * SLOT_NUMBERS] as number
     const start = slot * SLOT_BYTES + HEADER_BYTES
-    if (length < 0) return this.#decoder.decodeAt(start) as ViewReply
+    if (length === ANSWERED)
+      return {
+        kind: 'answered',
+        result: this.#decoder.decodeAt(start) as ByteString,
+        shapeKey: this.#decoder.value(0) as string,
+        count: this.#numbers[slot * SLOT_NUMBERS + 1] as number,
+        rowsExamined: this.#numbers[slot * SLOT_NUMBERS + 2] as number,
+      }
+    if (length === EXECUTED) return this.#decoder.decodeAt(start) as ViewReply
     const copy = pooledArray(Uint8Array, length)
     this.#bytes.copy(copy, 0, start, start + length)
     const rows = new EncodedRows(copy)
@@ -123,4 +153,42 @@ export class ReadSlots {
     if (rowsExamined >= 0) reply.rowsExamined = rowsExamined
     return reply
   }
+}
+
+function listOf(shard: ByteString, request: ViewRequest, sinceSeconds: number): Encoded | EncodedForwarded {
+  if (request.kind === 'forwarded') {
+    const { read, number, clusterVersion, catalogVersion, sequence, nowMs, resultBytesMax, client, isBrief } =
+      request
+    return [
+      request.shard,
+      read,
+      number,
+      clusterVersion,
+      catalogVersion,
+      sequence,
+      nowMs,
+      resultBytesMax,
+      client,
+      isBrief,
+    ]
+  }
+  if (!('choice' in request)) return [shard, sinceSeconds, request as object]
+  const { expression, values, partitions } = request.choice
+  return [shard, sinceSeconds, { ...request, choice: [expression, [...values], partitions] }]
+}
+
+function forwardedOf(list: EncodedForwarded): ViewRequest {
+  return {
+    kind: 'forwarded',
+    shard: list[0],
+    read: list[1],
+    number: list[2],
+    clusterVersion: list[3],
+    catalogVersion: list[4],
+    sequence: list[5],
+    nowMs: list[6],
+    resultBytesMax: list[7],
+    client: list[8],
+    isBrief: list[9],
+  } as ViewRequest
 }

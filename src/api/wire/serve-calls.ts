@@ -36,7 +36,7 @@ import {
   type Outcome,
   type TablePlacement,
 } from './protocol.ts'
-import { decodeValue, encodeValue, withEncoding } from './value-codec.ts'
+import { decodeByteString, decodeValue, encodeValue, withEncoding } from './value-codec.ts'
 
 /**
  * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
@@ -90,13 +90,20 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
 
 function decodeArguments(chunks: readonly ByteString[], length: number): readonly unknown[] {
   if (length > CALL_BYTES_MAX) throw invalidArgument(`a call has at most ${CALL_BYTES_MAX} bytes; split it`)
-  const bytes = Buffer.allocUnsafe(length)
-  let at = 0
-  for (const chunk of chunks) at += bytes.write(chunk, at, 'latin1')
-  const args = decodeValue(bytes, DECODING_BUDGET)
+  const args =
+    chunks.length === 1
+      ? decodeByteString(chunks[0] as ByteString, DECODING_BUDGET)
+      : decodeValue(joined(chunks, length), DECODING_BUDGET)
   // Limit the number of arguments, because they are spread onto the call stack.
   if (!Array.isArray(args) || args.length > 16) throw invalidArgument('the arguments must be a short array')
   return args
+}
+
+function joined(chunks: readonly ByteString[], length: number): Buffer {
+  const bytes = Buffer.allocUnsafe(length)
+  let at = 0
+  for (const chunk of chunks) at += bytes.write(chunk, at, 'latin1')
+  return bytes
 }
 
 function encodeOutcome(outcome: Outcome): ByteString {

@@ -116,10 +116,16 @@ export function encodeIfPortable(value: unknown): ByteString | null {
 
 /** `budget` bounds the memory of the result: one byte of input can describe an object. */
 export function decodeValue(bytes: Buffer, budget = Number.POSITIVE_INFINITY): unknown {
-  const decoder = new Decoder(bytes, { budget })
-  const value = decoder.value(0)
-  if (decoder.at !== bytes.length) throw malformed('bytes follow the value')
-  return value
+  return new Decoder(bytes, { budget }).decodeAll()
+}
+
+let spareDecoder: Decoder | undefined
+
+/** As `decodeValue`. Short inputs share one decoder and its buffer, which cost more to create than to use. */
+export function decodeByteString(input: ByteString, budget = Number.POSITIVE_INFINITY): unknown {
+  if (input.length > SPARE_BYTES_MAX) return decodeValue(Buffer.from(input, 'latin1'), budget)
+  spareDecoder ??= new Decoder(Buffer.alloc(SPARE_BYTES_MAX))
+  return spareDecoder.decodeCopy(input, budget)
 }
 
 export class Encoder {
@@ -324,7 +330,7 @@ export class Decoder {
   at = 0
   readonly #bytes: Buffer
   readonly #view: DataView
-  readonly #length: number
+  #length: number
   readonly #isPooled: boolean
   readonly #names: readonly string[]
   #budget: number
@@ -337,6 +343,19 @@ export class Decoder {
     this.#length = bytes.length
     this.#view = viewOf(bytes)
     this.#budget = budget
+  }
+
+  /** Copies `input` to the start of the buffer, which must be large enough, and decodes it. */
+  decodeCopy(input: ByteString, budget: number): unknown {
+    this.#length = this.#bytes.latin1Write(input, 0, input.length)
+    this.#budget = budget
+    return this.decodeAll()
+  }
+
+  decodeAll(): unknown {
+    const value = this.decodeAt(0)
+    if (this.at !== this.#length) throw malformed('bytes follow the value')
+    return value
   }
 
   /** Afterwards `at` is the offset after the value, which shares no memory with the input. */

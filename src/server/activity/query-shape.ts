@@ -16,6 +16,12 @@ export type ShapedFilter = {
   readonly expression: string
   readonly values: Iterable<readonly [string, TemplateValue]>
 }
+/** What the activity report shows of a statement. */
+export type StatementShape = {
+  readonly kind: string
+  readonly filter?: ShapedFilter | undefined
+  readonly orderBy?: readonly OrderKey[] | undefined
+}
 type Column = Pick<OrderKey, 'field' | 'path'>
 
 export const NO_FILTER: FilterShape = shapeNamed('')
@@ -30,6 +36,13 @@ const cached = new Map<string, FilterShape>()
 
 export function shapeNamed(text: string): FilterShape {
   return { text, equalities: [], ranges: [] }
+}
+
+/** Statements of one table with the same key have the same shape. A view sends the key, which costs less than the statement. */
+export function shapeKeyOf({ kind, filter, orderBy }: StatementShape): string {
+  return filter === undefined
+    ? kind
+    : `${kind} ${orderBy ? JSON.stringify(orderBy) : ''} ${filter.expression}`
 }
 
 /** A `where` and a filter with templates repeat their expression, so they are parsed once. */

@@ -6,8 +6,15 @@ import { storageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Program } from '../../collections/executor/program.ts'
 import type { OrderKey } from '../../collections/view/row-order.ts'
-import type { StatementShape, ViewReply, ViewRequest } from '../collections/view-messages.ts'
-import { type FilterShape, NO_FILTER, type ShapedFilter, shapeOf } from './query-shape.ts'
+import { PlanCache } from '../collections/statements/plan-cache.ts'
+import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
+import {
+  type FilterShape,
+  NO_FILTER,
+  type ShapedFilter,
+  type StatementShape,
+  shapeOf,
+} from './query-shape.ts'
 
 /** The methods that are tracked, and their names in reports. */
 export const TRACKED_METHODS: ReadonlyMap<string, string> = new Map([
@@ -29,6 +36,9 @@ type Statement = {
   readonly shards: readonly number[]
   readonly request: { readonly member?: number | undefined }
 }
+
+/** The shapes of forwarded reads, by the keys in their replies. */
+const knownShapes = new PlanCache<Pick<TrackedCall, 'operation' | 'filter' | 'order'>>()
 
 export class TrackedCall {
   /** 0 for a read of a batch, which is neither listed nor cancelled. */
@@ -108,16 +118,30 @@ export class TrackedCall {
       this.rowsReturned += this.operation === 'count' ? 1 : result
   }
 
-  /** The view plans a forwarded read, and reports its shape in the reply. `planShape` finds the shape if it is needed sooner. */
+  /** The view plans a forwarded read, so `planShape` runs only for a new shape, or for a report before the reply. */
   onForwarded(collection: Collection, number: number, planShape: () => StatementShape | undefined): void {
     this.#onShard(collection, number)
     this.#planShape = planShape
   }
 
-  onAnswered({ shape, count, rowsExamined }: Extract<ViewReply, { kind: 'answered' }>): void {
-    this.#setShape(shape.kind, shape.filter ?? null, shape.orderBy)
+  onAnswered(
+    collection: Collection,
+    { shapeKey, count, rowsExamined }: Extract<ViewReply, { kind: 'answered' }>,
+  ): void {
+    const known = knownShapes.get(collection, shapeKey)
+    if (known === undefined) {
+      this.resolveShape()
+      knownShapes.set(collection, shapeKey, {
+        operation: this.operation,
+        filter: this.filter,
+        order: this.order,
+      })
+    } else {
+      this.#setShape(known.operation, null, known.order)
+      this.filter = known.filter
+    }
     this.rowsExamined += rowsExamined
-    this.rowsReturned += shape.kind === 'count' ? 1 : count
+    this.rowsReturned += this.operation === 'count' ? 1 : count
   }
 
   /** Call before reading `operation`, `filter` and `order`, which a running or failed forwarded read has not set. */

@@ -34,12 +34,17 @@ export async function readLeased(
   if (!SIZED.has(request.kind)) return ask(request)
   const { result: cost, vectorResult: vectorCost = cost } = lease.costs
   const { resultBytesMax: outerMax = Number.MAX_SAFE_INTEGER } = request
+  const isForExecutor = request.kind === 'program' || request.kind === 'forwarded'
   let allowedBytes = Math.max(UNLEASED_BYTES_MAX, lease.offer(part) / cost)
   let [usedBytes, vectorBytes] = [0, 0]
   try {
     for (;;) {
       const resultBytesMax = Math.floor(Math.min(allowedBytes, outerMax))
-      const reply = await ask(Object.assign({}, request, { resultBytesMax }))
+      // The shards of a read share its request, unless that is for the executor.
+      const own: { resultBytesMax?: number } = isForExecutor ? request : Object.assign({}, request)
+      own.resultBytesMax = resultBytesMax
+      const reply = await ask(own as ViewRequest)
+      if (reply?.kind === 'answered') return reply
       if (reply?.kind === 'refused' && reply.message.includes(TOO_LARGE))
         throw storageError('memoryExhausted', { message: reply.message })
       for (const rows of reply === null ? [] : rowsIn(reply)) {
@@ -59,7 +64,7 @@ export async function readLeased(
       await lease.hold(
         part,
         allowedBytes * cost,
-        allowedBytes * ('fields' in request || 'program' in request || 'read' in request ? vectorCost : cost),
+        allowedBytes * ('fields' in request || isForExecutor ? vectorCost : cost),
       )
     }
   } finally {

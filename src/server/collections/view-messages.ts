@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import type { Bounds, Metric } from '../../collections/distance/metric.ts'
-import type { Execution, Program, RowFilter } from '../../collections/executor/program.ts'
+import type { Execution, Program } from '../../collections/executor/program.ts'
 import type { Table } from '../../collections/executor/table.ts'
 import type { Expiry } from '../../collections/filter/expired-rows.ts'
 import type { FilterTemplates } from '../../collections/filter/parse-filter.ts'
@@ -135,18 +135,11 @@ export type ForwardedRequest = {
   readonly catalogVersion: number
   readonly sequence: number
   readonly nowMs: number
-  readonly resultBytesMax?: number
+  readonly resultBytesMax: number
 }
 
 /** The requests that the executor serves. */
 export type ExecutorRequest = ProgramRequest | ForwardedRequest
-
-/** What the activity report shows of a statement. */
-export type StatementShape = {
-  readonly kind: string
-  readonly filter?: RowFilter | undefined
-  readonly orderBy?: readonly OrderKey[] | undefined
-}
 
 export type SlowScan = { readonly shard: ByteString; readonly plan: ReadPlan }
 
@@ -227,7 +220,7 @@ type ReadResult =
   | {
       readonly kind: 'answered'
       readonly result: ByteString
-      readonly shape: StatementShape
+      readonly shapeKey: string
       readonly count: number
       readonly rowsExamined: number
     }

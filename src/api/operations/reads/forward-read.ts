@@ -53,6 +53,7 @@ export async function forwardRead<Result>(
     catalogVersion,
     sequence: 0,
     nowMs: 0,
+    resultBytesMax: Number.MAX_SAFE_INTEGER as number,
   } satisfies ForwardedRequest
   tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operation)
   const sequence =
@@ -65,7 +66,7 @@ export async function forwardRead<Result>(
   // A later read of this call may go to another replica, and must not see an older state.
   earlySequences.discard()
   if (reply.kind === 'answered') {
-    tracked?.onAnswered(reply)
+    tracked?.onAnswered(collection, reply)
     return new EncodedValue(reply.result) as Result
   }
   // A large result arrives as rows, because the call's memory lease must cover them before they become objects.

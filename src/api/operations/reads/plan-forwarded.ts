@@ -5,7 +5,6 @@
  * A forwarded read carries no table name. It can reach only the shard that the gateway has authorized for this call.
  */
 import assert from 'node:assert/strict'
-import { bytesToBuffer } from '../../../base/bytes.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { digestOf } from '../../../collections/executor/digest.ts'
 import type { Execution } from '../../../collections/executor/program.ts'
@@ -14,7 +13,7 @@ import { guardOf } from '../../../server/collections/commits/read-guards.ts'
 import { programOf, soleEffect } from '../../../server/collections/statements/run-statements.ts'
 import type { PlannedRead, ReadPlanner } from '../../../server/collections/view-host/run-program.ts'
 import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
-import { decodeValue, encodeIfPortable } from '../../wire/value-codec.ts'
+import { decodeByteString, encodeIfPortable } from '../../wire/value-codec.ts'
 import type { Preview } from '../previews.ts'
 import { type ReadArguments, rowReadOf } from './row-reads.ts'
 
@@ -37,7 +36,7 @@ export function planForwarded(request: ForwardedRequest, collection: Collection)
 
 function planInShard(request: ForwardedRequest, collection: Collection): PlannedRead | null {
   const { number, sequence, catalogVersion } = request
-  const given = decodeValue(bytesToBuffer(request.read)) as ForwardedRead
+  const given = decodeByteString(request.read) as ForwardedRead
   const watches = given[4]
   const read = rowReadOf(given)
   const call = { clusterVersion: () => request.clusterVersion, random: NO_RANDOM }

@@ -49,13 +49,13 @@ import type { Segment } from '../../../collections/view/segment.ts'
 import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { readUnique, uniqueLookupOf } from '../../../collections/view/unique-lookup.ts'
+import { shapeKeyOf } from '../../activity/query-shape.ts'
 import { soleEffect } from '../statements/run-statements.ts'
 import {
   DECLINED,
   type ForwardedRequest,
   type ProgramRequest,
   type SlowScan,
-  type StatementShape,
   type ViewReply,
 } from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
@@ -100,7 +100,7 @@ export function* runForwarded(
   views: ReadonlyMap<ByteString, Hosted>,
   checkCancelled: () => void,
 ): Task<ViewReply> {
-  const { shard, nowMs, resultBytesMax = Number.POSITIVE_INFINITY } = request
+  const { shard, nowMs, resultBytesMax } = request
   const collection = views.get(shard)?.definition.collection
   if (planner === null || collection === undefined) return DECLINED
   const planned = planner.plan(request, collection)
@@ -111,9 +111,8 @@ export function* runForwarded(
       run.slowScans.length === 0 && (rows === undefined || blockBytes(rows) <= ANSWERED_BYTES_MAX)
     const result = isSmall ? planner.encode(planned.resultOf(execution)) : null
     if (result === null) return replyOf(program, execution, stores, run)
-    const { kind, filter, orderBy }: StatementShape = planned.operation
     const { rowsExamined } = stores[0] as ViewStore
-    return { kind: 'answered', result, shape: { kind, filter, orderBy }, count, rowsExamined }
+    return { kind: 'answered', result, shapeKey: shapeKeyOf(planned.operation), count, rowsExamined }
   }
   const revisions = [collection.schema.revision ?? 0]
   return yield* runProgram(
