@@ -7,7 +7,9 @@
  * cluster. A call has at most one attempt in progress per host.
  */
 import { backoff } from '../base/backoff.ts'
+import type { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
+import type { DeferredTimers } from './deferred-timers.ts'
 import { FailoverError, type FailoverErrorCode } from './failover-error.ts'
 import type { Endpoint } from './host-health.ts'
 import type { HostPool, HostPoolOptions, Route } from './host-pool.ts'
@@ -53,6 +55,9 @@ export type Request<Host, Result> = {
 
 export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   readonly pool: HostPool<Host>
+  readonly timers: DeferredTimers
+  /** The calls in progress. Each adds and removes itself. */
+  readonly calls: InFlight<Pick<Call<Host, unknown>, 'abort' | 'result'>>
   /** False if the hedging budget is spent. */
   readonly takeHedge: () => boolean
   /** False if the budget for repeating the calls of responsive hosts is spent. */
@@ -97,14 +102,20 @@ export class Call<Host extends Endpoint, Result> {
     const expire = (): void =>
       this.abort('deadlineExceeded', `no reply within ${deadlineMs} ms (${this.#attempts} attempts)`)
     this.#endMs = context.clock.monotonicMs() + leftMs
-    this.#deadline = context.clock.setTimer(leftMs, () => {
+    this.#deadline = context.timers.setTimer(leftMs, () => {
       // After a stall, timers run before the sockets are read, and the reply may already be there.
       if (context.clock.monotonicMs() - this.#endMs < STALL_MS) expire()
       else this.#deadline = context.clock.setTimer(STALL_MS, expire)
     })
-    if (leftMs === 0 && request.waitedMs !== undefined) expire()
-    else if (request.after === undefined) this.#startRound()
-    else void request.after.then(() => this.#startRound())
+    context.calls.set(this)
+    request.signal?.addEventListener('abort', this.#onAbort)
+    try {
+      if (leftMs === 0 && request.waitedMs !== undefined) expire()
+      else if (request.after === undefined) this.#startRound()
+      else void request.after.then(() => this.#startRound())
+    } catch (reason) {
+      this.#finish({ status: 'rejected', reason })
+    }
   }
 
   get result(): Promise<Result> {
@@ -124,6 +135,8 @@ export class Call<Host extends Endpoint, Result> {
         : new FailoverError(code, `${operation} failed: ${reason}`, this.#lastFailure)
     this.#finish({ status: 'rejected', reason: error })
   }
+
+  readonly #onAbort = (): void => this.abort('closed', 'the caller aborted it')
 
   get #isInDoubt(): boolean {
     return this.#mayHaveExecuted || this.#running.size > 0
@@ -300,11 +313,13 @@ export class Call<Host extends Endpoint, Result> {
 
   #schedule(delayMs: number, run: () => void): void {
     this.#timer?.cancel()
-    this.#timer = this.#context.clock.setTimer(delayMs, run)
+    this.#timer = this.#context.timers.setTimer(delayMs, run)
   }
 
   #finish(result: PromiseSettledResult<Result>): void {
     this.#isDone = true
+    this.#context.calls.delete(this)
+    this.#request.signal?.removeEventListener('abort', this.#onAbort)
     this.#timer?.cancel()
     this.#deadline.cancel()
     for (const host of this.#running.keys()) {

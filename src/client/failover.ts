@@ -1,6 +1,7 @@
 /** Runs calls over a set of hosts, independent of the protocol. It owns the limits that all calls share. */
 import { InFlight } from '../base/in-flight.ts'
 import { Call, type FailoverContext, type Request } from './call.ts'
+import { DeferredTimers } from './deferred-timers.ts'
 import { FailoverError } from './failover-error.ts'
 import type { Endpoint } from './host-health.ts'
 import { HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
@@ -21,6 +22,8 @@ export class Failover<Host extends Endpoint> {
     this.#context = {
       ...options,
       pool: new HostPool(options),
+      timers: new DeferredTimers(options.clock),
+      calls: this.#calls,
       takeHedge: () => this.#takeHedge(),
       takeRetry: () => this.#takeRetry(),
     }
@@ -34,23 +37,18 @@ export class Failover<Host extends Endpoint> {
     return this.#context.pool.states
   }
 
-  async run<Result>(request: Request<Host, Result>): Promise<Result> {
+  run<Result>(request: Request<Host, Result>): Promise<Result> {
     const { pendingMax } = this.#context.policy
-    if (this.#isClosed) throw new FailoverError('closed', `${request.operation} failed: the client is closed`)
-    request.signal?.throwIfAborted()
+    const { operation, signal } = request
+    if (this.#isClosed)
+      return Promise.reject(new FailoverError('closed', `${operation} failed: the client is closed`))
+    if (signal?.aborted === true) return Promise.reject(signal.reason as Error)
     if (this.#calls.size >= pendingMax)
-      throw new FailoverError('overloaded', `${request.operation} failed: ${pendingMax} calls are pending`)
+      return Promise.reject(
+        new FailoverError('overloaded', `${operation} failed: ${pendingMax} calls are pending`),
+      )
     if (request.kind === 'read') this.#hedges = Math.min(HEDGE_BURST, this.#hedges + HEDGES_PER_READ)
-    const call = new Call(this.#context, request)
-    this.#calls.set(call)
-    const abort = (): void => call.abort('closed', 'the caller aborted it')
-    request.signal?.addEventListener('abort', abort)
-    try {
-      return await call.result
-    } finally {
-      this.#calls.delete(call)
-      request.signal?.removeEventListener('abort', abort)
-    }
+    return new Call(this.#context, request).result
   }
 
   /** Rejects new calls and waits for the pending ones. */
@@ -65,6 +63,8 @@ export class Failover<Host extends Endpoint> {
     this.#isClosed = true
     this.#context.pool.close()
     for (const call of this.#calls.keys()) call.abort('closed', 'the client is closed')
+    // The shared timer would keep the process alive.
+    this.#context.timers.startAll()
   }
 
   /** A full budget suffices to eject a host that answers probes but no calls. */

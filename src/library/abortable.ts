@@ -6,6 +6,7 @@ import { setMaxListeners } from 'node:events'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
 import type { Transport } from './transport.ts'
+import { whenSettled } from './when-settled.ts'
 
 /** Adding a listener to a signal visits all its listeners, so only this many calls share a derived signal. */
 const DERIVED_USES_MAX = 32
@@ -113,7 +114,7 @@ export function unlessAllAborted<Result>(
     else watched.addEventListener('abort', watchNext, { once: true })
   }
   watchNext()
-  return work(all.signal).finally(() => watched?.removeEventListener('abort', watchNext))
+  return whenSettled(work(all.signal), () => watched?.removeEventListener('abort', watchNext))
 }
 
 /** For transports: removes the signal that `abortable` has appended to the arguments of a call. */
@@ -128,5 +129,5 @@ export function onAbort<Result>(
   result: Promise<Result>,
 ): Promise<Result> {
   signal.addEventListener('abort', listener)
-  return result.finally(() => signal.removeEventListener('abort', listener))
+  return whenSettled(result, () => signal.removeEventListener('abort', listener))
 }

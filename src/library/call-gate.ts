@@ -12,6 +12,7 @@ import { sourceOf, takeSignal } from './abortable.ts'
 import { afterTick } from './after-tick.ts'
 import { copyOf } from './copy-values.ts'
 import type { ReadBatches } from './read-batches.ts'
+import { whenSettled } from './when-settled.ts'
 
 const READS: ReadonlySet<string> = new Set(
   'get query page scan count countBy aggregate search hybridSearch'.split(' '),
@@ -90,7 +91,7 @@ export class CallGate {
   count<Result>(result: Promise<Result>): Promise<Result> {
     const startedMs = this.#clock.monotonicMs()
     this.#running += 1
-    return result.finally(() => {
+    return whenSettled(result, () => {
       this.#running -= 1
       if (this.#clock.monotonicMs() - startedMs > SLOW_MS) this.#limit = Math.max(LIMIT_MIN, this.#limit - 1)
       else if (this.#waiting.length > 0) this.#limit = Math.min(LIMIT_MAX, this.#limit + LIMIT_STEP)
@@ -143,7 +144,7 @@ export class CallGate {
     if (oldest !== undefined && oldest.untilMs <= nowMs) return Promise.reject(this.#overloaded())
     const entry = { untilMs: nowMs + this.#maxWaitMs }
     this.#ordered.add(entry)
-    return send().finally(() => this.#ordered.delete(entry))
+    return whenSettled(send(), () => this.#ordered.delete(entry))
   }
 
   /** The node never sees a refused call, so it would look healthy to `doctor` and its alerts while the application sheds load. */

@@ -20,6 +20,7 @@ import { GroupBackoff } from './commit-groups.ts'
 import { copyIfPlain } from './copy-values.ts'
 import { DeclinableReads, type PendingRead } from './declinable-reads.ts'
 import { CLOSED, type Transport } from './transport.ts'
+import { whenSettled } from './when-settled.ts'
 
 const READ_BYTES_MAX = 16 * 1024
 
@@ -161,7 +162,7 @@ export class ReadBatches {
       if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
     }
     this.#unanswered += 1
-    return reply.finally(onReply)
+    return whenSettled(reply, onReply)
   }
 
   /** A single read may be a long scan, so only a batch can raise the average. */

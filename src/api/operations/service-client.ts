@@ -179,15 +179,19 @@ export async function readWithNewFields<Result>(
 }
 
 /** Retries on `groupUnavailable`, which is safe because that error guarantees that nothing was written. */
-async function retryWhileLoading<Reply>(execute: () => Promise<Reply>, readsRows: boolean): Promise<Reply> {
-  for (let attempt = 1; attempt < LOAD_ATTEMPTS_MAX; attempt++) {
-    try {
-      return await execute()
-    } catch (error) {
-      if (!(error instanceof StorageError && error.name === 'groupUnavailable')) throw error
-      // Any other call reads rows only to check a constraint.
-      if (!readsRows && !error.message.includes(NOT_YET_LOADED) && !isSchemaChange(error)) throw error
-    }
-  }
-  return execute()
+function retryWhileLoading<Reply>(
+  execute: () => Promise<Reply>,
+  readsRows: boolean,
+  attempt = 1,
+): Promise<Reply> {
+  return execute().catch((error: unknown) => {
+    if (
+      attempt === LOAD_ATTEMPTS_MAX ||
+      !(error instanceof StorageError && error.name === 'groupUnavailable')
+    )
+      throw error
+    // Any other call reads rows only to check a constraint.
+    if (!readsRows && !error.message.includes(NOT_YET_LOADED) && !isSchemaChange(error)) throw error
+    return retryWhileLoading(execute, readsRows, attempt + 1)
+  })
 }

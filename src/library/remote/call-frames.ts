@@ -4,8 +4,8 @@ import { isUint8Array } from 'node:util/types'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
-import { decodeValue, withEncoding } from '../../api/wire/value-codec.ts'
-import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
+import { decodeByteString, decodeValue, withEncoding } from '../../api/wire/value-codec.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
@@ -45,7 +45,7 @@ export function callWords(id: number, call: EncodedCall, requestId: RequestId | 
 
 export function decodeOutcome(reply: RespReply): Outcome {
   const encoded: unknown = Array.isArray(reply) ? reply[1] : undefined
-  const outcome = typeof encoded === 'string' ? decodeValue(bytesToBuffer(encoded)) : null
+  const outcome = typeof encoded === 'string' ? decodeByteString(encoded) : null
   if (!Array.isArray(outcome)) throw new Error('the reply to HOLDFAST.CALL is malformed')
   // The node wraps an outcome that earlier clients cannot decode.
   const [, , wrapped] = outcome as unknown[]

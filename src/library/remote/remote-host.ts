@@ -108,17 +108,30 @@ export class RemoteHost implements Endpoint {
   }
 
   /** `signal` asks the node to end the call early. `dropSignal` ends only a call that waits for the connection. */
-  async call(
+  call(
     call: EncodedCall,
     requestId: RequestId | null,
     signal?: AbortSignal,
     dropSignal?: AbortSignal,
   ): Promise<Outcome> {
-    const waits = this.#shared === null
-    const connection = this.#shared ?? (await this.#connect())
-    const isDropped = waits && (dropSignal?.aborted === true || this.#cancelled.has(call))
-    if (connection.failure !== null || signal?.aborted === true || isDropped)
-      throw new NotSentError(`the call was not sent to ${this.name}`)
+    if (this.#shared !== null) return this.#send(this.#shared, call, requestId, signal)
+    return this.#connect().then((connection) => {
+      const isDropped = dropSignal?.aborted === true || this.#cancelled.has(call)
+      return isDropped ? this.#notSent() : this.#send(connection, call, requestId, signal)
+    })
+  }
+
+  #notSent(): Promise<never> {
+    return Promise.reject(new NotSentError(`the call was not sent to ${this.name}`))
+  }
+
+  #send(
+    connection: RespConnection,
+    call: EncodedCall,
+    requestId: RequestId | null,
+    signal: AbortSignal | undefined,
+  ): Promise<Outcome> {
+    if (connection.failure !== null || signal?.aborted === true) return this.#notSent()
     const id = ++this.#lastId
     const { promise, resolve, reject } = Promise.withResolvers<Outcome>()
     this.#pending.set(id, { promise, resolve, reject, call })

@@ -92,19 +92,23 @@ export function createCallDispatcher(
     context: AuthenticatedContext,
     work: (call: Call, ready: CollectionParts) => Promise<Result>,
   ): Promise<Result> => {
-    const ready = parts()
-    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-    const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
-    const call = createCall(ready, access, lease, context)
-    const outcome =
-      holdValues(lease, context.valueCount ?? 0)?.then(() => work(call, ready)) ?? work(call, ready)
-    return lease === context.lease ? outcome : outcome.finally(() => lease.release())
+    try {
+      const ready = parts()
+      if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
+      const lease = context.lease ?? workingMemory.open(MEMORY_COSTS.embedded)
+      const call = createCall(ready, access, lease, context)
+      const outcome =
+        holdValues(lease, context.valueCount ?? 0)?.then(() => work(call, ready)) ?? work(call, ready)
+      return lease === context.lease ? outcome : outcome.finally(() => lease.release())
+    } catch (error) {
+      return Promise.reject(error as Error)
+    }
   }
   return {
     workingMemory,
-    async run(method, request, action, context) {
-      context.signal?.throwIfAborted()
-      return await enter(context, (call) => {
+    run(method, request, action, context) {
+      if (context.signal?.aborted === true) return Promise.reject(context.signal.reason as Error)
+      return enter(context, (call) => {
         if (TRACKED_METHODS.has(method))
           call.tracked = activity?.begin(method, call, namedCollection(call, request))
         const outcome = retryIfStale(authorized(method, action), call, request, context, [
@@ -115,7 +119,7 @@ export function createCallDispatcher(
         return outcome
       })
     },
-    async readBriefly(work, context) {
+    readBriefly(work, context) {
       return enter(context, async (call, { reader }) => {
         const reads: TrackedCall[] = []
         const results = await runBriefReads(call, reader, work, reads)
@@ -126,7 +130,7 @@ export function createCallDispatcher(
         return results
       })
     },
-    async commit(request, context = {}) {
+    commit(request, context = {}) {
       return enter(context, (call) => {
         call.tracked = activity?.begin('Commit', call, null)
         const outcome = retryIfStale(commitAtomically, call, request, context, request.rows)

@@ -3,6 +3,7 @@
  * So once the planner has chosen a unique index for the filter `field == {value}`, later reads with that text use the index
  * directly. A plan belongs to one version of a table, which has at most one for each unique constraint.
  */
+import assert from 'node:assert/strict'
 import { utf8ToBytes } from '../../../base/bytes.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import type { Table } from '../../../collections/executor/table.ts'
@@ -19,6 +20,7 @@ const indexIds = new WeakMap<Table, Map<string, string>>()
 
 /** Call when the planner has chosen `index` for a filter. */
 export function prepareLookup(table: Table, { expression }: RowFilter, index: ScalarIndex): void {
+  assert(table.expiryField === null, 'a filter with an expiry condition is no plain lookup')
   const { name, defaultValue, backfill } = index.leading.field
   // An equality with a default also matches the rows that store no value, so its plan depends on the value.
   if (expression !== `${name} == {${TEMPLATE}}` || defaultValue !== null || backfill !== undefined) return
