@@ -298,6 +298,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'executor-ignores-newer-field': { file: PROGRAMS, title: 'a view declines' },
   'executor-uses-outdated-table': { file: BATCHES, title: 'an outdated table' },
   'executor-uses-lagging-view': { file: BATCHES, title: 'behind its read index' },
+  'executor-keeps-confirmed-catalog': {
+    file: 'sim/regressions/library/forwarded-reads.test.ts',
+    title: 'has not copied yet',
+  },
+  'executor-forwards-without-read-index': { file: BATCHES, title: 'behind its read index' },
   'executor-batch-skips-privileges': { file: BATCHES, title: 'a denied read' },
   'executor-batch-reveals-rows': { file: BATCHES, title: 'a denied read' },
   'executor-batch-ignores-catalog': { file: BATCHES, title: 'follows an alias' },

@@ -86,6 +86,20 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     '1',
   ),
   bug(
+    'executor-keeps-confirmed-catalog',
+    'a sole voter confirms its catalog again after each entry',
+    `${SERVER}/collection-catalog.ts`,
+    'reads.index !== this.#confirmedIndex',
+    'this.#confirmedIndex < 0',
+  ),
+  bug(
+    'executor-forwards-without-read-index',
+    'a forwarded read sees every write before its read index',
+    'src/api/operations/reads/forward-read.ts',
+    '[{ shard, table, sequence }]',
+    '[{ shard, table, sequence: null }]',
+  ),
+  bug(
     'executor-batch-skips-privileges',
     'each read of a batch needs its privilege',
     `${SERVER}/service/brief-reads.ts`,
