@@ -127,8 +127,9 @@ scenario(
         ['preview', 'transact'],
       ],
     )
+    // Views that decline are offered the preview twice: forwarded, and then as a program.
     // On the gateway, the commit skips the query, and the four writes share one read.
-    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], [2, hasViews ? 0 : 2])
+    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], hasViews ? [2, 0] : [3, 2])
     assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['transact']])
     assert.deepEqual(await values(), [10, 20, 30, 5])
   },

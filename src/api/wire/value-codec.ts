@@ -59,6 +59,8 @@ const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
 const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
+/** The levels of nesting around an `EncodedValue` in a reply: the outcome, and the list of a batch. */
+const ENVELOPE_DEPTH = 2
 const INITIAL_BYTES = 2_048
 const SPARE_BYTES_MAX = 64 * 1024
 const KNOWN_STRING_BITS = 10
@@ -91,12 +93,13 @@ let spareEncoder: Encoder | null = null
 export function withEncoding<Result>(
   value: unknown,
   use: (bytes: Buffer, length: number, isExtended: boolean) => Result,
+  depth = 0,
 ): Result {
   const encoder = spareEncoder ?? new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   spareEncoder = null
   encoder.at = 0
   encoder.isExtended = false
-  encoder.value(value, 0)
+  encoder.value(value, depth)
   const result = use(encoder.bytes, encoder.at, encoder.isExtended)
   if (encoder.bytes.length <= SPARE_BYTES_MAX) spareEncoder = encoder
   return result
@@ -105,8 +108,10 @@ export function withEncoding<Result>(
 /** Encodes a value that every release can decode. Null if it exceeds the limits of releases before 0.7, or is not plain data. */
 export function encodeIfPortable(value: unknown): ByteString | null {
   try {
-    return withEncoding(value, (bytes, length, isExtended) =>
-      isExtended ? null : bytes.latin1Slice(0, length),
+    return withEncoding(
+      value,
+      (bytes, length, isExtended) => (isExtended ? null : bytes.latin1Slice(0, length)),
+      ENVELOPE_DEPTH,
     )
   } catch {
     // The caller keeps the value, and its validation or its transport reports what is wrong with it.

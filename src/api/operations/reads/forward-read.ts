@@ -43,6 +43,8 @@ export async function forwardRead<Result>(
     return planHere(call, collection)
   const table = tableOf(collection)
   const shard = table.shards[number] as ByteString
+  const feed = call.feeds.feedOf(shard)
+  if (feed === null) return planHere(call, collection)
   const catalogVersion = call.catalog.known.version
   const request = {
     kind: 'forwarded',
@@ -57,8 +59,7 @@ export async function forwardRead<Result>(
   } satisfies ForwardedRequest
   tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operation)
   const sequence =
-    call.feeds.feedOf(shard)?.currentSequence ??
-    (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
+    feed.currentSequence ?? (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
   request.sequence = sequence
   request.nowMs = call.clock.wallMs()
   const reply = await reader.run(request, [{ shard, table, sequence }], readSignal(call))
