@@ -31,18 +31,18 @@ import type { CallName, Setup, Task } from './application-process.ts'
 type Handle = Setup['name']
 type Subject = AsyncDisposable & { readonly pids: number[]; readonly run: (task: Task) => Promise<number> }
 
-/** About 15% above the counts. Lower a budget when a change saves work. */
+/** About 10 to 15% above the counts on a busy host. Lower a budget when a change saves work. */
 const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, promises: number]>> = {
-  get: { open: [0, 0], connect: [0, 0] },
-  getBy: { open: [0, 0], connect: [0, 0] },
-  query: { open: [0, 0], connect: [0, 0] },
-  insert: { open: [0, 0], connect: [0, 0] },
-  update: { open: [0, 0], connect: [0, 0] },
-  transaction: { open: [0, 0], connect: [0, 0] },
+  get: { open: [1_550, 41], connect: [2_150, 45] },
+  getBy: { open: [1_900, 44], connect: [2_450, 47] },
+  query: { open: [6_500, 44], connect: [7_100, 47] },
+  insert: { open: [6_500, 128], connect: [7_700, 143] },
+  update: { open: [6_200, 136], connect: [7_400, 157] },
+  transaction: { open: [9_600, 248], connect: [12_000, 263] },
 }
 const COUNTED_CALLS = 400
 /** Background work can only add to a count, so a count above its budget is repeated. */
-const COUNTS_MAX = 3
+const COUNTS_MAX = 5
 const ROUND_MS = 500
 
 const { values } = parseArgs({
