@@ -1,9 +1,15 @@
-/** Defers work until the callers that are ready have run. */
+/**
+ * Calls can share a batch only if it is not sent at the first call. This module defers the sending until the other
+ * callers that are ready have run.
+ */
 
-/** Enough for several callers to pass through their async functions. */
+/** The number of microtasks that stand in for a tick: enough for several callers to pass through their async functions. */
 const FALLBACK_MICROTASKS = 32
 
-/** A test that fakes `process.nextTick` would never run its callback, so microtasks take its place there. */
+/**
+ * Calls `run` after the pending microtasks. If a test has faked `process.nextTick`, which would never call back, it
+ * waits for a fixed number of microtasks instead.
+ */
 export function afterTick(run: () => void): void {
   // oxlint-disable-next-line typescript/unbound-method -- it does not use `this`
   const { nextTick } = process

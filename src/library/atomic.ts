@@ -39,7 +39,10 @@ export class AtomicBuilder implements AtomicOperation {
   readonly #continuations = new Set<number>()
   readonly #changes: RowChange[] = []
   readonly #leases = new Set<Lease>()
-  /** An invalid TTL or a lack of memory rejects `commit()`, as does any command that fails. */
+  /**
+   * An error that a builder method has found, such as an invalid TTL or a lack of memory. `commit()` rejects with it,
+   * as it does for a command that fails.
+   */
   #refusal: HoldfastError | null = null
 
   constructor(transport: Pick<HandleTransport, 'call' | 'policy'>) {
@@ -148,7 +151,10 @@ export class AtomicBuilder implements AtomicOperation {
     return (await result).ok
   }
 
-  /** `isRetried`: after a failed check, another attempt decides whether the jobs are completed. */
+  /**
+   * Reports the outcome to the leases of the jobs that the commit completes. With `isRetried`, a failed check is not
+   * reported as a failure, because another attempt follows.
+   */
   #track(result: Promise<CommitResult>, isRetried = false): Promise<CommitResult> {
     for (const lease of this.#leases) lease.track(result.then(({ ok }) => ok || (isRetried ? null : false)))
     return result

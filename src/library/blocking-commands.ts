@@ -1,6 +1,7 @@
 /**
- * Blocking commands. The handle attempts the command as an ordinary write, which never blocks, and between attempts waits
- * for data without taking any. So the handle's other calls proceed, and neither an abort nor a failover loses an element.
+ * A command that blocked on the node would delay the handle's later calls, and could take an element just as its caller
+ * gives up. The handle therefore attempts it as an ordinary write, which never blocks, and between attempts waits for
+ * data without taking any. Neither an abort nor a failover loses an element.
  */
 import { once } from 'node:events'
 import { HoldfastError } from '../api/holdfast-error.ts'
@@ -70,7 +71,10 @@ async function attempt(
   }
 }
 
-/** Resolves with false after a timeout or an abort, without waiting for the node. */
+/**
+ * Waits until the command may find data, and resolves with true. After a timeout or an abort it resolves with false,
+ * without waiting for the node.
+ */
 async function wait(
   transport: Transport,
   args: ByteString[],

@@ -1,4 +1,8 @@
-/** Joins consecutive commits into one, and divides its result (docs/internals/design/collections/atomic-commits.md#group-commit). */
+/**
+ * Every commit has a fixed cost on the node, however small it is. A handle therefore joins consecutive small commits
+ * into one group, and divides the result among them. If the group writes nothing, its members are sent separately, so
+ * that each succeeds or fails on its own (docs/internals/design/collections/atomic-commits.md#group-commit).
+ */
 
 import type { Operations } from '../api/operations/table.ts'
 import { sizeOf } from '../api/operations/value-size.ts'
@@ -16,7 +20,10 @@ const MEMBER_CHANGES_MAX = 8
 const MEMBER_BYTES_MAX = 32 * 1024
 const NO_CHECKS = [] as const
 
-/** After these errors the group may have been applied, or its members have no time left. */
+/**
+ * The errors after which the members of a group are not sent again: the group may have been applied, or they have no
+ * time left.
+ */
 const FINAL_CODES: readonly unknown[] = ['outcomeUnknown', 'internalError', 'closed', 'deadlineExceeded']
 
 /** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
@@ -33,7 +40,10 @@ export class GroupBackoff {
     return this.#left-- > 0
   }
 
-  /** Null if the group wrote nothing. A member that caused an error reports it when it is sent on its own. */
+  /**
+   * Awaits the result of a group and updates the backoff. Returns null if the group wrote nothing. The caller then
+   * sends each member on its own, and the one at fault gets its error.
+   */
   async outcomeOf(sent: Promise<CommitResult>): Promise<Extract<CommitResult, { kind: 'committed' }> | null> {
     const { version } = this.routes
     const result = await sent.catch((error: unknown) => {
@@ -42,7 +52,8 @@ export class GroupBackoff {
     })
     const isCommitted = result?.kind === 'committed' && !result.isStale
     if (result?.placement !== undefined) this.routes.learn(result.placement)
-    // The refusal of a group that was formed under an outdated placement will not repeat.
+    // Do not back off if the placement has changed since the group was formed, because the next group will use the new
+    // one.
     if (version === this.routes.version) this.record(isCommitted)
     return isCommitted ? result : null
   }
@@ -55,7 +66,10 @@ export class GroupBackoff {
   }
 }
 
-/** Checks and the filters of deletes see the state before their commit, so they would miss the earlier members. */
+/**
+ * Whether a commit may join a group. It must be small, and have no checks or filters. Checks and the filters of deletes
+ * see the state before the log entry, so they would miss the writes of earlier members.
+ */
 export function canJoinGroup([checks, commands, changes]: CommitArguments): boolean {
   return (
     checks.length === 0 &&

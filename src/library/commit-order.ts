@@ -50,7 +50,7 @@ export function orderCommits(transport: Transport): Transport {
     if (operation !== 'commit') return send(operation, ...args)
     if (transport.isOrderEnforced === false)
       return order.run('unorderedCommit', () => send(operation, ...args))
-    // A member of a group could not be dropped.
+    // Send a commit with a signal on its own, because an abort could not remove it from a group.
     if (args.at(-1) instanceof DropSignal)
       return order.run('ordered', () => send(operation, ...args.toSpliced(-1, 0, ...IN_CALL_ORDER)))
     return order.commit(args as CommitArguments, () => send(operation, ...args, ...IN_CALL_ORDER))
@@ -99,7 +99,7 @@ class CommitOrder {
     this.#transport = transport
   }
 
-  /** `call` must not throw. */
+  /** Runs `call` in call order, once no call of another kind is in flight. `call` must not throw synchronously. */
   run(kind: Kind, call: () => Promise<unknown>): Promise<unknown> {
     if (this.#held.length === 0 && this.#mayStart(kind)) return this.#start(kind, call)
     const result = this.#hold(kind, call, null)
@@ -107,11 +107,12 @@ class CommitOrder {
     return result
   }
 
-  /** `call` sends the commit on its own. */
+  /** Queues a commit that may join a group. If it joins none, `call` sends it on its own. */
   commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
     if (this.#backoff.skips() || this.#transport.acceptsGroups === false || !canJoinGroup(member))
       return this.run('ordered', call)
-    // Fake timers replace `nextTick` and `queueMicrotask`, but not promises.
+    // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and
+    // `queueMicrotask`.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
     this.#isScheduled = true
     return this.#hold('ordered', call, member)
@@ -183,7 +184,10 @@ class CommitOrder {
     return true
   }
 
-  /** Sends one part to each Raft group. */
+  /**
+   * Divides the commits by Raft group and sends the parts concurrently. Members of a refused part return to the front
+   * of the queue.
+   */
   async #commitGroup(group: readonly Held[]): Promise<void> {
     const commitOf = ({ member }: Held): CommitArguments => member as CommitArguments
     const refused = new Set<Held>()
@@ -204,7 +208,10 @@ class CommitOrder {
     this.#ungroupHeld()
   }
 
-  /** In an outage, one group after another would otherwise wait for its own deadline. */
+  /**
+   * After a failure, lets all held commits go out separately. In an outage, one group after another would otherwise
+   * wait for its own deadline.
+   */
   #ungroupHeld(): void {
     if (this.#heldOthers === this.#held.length) return
     for (const held of this.#held.toArray()) held.member = null

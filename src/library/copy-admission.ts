@@ -1,6 +1,6 @@
 /**
- * Refuses a call whose arguments the application's thread cannot copy. An embedded node shares the application's memory, and admits a
- * call only after those copies are made.
+ * An embedded node shares the application's memory, but admits a call only after its arguments have been copied. Those
+ * copies alone could exhaust the memory, so the application's thread first checks that they fit.
  */
 
 import { HoldfastError } from '../api/holdfast-error.ts'
@@ -16,7 +16,10 @@ export function limitCopies(memory: ProcessMemory | null): void {
   processMemory = memory
 }
 
-/** Throws `memoryExhausted`. `pendingBytes` is the size of the calls that the node may not have received yet. */
+/**
+ * Throws `memoryExhausted` if arguments of `bytes` cannot be copied. `pendingBytes` is the size of the calls that the
+ * node may not have received yet.
+ */
 export function admitCopy(bytes: number, pendingBytes = 0): void {
   if (processMemory === null || bytes < CHECKED_BYTES_MIN) return
   // The node may have admitted a pending call without having allocated its working memory yet.
@@ -27,7 +30,7 @@ export function admitCopy(bytes: number, pendingBytes = 0): void {
   processMemory.collectGarbage()
   const memory = processMemory.measure()
   if (fits(memory)) return
-  // The node never learns of this call, so it would not ask for the copies made so far to be collected.
+  // Collect the copies made so far. The node never learns of this call, so it would not request that.
   cleanup ??= setImmediate(() => {
     cleanup = null
     processMemory?.collectGarbage()

@@ -5,7 +5,7 @@ import { invalidArgument } from '../api/arguments.ts'
 import { needsCodec } from '../api/wire/clone-limits.ts'
 import { decodeValue, encodeValue } from '../api/wire/value-codec.ts'
 
-/** A value with more containers may be circular. */
+/** The fast copy gives up after this many objects and arrays, because the value may be circular. */
 const CONTAINERS_MAX = 256
 
 export function copyOf(value: unknown): unknown {
@@ -19,7 +19,10 @@ export function copyOf(value: unknown): unknown {
   }
 }
 
-/** Undefined unless the value is a few arrays, typed arrays, dates and object literals. It is much faster than a structured clone. */
+/**
+ * Copies a small value of arrays, typed arrays, dates and object literals, much faster than a structured clone. Returns
+ * undefined for any other value.
+ */
 export function copyIfPlain(value: object, budget = { containers: CONTAINERS_MAX }): object | undefined {
   // Buffer overrides slice() with a version that does not copy.
   if (ArrayBuffer.isView(value))

@@ -104,7 +104,7 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
 /** Stops the node if its directory has been deleted, moved or replaced. */
 async function stopIfDisplaced(node: OpenNode): Promise<void> {
   const { transport } = node
-  // The node's own handles receive its errors.
+  // Treat any error as a lost directory. The handles that already use the node receive the error itself.
   const isOwner = await node.started
     .then(() =>
       transport instanceof NodeThread ? transport.call('ownsDirectory') : transport.verify().then(() => true),
@@ -113,7 +113,7 @@ async function stopIfDisplaced(node: OpenNode): Promise<void> {
   if (!isOwner) await Promise.allSettled([stop(node)])
 }
 
-/** `Shared` is null for a database that only this thread uses. */
+/** Starts a node and registers it under its directory. `Shared` is null for a database that only this thread uses. */
 function start(directory: string, options: NodeOptions, Shared: typeof SharedTransport | null): OpenNode {
   const { isTemporary = false } = options
   const handles: Handle[] = []

@@ -1,6 +1,7 @@
 /**
- * Divides the commits or transactions of a handle by Raft group (docs/internals/design/collections/atomic-commits.md#group-commit). A node
- * reports the placement whenever it refuses a group, so an outdated one costs one request.
+ * A group of commits or transactions must stay within one Raft group, so a handle caches where each bucket is and
+ * divides them accordingly (docs/internals/design/collections/atomic-commits.md#group-commit). A node reports the
+ * placement whenever it refuses a group, so an outdated cache costs one request.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isPlainObject } from '../api/arguments.ts'
@@ -25,7 +26,7 @@ export class GroupRoutes {
     if (!isDeepStrictEqual(known, placement)) this.version += 1
   }
 
-  /** Undefined if a table is unknown. */
+  /** Returns the cached placement of these tables, or undefined if one of them is unknown. */
   placementOf(names: readonly string[]): Placement | undefined {
     if (this.#routes.length === 0 || !names.every((name) => this.#shardKeys.has(name))) return undefined
     return {

@@ -13,7 +13,7 @@ export type HandlePolicy = {
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
-  /** Reports an argument that only a strict handle refuses. */
+  /** Reports a questionable argument: a strict handle throws, and any other logs a warning once. */
   readonly refuseOrWarn: (problem: string) => void
 }
 

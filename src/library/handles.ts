@@ -45,7 +45,7 @@ export function createDatabase(
     return transport.close()
   }
   const { queues, stopWorkers } = createQueues(transport, node)
-  // Handlers use the database until their workers have stopped.
+  // Stop the workers first, because their handlers still use the database.
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
   const transact = createTransactions(transport, keys, reads, gate)

@@ -110,7 +110,10 @@ async function sendCommand(
   return orThrow(await abortable(thread, options).call('command', encodeCommand(args)))
 }
 
-/** Returns the key. Like other Redis clients, the library encodes every unpaired surrogate as U+FFFD. */
+/**
+ * Returns the key, after a warning or refusal if it has an unpaired surrogate. Like other Redis clients, the library
+ * encodes all of those as U+FFFD, so different keys could collide.
+ */
 export function checkWrittenKey(policy: HandlePolicy, key: Argument): Argument {
   if (typeof key === 'string' && !key.isWellFormed())
     policy.refuseOrWarn(
@@ -143,7 +146,10 @@ function setFlags(options: SetOptions): Argument[] {
   return [...expiry, onlyIf === 'absent' ? 'nx' : 'xx']
 }
 
-/** Null if the option is an integer, or the text of one. The error has the code with which the node would reject the command. */
+/**
+ * Returns an error unless the option is an integer or the text of one. The error has the code with which the node would
+ * reject the command.
+ */
 function refuseNonInteger(option: string, value: unknown): HoldfastError | null {
   if (Number.isSafeInteger(value) || isUint8Array(value)) return null
   if (!['string', 'number', 'bigint'].includes(typeof value))
@@ -152,7 +158,7 @@ function refuseNonInteger(option: string, value: unknown): HoldfastError | null 
   return new HoldfastError({ code: 'ERR', message: `${option} must be an integer, not ${String(value)}` })
 }
 
-/** Null if SET accepts the time to live. */
+/** Returns the error for a time to live that SET would refuse, or null for a valid one. */
 export function refuseTtl(ttlMs: number): HoldfastError | null {
   const refusal = refuseNonInteger('ttlMs', ttlMs)
   return refusal === null && ttlMs <= 0

@@ -3,7 +3,10 @@ import type { LogEntry } from '../api/api.ts'
 import type { ErrorFields } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 
-/** The operation `cancel` ends the wait, subscription or abortable call with that ID, and has no result. */
+/**
+ * A call to the node. The special operation `cancel` ends the wait, subscription or abortable call with that ID, and
+ * has no result.
+ */
 export type ToWorker = {
   readonly id: number
   readonly operation: string

@@ -240,8 +240,9 @@ function threadEnvironment(): NodeJS.ProcessEnv {
 }
 
 /**
- * Shared with the command line (cli/main.js). If the directory is read-only, nothing is cached. The URL is a parameter,
- * because bundlers try to bundle a path that is resolved directly against the module's URL.
+ * The directory of the compile cache, which the command line (cli/main.js) shares. If it is read-only, nothing is
+ * cached. The URL is a parameter, because bundlers try to bundle a path that is resolved directly against the module's
+ * URL.
  */
 function compileCacheOf(moduleUrl: string): string {
   return fileURLToPath(new URL('../../node_modules/.cache/holdfast', moduleUrl))

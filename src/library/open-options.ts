@@ -18,7 +18,7 @@ export function comparable({ shared, listen, password, settings }: NodeOptions):
   )
 }
 
-/** `running` is the result of `comparable` for the running node. */
+/** Returns the names of the options that differ from those of the running node. `running` is a result of `comparable`. */
 export function differingOptions(options: NodeOptions, running: Readonly<Record<string, unknown>>): string[] {
   const given = comparable(options)
   return Object.keys({ ...given, ...running }).filter((name) => given[name] !== running[name])

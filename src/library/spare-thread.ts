@@ -10,7 +10,10 @@ import type { NodeThread } from './node-thread.ts'
 const IDLE_MS_MAX = 10_000
 
 let spare: { readonly thread: NodeThread; readonly timer: NodeJS.Timeout } | null = null
-/** A thread has a copy of the environment at its start, which holds object store credentials, for example. */
+/**
+ * The environment variables with which each thread started. A thread is reused only if they are unchanged, because they
+ * hold object store credentials, for example.
+ */
 const environments = new WeakMap<NodeThread, NodeJS.ProcessEnv>()
 
 export function takeThread(create: () => NodeThread, onLog: (entry: LogEntry) => void): NodeThread {
@@ -29,7 +32,8 @@ export function takeThread(create: () => NodeThread, onLog: (entry: LogEntry) =>
 
 /** Stops the thread's node. No handle may use the thread afterwards. */
 export async function releaseThread(thread: NodeThread): Promise<void> {
-  // An application may terminate its own worker thread after `close()`, which bypasses the exit gate.
+  // Only the main thread keeps a spare. An application may terminate its own worker thread after `close()`, which
+  // bypasses the exit gate.
   if (!isMainThread || !(await thread.vacate())) return thread.close()
   discardSpare()
   spare = { thread, timer: setTimeout(discardSpare, IDLE_MS_MAX).unref() }
@@ -37,7 +41,7 @@ export async function releaseThread(thread: NodeThread): Promise<void> {
 
 function discardSpare(): void {
   clearTimeout(spare?.timer)
-  // The thread has no node whose stop could fail, and it logs its own death.
+  // Ignore the result: the thread has no node whose stop could fail, and it logs its own failure.
   void Promise.allSettled([spare?.thread.close()])
   spare = null
 }

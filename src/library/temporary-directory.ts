@@ -12,14 +12,17 @@ import { isAlive, LOCK_FILE } from '../env-node/locks/directory-lock.ts'
 import { tryLockFile } from '../env-node/locks/file-lock.ts'
 
 const NAME = /^holdfast-memory-(\d+)-\w{6}$/
-/** A node has locked its directory and created its WAL by this age. */
+/**
+ * A directory without a lock file or a WAL counts as abandoned after this time. Until then, its node may still be
+ * starting.
+ */
 const STARTUP_MS_MAX = 600_000
 
 export function createTemporaryDirectory(): string {
   return mkdtempSync(join(tmpdir(), `holdfast-memory-${process.pid}-`))
 }
 
-/** Never rejects. */
+/** Removes the directories of processes that have ended. It passes errors to `onError`, and never rejects. */
 export async function removeAbandonedDirectories(onError: (error: Error) => void): Promise<void> {
   const report = (error: NodeJS.ErrnoException): undefined => {
     // Another process may be removing the same directory.
@@ -33,7 +36,10 @@ export async function removeAbandonedDirectories(onError: (error: Error) => void
   }
 }
 
-/** A process in another PID namespace appears dead, so the directory lock decides. */
+/**
+ * Removes the directory unless a node holds its lock. The process ID alone cannot decide, because a process in another
+ * PID namespace appears dead.
+ */
 async function removeIfUnused(directory: string): Promise<void> {
   const stats = await lstat(directory)
   // Windows reports every owner as 0, and gives each user a temporary directory.

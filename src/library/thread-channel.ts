@@ -28,7 +28,7 @@ const TURN_MESSAGES_MAX = 1_000
 
 type NextTurn = (run: () => void) => void
 type Receiver = {
-  /** Call when the sender has exited. */
+  /** Delivers the messages that are still in the ring. Call it when the sender has exited. */
   drain(): void
   onUnreadable: (id: number, error: Error) => void
 }
@@ -42,7 +42,10 @@ export class MessageSender<Message extends object> {
   readonly #state: Int32Array
   readonly #encoder: Encoder
   #clonedCount = 0
-  /** A getter in a message may send another. */
+  /**
+   * Detects reentry: a getter in the message that is being encoded may send another message, which must then use the
+   * port.
+   */
   #isEncoding = false
 
   constructor(port: Port) {
@@ -78,8 +81,9 @@ export class MessageSender<Message extends object> {
 }
 
 /**
- * Unlike a port, it runs no microtasks between messages that arrive together.
- * `nextTurn` lets the event loop run during a stream of messages. The application's thread omits it, because its timers may be fake.
+ * Calls `onMessage` for each message, in order. Unlike a port, it runs no microtasks between messages that arrive
+ * together. `nextTurn` lets the event loop run during a stream of messages. The application's thread omits it, because
+ * its timers may be fake.
  */
 export function receiveMessages<Message extends object>(
   port: Port,

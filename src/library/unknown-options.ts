@@ -1,6 +1,7 @@
 /**
- * Detects unknown options of the calls that released versions let pass: a strict handle refuses them, and any other warns once.
- * The other calls refuse them for every handle, with `checkOptions`.
+ * A misspelled option should be an error, but some calls ignored unknown options in released versions and must keep
+ * working. For those calls, a strict handle refuses an unknown option, and any other warns once. All other calls refuse
+ * it for every handle, with `checkOptions`.
  */
 import type { Collection, Collections, Database, KeyReplies, Keys, Snapshots } from '../api/api.ts'
 import { CREATE_OPTIONS, isPlainObject, unknownOptionIn } from '../api/arguments.ts'
@@ -23,7 +24,10 @@ type NamesAt<Args, At extends number> = Args extends { readonly [Key in `${At}`]
 type Rule<Method, At extends number = 0 | 1 | 2 | 3> = At extends unknown
   ? readonly [position: At, known: Record<NamesAt<ParametersOf<Method>, At>, true>]
   : never
-/** A rule does not compile unless it lists every option that the method's type has at that position. */
+/**
+ * For each method, the position of its options argument and the known names. A rule does not compile unless it lists
+ * every option of the method's type.
+ */
 type Rules<Handle> = { readonly [Name in keyof Handle]?: Rule<Handle[Name]> }
 type AnyRules = Readonly<Record<string, readonly [position: number, known: object]>>
 
@@ -113,7 +117,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
   },
 }
 
-/** These return no promise, so they throw. */
+/** The methods that return no promise, and therefore throw instead of rejecting. */
 const SYNCHRONOUS = /\.scan$|^collections\.get$/
 
 const GUARDS = new Map(
@@ -127,7 +131,7 @@ const GUARDS = new Map(
   ]),
 )
 
-/** Wraps the methods of `handle` in place. */
+/** Wraps the methods of `handle` in place, so that each checks its options first. */
 export function guardOptions<Handle extends object>(
   policy: HandlePolicy,
   kind: keyof Handles,
@@ -150,7 +154,10 @@ export function guardOptions<Handle extends object>(
   return handle
 }
 
-/** Ignores an argument that is not an object, such as the index that `batches.map(books.insert)` passes. */
+/**
+ * Refuses or warns of an option that is not `known`. It ignores an argument that is not an object, such as the index
+ * that `batches.map(books.insert)` passes.
+ */
 export function reportUnknown(
   policy: HandlePolicy,
   what: string,

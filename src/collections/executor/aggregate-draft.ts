@@ -1,6 +1,6 @@
 /**
- * Aggregates the rows of a draft. A floating-point sum depends on the order of its terms, and a commit must reproduce its preview on
- * any replica. The rows are therefore read in key order, not in the order of a view's segments.
+ * A commit must reproduce the aggregate of its preview on any replica, but a floating-point sum depends on the order of
+ * its terms. A draft therefore aggregates its rows in key order, not in the order of a view's segments.
  */
 
 import type { Column } from '../column.ts'

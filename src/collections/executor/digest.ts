@@ -1,6 +1,8 @@
 /**
- * The digest by which a commit checks that a statement has the result of its preview (docs/internals/formats/library-calls.md). Any
- * node may compute either, so a change needs a new cluster version.
+ * A transaction may commit only if each statement still has the result that its callback saw in the preview. Results
+ * can be large, so the commit compares their digests (docs/internals/formats/library-calls.md).
+ *
+ * The preview and the commit may run on different nodes, so any change to the digest needs a new cluster version.
  */
 
 import { sha256Hex } from '../../base/checksum.ts'
@@ -16,7 +18,7 @@ import { fieldIn, type Table } from './table.ts'
 
 export type StatementOutcome = readonly Effect[] | Rejection
 
-/** A shorter text is its own digest. */
+/** A text of up to this length is used as the digest without hashing. */
 const PLAIN_CHARS_MAX = 48
 /** The text is hashed in parts of this size, so that a large result is not copied whole. */
 const PART_CHARS = 64 * 1024
@@ -48,7 +50,10 @@ function textOf(cell: Cell): string {
   return cell instanceof Uint8Array ? `,${sha256Hex(cell)}` : `[${cell.map(textOf).join('')}]`
 }
 
-/** In a preview, the transaction's own rows have passed through the client, which keeps neither the stored text nor hidden keys. */
+/**
+ * Normalizes a JSON cell to the value that the application sees. The stored text cannot be compared: in a preview, the
+ * transaction's own rows have passed through the client, which keeps neither that text nor hidden keys.
+ */
 function visibleJson({ schema }: Table, { isDynamic }: Field, cell: Cell, { dynamicKeys }: Compared): string {
   const value = parseStoredJson((cell ?? '') as string)
   const visible = isDynamic

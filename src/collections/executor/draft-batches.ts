@@ -1,4 +1,7 @@
-/** Converts the rows of a draft to record batches. */
+/**
+ * A draft holds single row versions, but the log stores record batches. This module converts the rows that a draft has
+ * written into as few batches as their partitions and vector fields allow.
+ */
 
 import assert from 'node:assert/strict'
 import type { Rows } from '../column.ts'
@@ -13,13 +16,14 @@ import { checkRowSizes } from './row-size.ts'
 import { blockOfVersions, type RowVersion, STEP_ROWS, TOMBSTONE } from './row-version.ts'
 import type { Table } from './table.ts'
 
-/** Rows that share their record batches. */
+/** Rows of one partition that are encoded together. */
 type Run = { readonly partition: number; readonly rows: RowBlock }
 
 export function* batchesOfDraft({ table, store, own, writeCount }: Draft): Task<RecordBatch[]> {
   if (own.versions.length === 0) return []
-  // With one version for each key, the order of the runs does not matter. One operation keeps the order of equal keys,
-  // unless a partition key separates them.
+  // Write only the last version of each key, so that the order of the runs does not matter. The rows of a single
+  // operation can skip that step, because equal keys stay in order, unless a partition key sends them to different
+  // runs.
   const keepsOrder =
     writeCount === 1 &&
     (own.versions[0]?.partition === TOMBSTONE ||
@@ -39,7 +43,10 @@ export function writtenRows({ table, own }: Draft): Rows[] {
   return runsOf(table, [...own.latest.values()]).map(({ rows }) => toRows(table.schema, rows))
 }
 
-/** Each run becomes a record, which every replica stores, applies and compacts separately, so there are as few as possible. */
+/**
+ * Groups the rows into runs. Each run becomes a record that every replica stores, applies and compacts separately, so
+ * there are as few as possible.
+ */
 function runsOf(table: Table, all: readonly RowVersion[]): Run[] {
   const groups = new Map<string | number, RowVersion[]>()
   let group: RowVersion[] = []
@@ -67,7 +74,10 @@ function runsOf(table: Table, all: readonly RowVersion[]): Run[] {
   return runs
 }
 
-/** Separates the long stretches of one block, which keep its columns, from the other rows. */
+/**
+ * Gives each long sequence of rows from one block a part of its own, which can reuse that block's columns. The
+ * remaining rows form one more part.
+ */
 function splitBulk(rows: readonly RowVersion[]): readonly (readonly RowVersion[])[] {
   if (rows.length <= CELL_ROWS_MAX) return [rows]
   const [parts, others]: [RowVersion[][], RowVersion[]] = [[], []]

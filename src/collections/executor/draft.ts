@@ -1,6 +1,8 @@
 /**
- * One shard during an execution. A draft reads the stored rows as if its own had been applied, and records what it has read. The
- * shard accepts its record batches only if none of that has changed.
+ * A statement must see the writes of the statements before it, although none of them is stored yet. A draft holds those
+ * writes for one shard (its "own" rows), and lays them over the stored rows in every read.
+ *
+ * The draft also records what it has read. The shard accepts its record batches only if none of that has changed.
  */
 
 import assert from 'node:assert/strict'
@@ -30,17 +32,23 @@ export class Draft {
   readonly store: RowStore
   readonly table: Table
   readonly own: OwnRows
-  /** The unique constraints to whose fields a statement may have given new values. */
+  /** The unique constraints that must be checked at the end, because a statement may have changed one of their fields. */
   readonly affected: (readonly number[])[] = []
   /** The number of operations that have written. */
   writeCount = 0
   readonly #isSerializable: boolean
   #reads: ReadSet | undefined
-  /** Reads that are not in `#reads` yet. Most previews never ask for their watches. */
+  /**
+   * The keys and conditions that have been read but not yet added to `#reads`. They are hashed on demand, because most
+   * previews never ask for their watches.
+   */
   #keys: (Values | readonly Key[])[] = []
   #conditions: Condition[] = []
 
-  /** Unless it `isSerializable`, the draft guards only the rows that it writes and what its callers add to `reads`. */
+  /**
+   * A draft that `isSerializable` guards every read. Any other guards only the rows that it writes, and what its
+   * callers add to `reads`.
+   */
   constructor(store: RowStore, isSerializable: boolean) {
     this.store = store
     this.table = store.table
@@ -63,7 +71,7 @@ export class Draft {
     return this.#reads
   }
 
-  /** `isAssigned` tells whether the rows may have a new value in a field. */
+  /** Adds the rows of one operation to the draft. `isAssigned` tells whether they may have a new value in a field. */
   write(rows: readonly RowVersion[], isAssigned: (field: number) => boolean): void {
     this.writeCount += 1
     for (const row of rows) this.own.versions.push(row)
@@ -76,7 +84,7 @@ export class Draft {
     return row.partition !== TOMBSTONE && !isExpired(row, this.table, this.store.nowMs)
   }
 
-  /** See `RowStore.get`. */
+  /** Reads rows by key as `RowStore.get` does, with the draft's own rows in place of the stored ones. */
   get(keys: readonly Key[], fields: readonly number[], needsPartitions = false): Task<RowVersion[]> {
     if (this.#isSerializable) this.#keys.push(keys)
     const { latest } = this.own
@@ -106,8 +114,9 @@ export class Draft {
     const stored = yield* this.#queryUnwritten(query, compiled)
     const own = this.#ownMatches(compiled)
     if (own.length === 0) return stored
-    // A digest of cluster version 7 covers the encoding. As in release 0.7, stored rows keep their validity bitmaps. Own rows must
-    // not, because those of a preview have none.
+    // Merge the own and the stored matches. A digest of cluster version 7 covers their encoding, so it must equal that
+    // of release 0.7: stored rows keep their validity bitmaps, and own rows are encoded from their values alone, as in
+    // a preview.
     const parts = [blockOfCells(table, own, fields), stored].filter(({ count }) => count > 0)
     const all = joinRows(parts.map((part) => toRows(table.schema, part)))
     const compare = rowComparator(all, withKeyOrder(orderBy, table.key.id))
@@ -130,7 +139,8 @@ export class Draft {
     const compiled = this.#watchFilter(filter)
     const own = this.#ownMatches(compiled).length
     if (this.#isSerializable && !this.reads.isAll) {
-      // Only its key reveals that a row has stopped matching.
+      // Read the keys of the counted rows, so that they are watched. The filter alone would miss a write that makes a
+      // row stop matching.
       const { count } = yield* this.#queryUnwritten(
         { filter, fields: [this.table.key.id], limit: COUNTED_KEYS_MAX },
         compiled,
@@ -141,14 +151,21 @@ export class Draft {
     return own + (yield* this.store.count(this.#without(filter, [...this.own.latest.keys()])))
   }
 
-  /** The commit then conflicts with a row that starts to match. */
+  /**
+   * Compiles the filter. A serializable draft also watches it, so that the commit conflicts with a row that starts to
+   * match.
+   */
   #watchFilter({ expression, values }: RowFilter): Filter {
     const compiled = compileFilter(expression, this.table.schema, new Map(values))
     if (this.#isSerializable) this.#conditions.push(compiled.condition)
     return compiled
   }
 
-  /** The stored matches that the draft has not replaced. Excluding all its keys in each read would make a long transaction quadratic. */
+  /**
+   * Returns the stored matches that the draft has not replaced. It repeats the query without the replaced keys only if
+   * they have used up part of the limit: excluding all written keys from every read would make a long transaction
+   * quadratic.
+   */
   *#queryUnwritten(query: RowQuery, compiled: Filter): Task<RowBlock> {
     const { key } = this.table
     const { latest } = this.own

@@ -1,8 +1,11 @@
 /**
- * The statement executor (docs/internals/design/collections/transactions.md). It runs a program on one store for each shard, and returns results,
- * record batches and the reads on which they depend. Pure: it changes no store.
+ * Single writes, commits and transactions must all give a statement the same meaning, so they share this executor
+ * (docs/internals/design/collections/transactions.md). It runs a program on one store for each shard, and returns the
+ * results, the record batches to write, and the reads on which both depend. It changes no store. execute.test.ts has
+ * examples.
  *
- * Failure model: an error that depends on the stored rows concludes the program. An invalid statement throws.
+ * Failure model: an error that depends on the stored rows, such as a duplicate value, is returned as the program's
+ * conclusion. An invalid statement throws.
  */
 
 import assert from 'node:assert/strict'
@@ -28,7 +31,7 @@ import { asRejection, KeyTaken, Rejection } from './rejection.ts'
 import type { Table } from './table.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
-/** The statements that run between two pauses. */
+/** The executor yields after this many statements. */
 const STEP_STATEMENTS = 256
 
 /** Whether a statement has its `expected` result. */
@@ -95,7 +98,8 @@ function* runMembers(
       if (++count % STEP_STATEMENTS === 0) yield
       if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts))
       else if (!(yield* repeatStatement(statement, drafts, compare))) isStale = true
-      // A transaction outside a group continues, so that its claim covers all of its rows.
+      // A stale member of a group stops here. A transaction on its own runs to the end, so that it can claim all of its
+      // rows for its next attempt.
       if (isStale && goal === 'group') break
     }
     if (isStale) staleMembers.push(member)
@@ -133,7 +137,7 @@ function* repeatStatement(
   }
 }
 
-/** Whether none of the draft's own rows affects a read with these watches. */
+/** Whether a read would still return the result of its preview, because none of the draft's own rows matches its watches. */
 function keepsResult(draft: Draft, read: RowOperation, watches: Watches): boolean {
   const { length } = draft.own.versions
   if (length === 0) return true

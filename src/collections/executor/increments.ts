@@ -57,7 +57,10 @@ function add(field: Field, value: unknown, { name, by }: FieldIncrement): Amount
   return sum
 }
 
-/** Null on overflow. A number does not take a safe integer out of that range, because an 'integer' field could not read it. */
+/**
+ * Returns the sum, or null on overflow. Adding a `number` to a safe integer must give a safe integer, because an
+ * 'integer' field could not read a larger one.
+ */
 function sumOf({ type, isDynamic }: Field, value: Amount, by: Amount): Amount | null {
   if (type === DataType.int64 && typeof value === 'number' && typeof by === 'number')
     return Number.isSafeInteger(value + by) ? value + by : null

@@ -1,4 +1,7 @@
-/** The partition and the dynamic keys that a stored row keeps when a write changes some of its fields. */
+/**
+ * A write of some fields stores the whole row again. These functions carry over what it must not lose: the row's
+ * partition, and the keys of its dynamic field that the write does not name.
+ */
 
 import { Buffer } from 'node:buffer'
 import { joinObject, splitObject } from '../json-object.ts'

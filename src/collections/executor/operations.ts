@@ -121,7 +121,10 @@ function* select(
   return needsPartitions ? yield* draft.get(keysInBlock(found, key), fields, true) : versionsOf(found)
 }
 
-/** The fields whose stored values a write of `given` needs. The dynamic field is merged key by key. */
+/**
+ * The fields that a write must copy from the stored row, because `given` omits them. They always include the dynamic
+ * field, which is merged key by key.
+ */
 export function keptFields({ storedFields, dynamicField }: Table, given: readonly unknown[]): number[] {
   return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
 }
@@ -135,7 +138,7 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const shared =
     members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
-  // Each row keeps a copy of this array, which would overallocate if it had to grow.
+  // Give the array its final length now. Each row keeps a copy, which would overallocate if it had to grow.
   const padded = shared.slice()
   for (const { field } of increments) padded.length = Math.max(padded.length, slotOfField(field) + 1)
   const rows: RowVersion[] = []
@@ -150,7 +153,10 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   return effectOf(draft, rows, operation.returned)
 }
 
-/** Each row gets a copy of the new values, so a small request can need much memory. */
+/**
+ * Obtains the memory for the updated rows, or throws if they are too large. Each row gets a copy of the new values, so
+ * a small request can need much memory.
+ */
 function admitUpdate({ table, store }: Draft, rows: readonly RowVersion[], changes: CellChanges): Task<void> {
   const { length } = rows
   const keptBytes = blockBytes(blockOfVersions(table, rows, keptFields(table, changes)))

@@ -1,4 +1,8 @@
-/** The rows that a program has written to one shard, and has not proposed yet. */
+/**
+ * The rows that a program has written to one shard, and has not proposed yet. Later statements look them up by key or
+ * by value, and a stale transaction must be rolled back. They are therefore kept as a list of versions that can be
+ * truncated, with indexes that are built on demand.
+ */
 
 import assert from 'node:assert/strict'
 import { WatchIndex } from '../shard/watch-index.ts'
@@ -16,11 +20,14 @@ export class OwnRows {
   /** Every version and tombstone, oldest first. */
   readonly versions: RowVersion[] = []
   readonly #table: Table
-  /** The last version of each key among the first `#replaced.length`. A write that reads nothing never builds it. */
+  /**
+   * Maps each key to its last version. It covers the first `#replaced.length` versions, and `latest` adds the rest on
+   * demand.
+   */
   #latest: Map<Key, RowVersion> | undefined
-  /** For each of those versions, the one that it replaced. */
+  /** For each version that `#latest` covers, the previous version of its key. `truncate` restores them. */
   readonly #replaced: (RowVersion | undefined)[] = []
-  /** The first `#hashed` versions by their values. It may also list discarded ones. */
+  /** An index from field values to keys, for the first `#hashed` versions. It may also list discarded versions. */
   #byValues: WatchIndex<Key> | undefined
   #hashed = 0
 
@@ -53,7 +60,10 @@ export class OwnRows {
     this.#hashed = Math.min(this.#hashed, length)
   }
 
-  /** The last versions of at least the rows that match. Testing all rows in each statement would make a long transaction quadratic. */
+  /**
+   * Returns the last version of each row that may match the watches; the caller must test them. It uses an index,
+   * because testing all rows in each statement would make a long transaction quadratic.
+   */
   candidates(watches: readonly Watch[]): RowVersion[] {
     const table = this.#table
     const { latest } = this

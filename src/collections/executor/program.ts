@@ -23,10 +23,10 @@ export type RowFilter = {
   readonly values: readonly (readonly [name: string, value: TemplateValue])[]
   readonly partitions: readonly number[] | null
 }
-/** Keys ascend and are distinct. */
+/** The rows of an update or delete: a list of distinct keys in ascending order, or a filter. */
 export type RowSelection = readonly Key[] | RowFilter
 
-/** `fields` include the primary key and those of `orderBy`. */
+/** A read by filter. `fields` must include the primary key and the fields of `orderBy`. */
 export type RowQuery = {
   readonly filter: RowFilter
   readonly fields: readonly number[]
@@ -39,13 +39,19 @@ export type RowQuery = {
 export type FieldIncrement = { readonly field: number; readonly name: string; readonly by: number | bigint }
 export type ArrayOperation = 'append' | 'remove'
 
-/** `returned`: the fields of the effect's rows, including the primary key. */
+/** `returned` lists the fields to return for each written row, including the primary key. */
 type Returning = { readonly returned: readonly number[] | undefined }
-/** `positions`: those of the rows in the request, if the shard has only some of them. */
+/**
+ * The rows to write to one shard. If the request spans several shards, `positions` has the index of each row in the
+ * request.
+ */
 type GivenRows = Returning & { readonly rows: RowBlock; readonly positions: Uint32Array | undefined }
-/** Only the `limit` rows with the lowest keys change. */
+/** The stored rows to change. With a `limit`, only that many change, starting at the lowest key. */
 type SelectedRows = Returning & { readonly selection: RowSelection; readonly limit: number | undefined }
-/** With `keepsPartitions`, a stored row moves to `partition` only if its own was dropped. */
+/**
+ * Written rows go to `partition`. With `keepsPartitions`, a stored row stays in its own partition unless that was
+ * dropped.
+ */
 export type Placement = { readonly partition: number; readonly keepsPartitions: boolean }
 
 /** The part of a statement in one shard. `draft` is the position of that shard among those of the program. */
@@ -54,7 +60,10 @@ export type RowOperation = { readonly draft: number } & (
   | ({ readonly kind: 'query' } & RowQuery)
   | { readonly kind: 'count'; readonly filter: RowFilter }
   | ({ readonly kind: 'aggregate'; readonly filter: RowFilter } & Aggregation)
-  /** Writes whole rows. `onTakenKey` applies to generated keys that a client may have chosen too. */
+  /**
+   * Writes whole rows. If a client has already used a generated key, `onTakenKey` either omits that row or asks for a
+   * new plan.
+   */
   | (GivenRows & {
       readonly kind: 'put'
       readonly partition: number
@@ -104,7 +113,10 @@ export type ProgramStatement = {
   /** In a transaction: the digest of the result that the callback has seen, or the row count that the client has predicted. */
   readonly expected?: string | number | undefined
   readonly compared?: Compared | undefined
-  /** What a read has watched in its preview, if no stored write has affected that since. */
+  /**
+   * The watches of a read's preview, set if no stored write has matched them since. The executor then skips the read,
+   * unless the program's own rows affect it.
+   */
   readonly unchanged?: Watches | undefined
 }
 
@@ -118,9 +130,12 @@ export type Program = {
    * - `group`: as `write`, but the constraints must hold after each statement.
    */
   readonly goal: 'read' | 'write' | 'group'
-  /** Whether the drafts watch all their reads, or only those of constraints. `ifCostly` is for reads that want a guard. */
+  /**
+   * Which reads the output lists as watches: all, or only those that check constraints. A read with `ifCostly` gets its
+   * watches only if repeating it would cost more than checking them.
+   */
   readonly watches: 'all' | 'ifCostly' | 'constraints'
-  /** They run in turn. Each sees the rows of the earlier ones that were not stale. */
+  /** The members run in order. Each sees the writes of the earlier ones, except those that were stale or aborted. */
   readonly members: readonly ProgramMember[]
 }
 
@@ -135,7 +150,10 @@ export type Effect = {
 }
 
 export type Conclusion =
-  /** `effects` has an item for each statement that expects no result. Stale members have written nothing. */
+  /**
+   * The program ran to its end. `effects` has an item for each statement without an `expected` result. `staleMembers`
+   * lists the members that were rolled back because a result differed.
+   */
   | {
       readonly kind: 'done'
       readonly effects: readonly (readonly Effect[])[]
@@ -145,7 +163,10 @@ export type Conclusion =
   /** A generated key is in use, so the gateway must generate others. */
   | { readonly kind: 'keyTaken' }
 
-/** What a program has read and written in one shard. `claimed` is set for a stale transaction. */
+/**
+ * What a program has read and written in one shard; `ReadSet` explains the reads. `claimed` is set only for a stale
+ * transaction.
+ */
 export type ShardOutput = {
   readonly watches: Watches
   readonly narrowed: Reads | null
@@ -153,7 +174,7 @@ export type ShardOutput = {
   readonly batches: readonly (RecordBatch | EncodedBatch)[]
 }
 
-/** `shards` is empty for a read that has watched nothing. */
+/** The output of a program. `shards` has an item for each store, or is empty for a read that has watched nothing. */
 export type Execution = { readonly conclusion: Conclusion; readonly shards: readonly ShardOutput[] }
 
 /** The stored rows of a shard, without expired ones. Writes may arrive between two calls; the guards of the commit detect them. */
@@ -162,7 +183,7 @@ export interface RowStore {
   readonly nowMs: number
   /** Repeating the reads so far would cost more than checking a guard. */
   readonly isCostly: boolean
-  /** In the order of `keys`, without the absent ones. `fields` include the primary key. */
+  /** Returns the rows in the order of `keys`, and skips absent keys. `fields` must include the primary key. */
   get(keys: readonly Key[], fields: readonly number[], needsPartitions: boolean): Task<RowVersion[]>
   /** `compiled` is the filter of the query, if the caller has compiled it. */
   query(query: RowQuery, compiled?: Filter): Task<RowBlock>
@@ -171,7 +192,10 @@ export interface RowStore {
   admit(bytes: number): Task<void>
 }
 
-/** A program without such an operation needs no view. A preview checks no constraints. */
+/**
+ * Whether the operation reads stored rows; a program in which none does needs no view. A plain `put` reads them only to
+ * check unique constraints, which a preview does not do.
+ */
 export function readsRows(operation: RowOperation, { unique }: Table, goal: Program['goal']): boolean {
   if (operation.kind !== 'put') return operation.kind !== 'tombstones' && operation.kind !== 'reject'
   return (

@@ -1,4 +1,10 @@
-/** Collects what a draft has read of its shard, as the guards and the claim that replicas check. */
+/**
+ * A shard must refuse a commit if another write has changed what the commit read, but it cannot run the reads again. A
+ * read set therefore describes them in forms that replicas can test against each written row.
+ *
+ * A watch lists hashes of field values, such as the keys that were read. A predicate describes a filter that hashes
+ * cannot, such as a range. Either may match too many rows, which costs a retry, but never too few.
+ */
 
 import type { Rows } from '../column.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
@@ -16,7 +22,7 @@ const CLAIMED_HASHES_MAX = 2_048
 /** Bounds the CPU time that replicas spend on each written row. Further filters have only their watches. */
 const PREDICATE_BYTES_MAX = 8 * 1024
 
-/** By the list of field IDs. */
+/** The watched hashes of each list of fields, keyed by the field IDs. */
 type Hashes = Map<string | number, { readonly fields: readonly number[]; readonly hashes: Set<number> }>
 
 export class ReadSet {
@@ -25,12 +31,12 @@ export class ReadSet {
   readonly #exact: Hashes = new Map()
   /** The watches of the filters that `#predicates` describe more precisely. */
   readonly #coarse: Hashes = new Map()
-  /** Those of the two that stand for every row. */
+  /** Contains `#exact` or `#coarse` once it must match every row, because no equality limits one of its filters. */
   readonly #unbounded = new Set<Hashes>()
   readonly #predicates: Predicate[] = []
   #predicateBytes = 0
 
-  /** Whether further reads cannot change the guards. */
+  /** Whether the reads already conflict with every write to the shard, so that recording more changes nothing. */
   get isAll(): boolean {
     return this.isIncomplete || this.#unbounded.has(this.#exact)
   }
@@ -39,14 +45,20 @@ export class ReadSet {
     return this.isAll || this.#unbounded.size > 0 ? 'all' : [...listOf(this.#exact), ...listOf(this.#coarse)]
   }
 
-  /** Null if it would be no more precise than `watches`. */
+  /**
+   * The reads with their predicates, which rule out some of the conflicts that `watches` reports. Null if they would
+   * rule out none.
+   */
   get narrowed(): Reads | null {
     return this.isAll || this.#predicates.length === 0
       ? null
       : { watches: listOf(this.#exact), predicates: this.#predicates }
   }
 
-  /** A claim need not be complete, so it omits the keys of a large result and keeps the filters that found them. */
+  /**
+   * The reads that a stale transaction reserves for its next attempt. A claim need not be complete, so it omits the
+   * keys of a large result and keeps the filters that found them.
+   */
   claimed(keyField: number): Reads {
     const all = listOf(this.#exact)
     const watches = all.filter(({ hashes }) => hashes.length <= CLAIMED_HASHES_MAX)
@@ -83,7 +95,7 @@ export class ReadSet {
     return this
   }
 
-  /** The test that a replica makes for these rows and tombstones. */
+  /** Whether a write of these rows and tombstones conflicts with the reads. Replicas make the same test. */
   isAffectedBy(written: readonly Rows[]): boolean {
     return matchesAny(this.watches, written) && affectsReads(this.narrowed ?? 'all', written)
   }
@@ -133,7 +145,7 @@ function requiredValues(condition: Condition, schema: Schema): readonly Rows[] |
   const source = 'source' in condition ? condition.source : null
   if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
   const field = schema.fields.find(({ id }) => id === source.field)
-  // A batch that omits a column has its default value, which replicas do not know.
+  // A field with a default cannot be watched. A batch may omit its column, and replicas do not know the value to hash.
   if (field?.defaultValue !== null || field.backfill !== undefined) return null
   if (field.type !== DataType.int64 && field.type !== DataType.varChar) return null
   const values = listedKeys(condition)

@@ -1,4 +1,4 @@
-/** The errors of statements that a shard must confirm. */
+/** The errors with which stored rows can stop a valid statement: a rejection, or a generated key that is in use. */
 
 import { RequestError } from '../request/request-error.ts'
 
@@ -32,5 +32,5 @@ export function asRejection(error: unknown): Rejection {
   throw error
 }
 
-/** A key that the gateway has generated belongs to a row. */
+/** Thrown if a row already has a key that the gateway has generated. The gateway plans the write again with other keys. */
 export class KeyTaken extends Error {}

@@ -10,7 +10,7 @@ import { fieldIn, type Table } from './table.ts'
 /** New values, indexed by `slotOfField`. */
 export type CellChanges = readonly (Cell | undefined)[]
 
-/** The partition of a deleted row. */
+/** The partition number that marks a row version as a deletion. */
 export const TOMBSTONE = -1
 /** A write yields after this many rows, because a large one runs on the gateway's event loop. */
 export const STEP_ROWS = 8_192
@@ -18,10 +18,10 @@ export const STEP_ROWS = 8_192
 export class RowVersion {
   readonly block: RowBlock
   readonly at: number
-  /** 0 for a stored row whose partition was not read. */
+  /** The row's partition, or `TOMBSTONE`. It is 0 for a stored row whose partition was not read. */
   readonly partition: number
   readonly changes: CellChanges | null
-  /** Decoded on first use, which a bulk insert never makes. */
+  /** The primary key. It is decoded on demand, because a bulk insert never needs it. */
   #key: Key | undefined
 
   constructor(block: RowBlock, at: number, partition: number, key?: Key, changes: CellChanges | null = null) {
@@ -42,7 +42,7 @@ export class RowVersion {
     return this.block.values[slot] !== undefined || this.changes?.[slot] !== undefined
   }
 
-  /** A field that the row omits has its default. */
+  /** Returns the value of a field, or the field's default if the row omits it. */
   cell(field: Field): Cell {
     const slot = slotOfField(field.id)
     const changed = this.changes?.[slot]
@@ -51,7 +51,10 @@ export class RowVersion {
     return values === undefined ? defaultCell(field) : cellAt(field, values, this.at)
   }
 
-  /** The next version. It may keep `changes`. */
+  /**
+   * Returns a new version with `changes` applied. It may keep a reference to that array, so the caller must not modify
+   * it.
+   */
   changed(changes: CellChanges, partition: number): RowVersion {
     if (this.changes === null) return new RowVersion(this.block, this.at, partition, this.#key, changes)
     const all = this.changes.slice()
@@ -60,7 +63,7 @@ export class RowVersion {
     return new RowVersion(this.block, this.at, partition, this.#key, all)
   }
 
-  /** Null if one of the values is null. */
+  /** Hashes the values of `fields` for a watch. Returns null if one of them is null. */
   hash(fields: readonly Field[]): number | null {
     let hash = 0
     for (const field of fields) {
@@ -83,7 +86,10 @@ export function isExpired(row: RowVersion, { expiryField }: Table, nowMs: number
   return time !== null && time <= Math.floor(nowMs) * 1_000
 }
 
-/** The given fields of the rows. The unchanged columns of one block stay columns. */
+/**
+ * Builds a block with the given fields of the rows. If all rows come from one block, it can reuse the unchanged columns
+ * without decoding their cells.
+ */
 export function blockOfVersions(
   table: Table,
   rows: readonly RowVersion[],

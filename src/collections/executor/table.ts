@@ -38,7 +38,10 @@ export type Table = {
 
 const tables = new WeakMap<Collection, Table>()
 
-/** The same object for the same version of a collection. */
+/**
+ * Returns the executor's description of a collection. It is cached, so one version of a collection always gives the
+ * same object.
+ */
 export function tableOf(collection: Collection): Table {
   const known = tables.get(collection)
   if (known !== undefined) return known

@@ -1,4 +1,9 @@
-/** Checks the rows of a draft against unique constraints. A row with a null in a constraint's fields conflicts with no other. */
+/**
+ * Two concurrent writes can each find a unique value free. A check of a unique constraint therefore both looks up the
+ * draft's values and watches them, so that the shard refuses the second write.
+ *
+ * A row with a null in a constraint's fields conflicts with no other.
+ */
 
 import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
 import { RequestError } from '../request/request-error.ts'
@@ -15,10 +20,13 @@ import { Rejection } from './rejection.ts'
 import { type RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
 import { fieldIn, idsOfFields, type Table } from './table.ts'
 
-/** The rows per index lookup. Each term of a compound lookup is evaluated for every match, so it takes fewer. */
+/**
+ * The number of rows that one index lookup checks. It is lower for a compound constraint, whose filter has a term for
+ * each row and evaluates all terms for every match.
+ */
 const PROBE_ROWS = { single: 1_024, compound: 32 }
 
-/** Equal for rows with equal values in a list of fields. Null if one of them is null. */
+/** A row's values in a list of fields, combined into one value that can be a Map key. Null if one of them is null. */
 type Tuple = Cell
 
 /** Throws a `Rejection` if the draft would leave two rows with equal values. */
@@ -109,7 +117,7 @@ function* storedRivals(
   return found.filter((row) => !own.latest.has(row.keyIn(table)))
 }
 
-/** The write conflicts with any later row that has the same values in `fields` as one of `rows`. */
+/** Makes the draft conflict with any concurrent write of a row that equals one of `rows` in `fields`. */
 function watch(draft: Draft, rows: readonly RowVersion[], fields: readonly Field[]): void {
   draft.reads.add(watchOf(rows, fields))
 }
@@ -174,7 +182,7 @@ function equalToAny(table: Table, rows: readonly RowVersion[], fields: readonly 
   return everyRow(table, expression, values)
 }
 
-/** Includes the rows of released partitions. */
+/** Builds a filter over all partitions of the table, including released ones. Throws if the table is not loaded. */
 export function everyRow(
   { name, isLoaded, partitions, hasDroppedPartitions }: Table,
   expression: string,

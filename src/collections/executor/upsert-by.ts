@@ -1,4 +1,8 @@
-/** Executes an upsert by a unique constraint or by the key. The draft watches the values and the matched rows. */
+/**
+ * Executes an upsert with `by`: each given row updates the row that has the same values in those fields, or else is
+ * inserted. Two concurrent upserts of one value must not both insert, so the draft watches the values as well as the
+ * matched rows.
+ */
 
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Field, ScalarValue } from '../schema.ts'

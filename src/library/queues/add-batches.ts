@@ -12,7 +12,7 @@ const BATCH_BYTES = 256 * 1024
 type Batch = PromiseWithResolvers<Reply> & { readonly args: ByteString[]; count: number; bytes: number }
 
 export type BatchingTransport = Transport & {
-  /** `command`: QADD or QENQUEUE with one job. */
+  /** Adds one job to the open batch, and resolves with its reply. `command` is a QADD or QENQUEUE of that job. */
   addJob(command: readonly ByteString[]): Promise<Reply>
 }
 

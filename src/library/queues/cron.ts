@@ -4,7 +4,10 @@ import { invalidArgument } from '../../api/arguments.ts'
 
 let loading: Promise<typeof Croner> | undefined
 
-/** Memoized, so that the simulator can load the module before virtual time starts. */
+/**
+ * Loads the cron parser on first use. The result is memoized, so that the simulator can load it before virtual time
+ * starts.
+ */
 export function loadCron(): Promise<typeof Croner> {
   loading ??= import('croner').catch((error: unknown) => {
     loading = undefined

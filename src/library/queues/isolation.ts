@@ -1,4 +1,7 @@
-/** Lets the workers of one `Database` run one suspect at a time, so that a crash is not blamed on the suspect of another queue. */
+/**
+ * A suspect is a job that may have crashed its previous worker. If two suspects ran in one process, a crash would be
+ * blamed on both. The workers of one `Database` therefore share this lock, and run one suspect at a time.
+ */
 import assert from 'node:assert/strict'
 
 export class Isolation {

@@ -8,8 +8,8 @@ const SHORTAGE_DELAY_MS_MAX = 30_000
 const SHORTAGES: readonly string[] = ['diskFull', 'collectionRebuilding', 'crossGroup', 'CROSSSLOT']
 
 /**
- * A shortage, a rebuild or a split of the key slots is not the job's fault, so it uses no attempt. An oversized call uses one, because
- * it may never fit.
+ * Whether the error is not the job's fault, so that its retry uses no attempt: a lack of disk space or memory, a
+ * rebuild, or a split of the key slots. An oversized call does use an attempt, because it may never fit.
  */
 export function isShortage(error: unknown): boolean {
   return hasCode(error, 'memoryExhausted')
@@ -17,7 +17,10 @@ export function isShortage(error: unknown): boolean {
     : SHORTAGES.some((code) => hasCode(error, code))
 }
 
-/** The attempt number cannot drive this backoff. A job instead waits for as long as the shortage has lasted, which doubles. */
+/**
+ * The delay of a job after a shortage. Such a retry uses no attempt, so the attempt number cannot drive the backoff.
+ * The job instead waits for as long as the shortage has lasted, which doubles the delay each time.
+ */
 export class ShortageBackoff {
   #firstMs = 0
   #lastMs = Number.NEGATIVE_INFINITY
@@ -29,7 +32,10 @@ export class ShortageBackoff {
   }
 }
 
-/** An error can quote a job's data, so control characters are escaped, and further lines are indented. */
+/**
+ * The default `onError`: prints to standard error. An error can quote a job's data, so control characters are escaped,
+ * and further lines are indented.
+ */
 export function printError(queue: string, error: unknown, job?: JobInfo<unknown>): void {
   const subject = job === undefined ? 'worker' : `job ${job.id}, attempt ${job.attempt}`
   const text = format('holdfast: queue %s: %s:', queue, subject, error)

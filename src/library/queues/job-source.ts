@@ -23,8 +23,9 @@ import {
 /** An idle worker reads the queue this often, in case its wait is stuck or the cluster's clock has jumped. */
 const IDLE_MS_MAX = 30_000
 /**
- * A claim that has emptied the queue with several jobs is followed by a pause of this many of its round trips. More jobs are then
- * likely, and a wait would cost a call and return for the first of them. A node that answers within the minimum has CPU time to spare.
+ * After a claim of several jobs has emptied the queue, the worker pauses for this many round trips and claims again.
+ * More jobs are likely, and a wait on the node would cost a call and return for the first of them. The worker skips a
+ * pause below `PAUSE_MS.min`, because so fast a node has CPU time to spare.
  */
 const PAUSE_ROUND_TRIPS = 2
 const PAUSE_MS = { min: 5, max: 50 }
@@ -47,7 +48,7 @@ type ClaimReply = [
 
 export type JobSink = {
   readonly leaseMs: number
-  /** Null if the claim need not wait. */
+  /** Runs before each claim, which waits for the returned promise. Returns null if there is nothing to wait for. */
   readonly beforeClaim: () => Promise<void> | null
   readonly accept: (job: JobReply, token: number, claimedMs: number, risk: Risk) => void
   /** Starts the accepted jobs. */
@@ -103,7 +104,7 @@ export class JobSource {
     await this.#deliver(claim, claimedMs)
   }
 
-  /** Arranges a call of `wake`. */
+  /** Starts to wait for jobs, and calls the sink's `wake` when the worker should poll again. */
   watch(): void {
     this.#watch ??= this.#step === 'pause' ? this.#pause() : this.#wait()
   }
@@ -140,7 +141,10 @@ export class JobSource {
     return { cancel: () => controller.abort(null) }
   }
 
-  /** The node wakes one worker for each change, so a worker must not stay in the wait queue when it may become busy. */
+  /**
+   * Cancels the wait. The node wakes one worker for each change, so a worker must not stay in the wait queue when it
+   * may become busy.
+   */
   unwatch(): void {
     this.#watch?.cancel()
     this.#watch = null
@@ -150,7 +154,10 @@ export class JobSource {
     return this.#transport.env.clock.monotonicMs()
   }
 
-  /** While the periodic read finds nothing to do, the wait on the node continues: a new one costs several reads. */
+  /**
+   * Sleeps until `#resumeMs`, and then for as long as a periodic read finds nothing to do. This keeps the wait on the
+   * node open, because a new one costs several reads.
+   */
   async #sleep(signal: AbortSignal): Promise<void> {
     const { env } = this.#transport
     await delay(env, Math.max(1, this.#resumeMs - this.#nowMs), signal)
@@ -172,7 +179,10 @@ export class JobSource {
     this.#resumeMs = Math.min(this.#resumeMs, receivedMs + pauseMs)
   }
 
-  /** Falls back to QCLAIM at cluster version 5, and for a user whose ACL lists only that version's commands. */
+  /**
+   * Claims jobs with QLEASE. Falls back to QCLAIM at cluster version 5, and for a user whose ACL lists only that
+   * version's commands.
+   */
   async #sendClaim(count: number): Promise<ClaimReply> {
     const { leaseMs } = this.#sink
     try {

@@ -1,6 +1,6 @@
 /**
- * Renews the leases of one worker, outside the call order. A timer cannot fire while handlers compute, so the worker also renews
- * between handlers.
+ * A job whose lease expires goes to another worker, so a worker renews its leases on a timer, outside the call order. A
+ * timer cannot fire while handlers compute, so the worker also renews between handlers.
  *
  * Failure model: a failed renewal on the timer is reported, and repeated within the node's grace period.
  */
@@ -31,7 +31,7 @@ export class LeaseRenewer {
     this.#parts = parts
   }
 
-  /** Call after adding a lease. */
+  /** Starts the renewal timer, unless it is running. Call it after adding a lease. */
   schedule(delayMs: number = this.#parts.leaseMs / 3): void {
     if (this.#isStopped || this.#timer !== null || this.#parts.held.size === 0) return
     this.#dueMs = this.#parts.clock.monotonicMs() + delayMs
@@ -43,14 +43,17 @@ export class LeaseRenewer {
     this.#timer?.cancel()
   }
 
-  /** Handlers that resume one after another in one event loop phase delay both the timer and the reply to its renewal. */
+  /**
+   * Starts a renewal if one is overdue, and returns whether it was. Handlers that resume one after another in one event
+   * loop phase delay both the timer and the reply to its renewal.
+   */
   renewIfOverdue(): boolean {
     const isOverdue = this.#timer !== null && this.#parts.clock.monotonicMs() > this.#dueMs
     if (isOverdue) void this.renew().catch(this.#parts.report)
     return isOverdue
   }
 
-  /** Null if every lease has at least half of its time left. */
+  /** Renews all leases if one of them has less than half of its time left. Returns null otherwise. */
   renewIfLate(): Promise<void> | null {
     const lateMs = this.#parts.clock.monotonicMs() - this.#parts.leaseMs / 2
     return this.#open().some(({ renewedMs }) => renewedMs < lateMs) ? this.renew() : null

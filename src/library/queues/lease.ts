@@ -21,7 +21,10 @@ export class Lease {
   readonly dataLength: number
   /** The monotonic time at which the worker sent the claim or the last answered renewal. */
   renewedMs: number
-  /** The node would return the attempt if the lease expired, so the handler must not run yet. */
+  /**
+   * The handler must not run until QSTART has recorded its start. Before that, the node would not count the attempt if
+   * the lease expired.
+   */
   needsStart: boolean = false
   /** The node has refused a renewal. */
   isLost: boolean = false
@@ -61,7 +64,10 @@ export class Lease {
     await this.#call('qrelease', this.job.id, this.job.token, ...args)
   }
 
-  /** Records an attempt to settle the job, which resolves with false if a check failed. */
+  /**
+   * Records an attempt to settle the job. `attempt` resolves with true on success, with false if a check failed, and
+   * with null if a transaction will try again.
+   */
   track(attempt: Promise<boolean | null>): void {
     const recorded = attempt.then(
       (isDone) => {
@@ -79,7 +85,10 @@ export class Lease {
     this.settling = settling
   }
 
-  /** An invalid argument also counts as a failed attempt to settle, so that the handler's return does not complete the job. */
+  /**
+   * Sends a `defer` or `fail`. An invalid argument also counts as a failed attempt to settle, so that the handler's
+   * return does not complete the job.
+   */
   #settle(argsOf: () => Argument[]): Promise<void> {
     const released = (async () => this.release(...argsOf()))()
     this.track(released.then(() => true))
@@ -93,7 +102,10 @@ export function describeError(error: unknown): string {
   return (typeof message === 'string' && message !== '' ? message : inspect(error)).slice(0, ERROR_BYTES_MAX)
 }
 
-/** Bounded by data too, because the node reads the pages of the jobs that it deletes. */
+/**
+ * Divides leases into batches of one command each. A batch is limited by the size of its jobs' data as well as their
+ * number, because the node reads the pages of the jobs that it deletes.
+ */
 export function batchesOf(leases: readonly Lease[]): Lease[][] {
   const batches: Lease[][] = []
   let length = 0

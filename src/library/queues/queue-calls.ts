@@ -18,7 +18,7 @@ import {
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { Transport } from '../transport.ts'
 
-/** Keeps the apply time of one command to a few milliseconds. */
+/** The most jobs in one command, which keeps its apply time to a few milliseconds. */
 export const BATCH_JOBS = 256
 const SHARED_OPTIONS = ['delayMs', 'runAt', 'priority', 'maxAttempts', 'orderKey', 'group'] as const
 
@@ -105,7 +105,7 @@ export function encodeData(data: unknown): string {
   return text
 }
 
-/** The command that adds one job. QADD also works at cluster version 5. */
+/** The command that adds one job. A job without a group uses QADD, which also works at cluster version 5. */
 export function addCommand(queue: string, data: unknown, options: JobOptions = {}): Argument[] {
   checkOptions('a job', options, [...SHARED_OPTIONS, 'dedupeKey'])
   const name = options.group === undefined ? 'holdfast.qadd' : 'holdfast.qenqueue'

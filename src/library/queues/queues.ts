@@ -68,7 +68,7 @@ export function createQueues(transport: BatchingTransport & HandleTransport, nod
         name,
         async add(data, options) {
           const command = addCommand(name, data, withoutSignal(options)).map(encodeArgument)
-          // A job in a batch of adds could not be dropped.
+          // Send a job with a signal on its own, because an abort could not remove it from a batch of adds.
           const reply = signalOf(options)
             ? droppable(transport, options).call('command', command)
             : transport.addJob(command)
@@ -161,7 +161,10 @@ async function clear(call: QueueCall, state: JobState): Promise<number> {
   return total
 }
 
-/** Ends even if the caller retries or adds a job for each one that it reads: such jobs join the end of the list. */
+/**
+ * Lists the jobs in a state, up to those that existed at the start. The listing would otherwise never end if the caller
+ * retried or added a job for each one that it reads.
+ */
 async function* listJobs(
   call: QueueCall,
   state: JobState,
@@ -212,7 +215,8 @@ async function schedule(call: QueueCall, name: string, options: ScheduleOptions<
   const nextMs = await nextTickMs(cron, timeZone, (await readOutlook(call)).timeMs)
   if (nextMs === null) throw invalidArgument(`the cron pattern '${cron}' has no next time`)
   await call('qschedule', name, cron, timeZone, nextMs, ...job).catch(async (error: unknown) => {
-    // Applications declare their schedules at every start, and a node refuses the command before it compares them.
+    // An unchanged schedule must succeed on a full disk, because applications declare theirs at every start. The node
+    // refuses the command before it compares them, so compare here.
     if (hasCode(error, 'diskFull') && (await hasSchedule(call, name, [cron, timeZone, ...job].map(String))))
       return
     // A node of release 0.5 knows the command, but not its options.

@@ -36,8 +36,9 @@ const STOP_MS_MIN = 1_000
 /** After handlers have computed for this share of a lease, the worker renews before it starts another. */
 const COMPUTE_SHARE = 0.1
 /**
- * The worker records the last attempts of one claim in at most this many round trips. If a handler crashes the process at once,
- * the jobs of the later steps keep their attempts.
+ * A job on its last attempt needs a QSTART before it runs. The worker sends those of one claim in at most this many
+ * steps, of one round trip each. If a handler crashes the process at once, the jobs of the later steps keep their
+ * attempts.
  */
 const START_STEPS_MAX = 16
 
@@ -92,7 +93,8 @@ export class JobWorker implements QueueWorker {
     this.#timeoutMs = checkDuration('timeoutMs', options.timeoutMs ?? HOUR_MS, 1, TIMER_MS_MAX)
     this.#name = name
     this.#env = transport.env
-    // Completions and releases outlast an outage, or a finished job would run again.
+    // Retry completions and releases beyond their deadline until the worker stops. Otherwise a finished job would run
+    // again after an outage.
     this.#call = queueCall(
       transport,
       name,
@@ -112,7 +114,7 @@ export class JobWorker implements QueueWorker {
     this.#options = options
     this.#source = new JobSource(transport, name, {
       leaseMs: this.#leaseMs,
-      // After a stall or a late reply, the worker's own claim would otherwise expire its leases.
+      // Renew late leases first. After a stall or a late reply, the worker's own claim would otherwise expire them.
       beforeClaim: () => this.#renewer.renewIfLate(),
       accept: (job, token, claimedMs, risk) =>
         this.#accept(new Lease(name, this.#call, job, token, claimedMs), risk),
@@ -232,7 +234,10 @@ export class JobWorker implements QueueWorker {
     this.#start(lease)
   }
 
-  /** Waits for the rate limit if the node requires it. After an error, `needsStart` stays true. */
+  /**
+   * Records the job's start with QSTART, and waits for the rate limit if the node requires it. After an error,
+   * `needsStart` stays true.
+   */
   async #recordStart(lease: Lease): Promise<void> {
     const { job } = lease
     try {
@@ -293,7 +298,8 @@ export class JobWorker implements QueueWorker {
   async #settle(lease: Lease, ended: Outcome): Promise<void> {
     while (lease.settling !== null) await lease.settling
     const { failure, isSettled, job } = lease
-    // Completing the job after an unsuccessful commit would lose the commit's effects.
+    // Treat a handler that returns after an unsuccessful commit as failed. Completing the job would lose the commit's
+    // effects.
     const outcome = ended === 'returned' && !isSettled && failure !== null ? { error: failure } : ended
     if (typeof outcome === 'object') this.#report(outcome.error, job)
     if (isSettled) this.#drop(lease)
@@ -358,7 +364,8 @@ export class JobWorker implements QueueWorker {
 
   #onLost(lease: Lease): void {
     lease.isLost = true
-    // The handler's own commit also ends the lease, and its reply can arrive after that of the renewal.
+    // Abort the handler, unless it is settling the job itself. Its own commit also ends the lease, and that reply can
+    // arrive after the reply to the renewal.
     if (this.#running.has(lease) && !lease.isSettled && lease.settling === null) lease.abort(leaseLost())
     this.#wake()
   }

@@ -16,7 +16,7 @@ const readBuffer = Buffer.allocUnsafeSlow(64 * 1024)
 export type RemoteSettings = {
   readonly addresses: readonly HostAddress[]
   readonly env: ClientEnv
-  /** Delays each new connection. If it rejects with a `HoldfastError`, so do the calls that wait. */
+  /** Each new connection waits for this first. If it rejects with a `HoldfastError`, so do the calls that wait. */
   readonly untilServed?: () => Promise<void>
   /** Returns a socket that is still connecting. */
   readonly openSocket: (address: HostAddress) => Socket

@@ -48,7 +48,7 @@ export type KeyRequest = {
   readonly message: readonly ByteString[] | EncodedCall
   readonly bytes: number
   readonly retry: 'read' | 'once' | 'unsafe'
-  /** A read that the session can record. */
+  /** Set for a read that is cheap enough to join the ordered session, which then records its reply. */
   readonly isCheap: boolean
   /** While this returns true, the call outlives its deadline. */
   readonly keepsWaiting?: (() => boolean) | undefined
@@ -104,11 +104,11 @@ export class KeyPipeline {
   readonly #tickMs: number
   readonly #unsent = new Queue<Entry>()
   readonly #sent = new Queue<Entry>()
-  /** To be resent once `#sent` is empty. */
+  /** The calls whose attempt has failed. They are resent once `#sent` is empty. */
   #failed: Entry[] = []
   #sentBytes = 0
   #sentPlainReads = 0
-  /** The session of all other sent calls. Undefined if they have no request IDs. */
+  /** The session of the calls in flight, apart from plain reads. Undefined if they have no request IDs. */
   #sentSession: string | undefined
   #readsUntilRecording = 0
   #link: Link | null = null
@@ -144,7 +144,7 @@ export class KeyPipeline {
     return new Promise((resolve, reject) => {
       const startedTick = this.#earlierStartTick ?? this.#ticks
       if (this.#isIdle) this.#progressTick = Math.max(this.#progressTick, startedTick)
-      // While the timer runs, its ticks consider a move.
+      // Look for a better node after an idle period. While the timer runs, each tick does that.
       if (this.#timer === null) this.#considerMove()
       this.#unsent.push({
         request,
@@ -207,7 +207,10 @@ export class KeyPipeline {
     } else if (this.#sent.length === 0) connection.close(this.#failed[0]?.failure)
   }
 
-  /** Also assigns the request ID. */
+  /**
+   * Whether the call can be sent now, within the window and without risking the call order. It also assigns the request
+   * ID, if the call needs one.
+   */
   #maySend(entry: Entry): boolean {
     if (this.#sent.length >= WINDOW_REQUESTS || this.#sentBytes >= WINDOW_BYTES) return false
     if (isPlainRead(entry)) {
@@ -221,7 +224,10 @@ export class KeyPipeline {
     return this.#sent.length === 0 || entry.id?.session === this.#sentSession
   }
 
-  /** Whether only a few cheap reads keep the next write from sharing a WAL sync with the writes in flight. */
+  /**
+   * Whether the next read should join the ordered session. It does if only a few cheap reads separate the writes in
+   * flight from the next write, which can then share their WAL sync.
+   */
   #shouldRecordRead(): boolean {
     if (this.#sentPlainReads > 0 || this.#sent.length === 0 || this.#readsUntilRecording > 0) return false
     let count = 0
@@ -299,7 +305,7 @@ export class KeyPipeline {
     }
   }
 
-  /** A node whose log accepts no entries still serves reads. */
+  /** Retries a recorded read outside the session, because a node whose log accepts no entries still serves reads. */
   #retryAsPlainRead(entry: Entry, text: string): void {
     entry.id?.release()
     entry.id = null
@@ -307,7 +313,10 @@ export class KeyPipeline {
     this.#fail(entry, 'unavailable', new ReplyError(text))
   }
 
-  /** The nodes' clock has jumped. The call was never executed, so it can take a request ID that is dated by the new time. */
+  /**
+   * Retries a call with a new request ID, after a jump of the nodes' clock has expired its old one. That is safe,
+   * because the call was never executed.
+   */
   #redate(entry: Entry): void {
     entry.id?.release()
     entry.id = null
@@ -317,7 +326,10 @@ export class KeyPipeline {
     this.#fail(entry, 'unavailable', new FailoverError('deadlineExceeded', message))
   }
 
-  /** A new session does not order a call against those of the old one, so it must not follow a later call that may have been applied. */
+  /**
+   * Rejects each call that needs a new request ID, if a later call may have been applied. The new session is not
+   * ordered against the old one, so the call could run out of order.
+   */
   #abandonRedated(): void {
     const lastInDoubt = this.#failed.findLastIndex(({ mayHaveExecuted }) => mayHaveExecuted)
     for (const [at, entry] of this.#failed.splice(0).entries()) {
@@ -469,7 +481,10 @@ export class KeyPipeline {
     this.#staysUntilMs = env.clock.monotonicMs() + STAY_ATTEMPTS * policy.attemptTimeoutMs
   }
 
-  /** The checks start before the attempt timeout, so that probing does not delay a failover. */
+  /**
+   * Closes the connection if its calls have stalled for an attempt timeout and the node is unhealthy. The health checks
+   * start before that timeout, so that probing does not delay a failover.
+   */
   #leaveIfUnhealthy(): void {
     const link = this.#link
     const stalledTicks = this.#ticks - Math.max(this.#progressTick, this.#connectedTick)
@@ -487,7 +502,10 @@ export class KeyPipeline {
   }
 }
 
-/** A call with a request ID keeps its place in the session. */
+/**
+ * Rejects a call whose signal has aborted, and returns whether it did. A call that has a request ID or may have been
+ * executed is kept, because it has a place in the call order.
+ */
 function dropIfAborted({ request: { signal }, id, mayHaveExecuted, reject }: Entry): boolean {
   if (signal?.aborted !== true || id !== null || mayHaveExecuted) return false
   reject(signal.reason as Error)
@@ -502,7 +520,10 @@ function isRecordedRead({ request, id }: Entry): boolean {
   return request.retry === 'read' && id !== null
 }
 
-/** A blocking command that may have taken an element is retried through storage errors, because a rejection would lose it. */
+/**
+ * Decides whether an error reply ends the call. A blocking command that may have taken an element is retried through
+ * storage errors, because a rejection would lose the element.
+ */
 function classifyReply({ request, mayHaveExecuted }: Entry, text: string): Verdict {
   const verdict = classifyErrorReply(text)
   const needsResult = mayHaveExecuted && request.keepsWaiting !== undefined

@@ -24,7 +24,10 @@ type Listener = {
   strikes: number
 }
 
-/** After an election the nodes recover one after another, so a single check can find a healthier node by chance. */
+/**
+ * A listener leaves its node after this many consecutive checks have found a healthier one. One check could do so by
+ * chance, because the nodes recover one after another after an election.
+ */
 const STRIKES_MAX = 2
 
 export class RemoteNodes {

@@ -39,7 +39,7 @@ export class WriteRoutes {
     return { group: this.#options.latestReport()?.keyGroup ?? null }
   }
 
-  /** Undefined for a call that should spread over the nodes. */
+  /** Returns the route to the group that a call writes, or undefined for a call that should spread over the nodes. */
   of(operation: string, args: readonly unknown[]): Route | undefined {
     const target = targetOf(operation, args)
     if (target === null) return undefined
@@ -59,7 +59,7 @@ export class WriteRoutes {
     if (this.#tables.size >= TABLES_MAX) this.#tables.clear()
     const cached: Cached = { placement: known?.placement ?? null, askedMs }
     this.#tables.set(table, cached)
-    // The write itself reports a missing table or an outage.
+    // Ignore a failed lookup. The write itself reports a missing table or an outage.
     this.#options.askPlacement(table).then(
       (placement) => (cached.placement = placement),
       () => (cached.placement = null),
@@ -68,7 +68,10 @@ export class WriteRoutes {
   }
 }
 
-/** Null if the call neither writes nor belongs to a transaction. A transaction stays in one group, so its first statement decides. */
+/**
+ * Extracts the table and the rows that a call targets. A transaction stays in one group, so its first statement
+ * decides. Returns null if the call neither writes nor belongs to a transaction.
+ */
 function targetOf(operation: string, args: readonly unknown[]): Target | null {
   switch (operation) {
     case 'write':

@@ -37,7 +37,10 @@ export type Candidate = {
 }
 
 export class Election {
-  /** Updated in place, because a takeover changes the ports that were given as 0. */
+  /**
+   * The addresses of the node's listeners. The object is updated in place, because a takeover changes the ports that
+   * were given as 0.
+   */
   readonly endpoints: Endpoints = { redis: null, milvus: null, http: null }
   readonly #candidate: Candidate
   readonly #directory: string
@@ -46,7 +49,10 @@ export class Election {
   #owner: Owner | null = null
   #ownNode: { readonly thread: NodeThread; readonly unlock: () => void } | null = null
   #resigning: Promise<void> | undefined
-  /** The files that the node's fence watches. Holding the WAL directory open keeps its inode number from being reused. */
+  /**
+   * Identifies the database's lock file and WAL directory, so that `verify` notices their replacement. Holding the WAL
+   * directory open keeps its inode number from being reused.
+   */
   #database: { readonly files: readonly FileIdentity[]; readonly wal: PinnedDirectory } | null = null
   #failure: HoldfastError | null = null
 
@@ -138,7 +144,10 @@ export class Election {
     else socket.once('close', () => this.#takeOver())
   }
 
-  /** Runs in an idle process too, because ports, scheduled backups and the command line need a node. */
+  /**
+   * Starts an election after the owner has gone. An idle process does so too, because ports, scheduled backups and the
+   * command line need a node.
+   */
   #takeOver(): void {
     this.#round = null
     if (this.#failure !== null) return
@@ -156,7 +165,8 @@ export class Election {
       'Pass the same options in every process, because any of them can run the node. To change them, stop all the processes.'
     if (names.length > 0 && this.#database === null)
       throw new HoldfastError({ code: 'dataDirectoryInUse', message, hint })
-    // A process that opens the directory during a takeover finds no options to compare with its own.
+    // Only warn if this process already uses the database. The new owner may have opened it during a takeover, when
+    // there were no options to compare with.
     if (names.length > 0) this.#log('warning', message, { hint })
     if (version !== HOLDFAST_VERSION)
       this.#log(

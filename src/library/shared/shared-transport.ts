@@ -1,6 +1,7 @@
 /**
- * The transport of `open({ shared: true })`: that of `connect()`, over a Unix socket. The owner of the node calls its thread
- * directly. After a takeover it keeps to the socket until no call is pending there, so calls keep their order and request IDs.
+ * With `open({ shared: true })`, several processes use one database, but only one runs its node. The others use the
+ * transport of `connect()` over a Unix socket, and the owner calls its thread directly. A process that takes over keeps
+ * using the socket until no call is pending there, so that calls keep their order and request IDs.
  */
 import { resolve } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
@@ -26,7 +27,10 @@ const LOCATIONS: Partial<Record<keyof Operations, string>> = { backup: 'to', 'sn
 
 export class SharedTransport extends RemoteTransport {
   readonly #election: Election
-  /** Set once: the node of this process has no successor for it, so its calls need no retries. */
+  /**
+   * The node's thread, once this process owns it. It is never reset: the process does not fail over from its own node,
+   * so direct calls need no retries.
+   */
   #thread: NodeThread | null = null
   #socketCalls = 0
 
@@ -105,14 +109,17 @@ export class SharedTransport extends RemoteTransport {
     this.#socketCalls -= 1
   }
 
-  /** Call it once. */
+  /** Waits for the calls in progress, and stops the node if this process runs it. Call it only once. */
   override async close(): Promise<void> {
     await super.close()
     await this.#election.close()
   }
 }
 
-/** The node's process may have another working directory. The node reports invalid options. */
+/**
+ * Makes the path in `options[property]` absolute, because the node's process may have another working directory.
+ * Invalid options pass unchanged, for the node to report.
+ */
 function withAbsolutePath(options: unknown, property: string): unknown {
   const location = (options as Record<string, unknown> | null | undefined)?.[property]
   const isPath = typeof location === 'string' && isDirectoryPath(location)

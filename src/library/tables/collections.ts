@@ -80,7 +80,10 @@ export function createCollections(thread: HandleTransport): Collections {
   })
 }
 
-/** A transaction sends the changes itself, and keeps a copy of their values. */
+/**
+ * How a table handle sends its writes. A transaction supplies its own `send`, and a `copy` because it keeps the values
+ * until its commit.
+ */
 type Writer = {
   readonly send: (change: RowChange, options: unknown) => Promise<ChangeResult>
   readonly copy?: (value: unknown) => unknown
@@ -230,7 +233,10 @@ function resultReaders(
   }
 }
 
-/** The options select the type of the result. */
+/**
+ * Builds the write methods of a table handle. Their results are cast, because the type depends on the option
+ * `returning`.
+ */
 function createWrites(
   changes: RowChanges,
   send: Writer['send'],

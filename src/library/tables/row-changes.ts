@@ -28,7 +28,10 @@ export function hasGeneratedIds(rows: object): boolean {
   return withGeneratedIds.has(rows)
 }
 
-/** `copy` is applied to each value, if the change is kept after the call has returned. */
+/**
+ * Returns the builders for one table. A caller that keeps a change after the call has returned passes `copy`, which is
+ * applied to each value.
+ */
 export function rowChanges(
   name: string,
   { fields, strictFields, rules }: Declaration,
@@ -64,7 +67,7 @@ export function rowChanges(
         method === 'Upsert' && strictFields !== null
           ? { strictFields, ...optionsOf(options) }
           : optionsOf(options)
-      // The node needs the required names only to judge a missing value.
+      // Send the names of the required fields only if a row lacks one. The node needs them for nothing else.
       return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
     },
     update(rows, input, options) {
@@ -124,14 +127,20 @@ function withLimit(options: unknown): ChangeOptions {
   return { ...optionsOf(others), ...(limit !== undefined && { limit: limit as number }) }
 }
 
-/** Ignores any other argument. unknown-options.ts has reported it. */
+/**
+ * Extracts the options of a write. An argument without `onConflict` or `returning` is ignored, because
+ * unknown-options.ts has already checked it.
+ */
 function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
   checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by'])
   return { ...withoutSignal(options) }
 }
 
-/** Uses the operations that every release has, unless the change needs more. */
+/**
+ * Sends a write to the node. It uses the operations that every release has, unless an increment or an option requires
+ * `change`.
+ */
 export async function sendChange(
   transport: Pick<Transport, 'call'>,
   change: RowChange,

@@ -11,8 +11,8 @@ import type { Declaration } from './declaration.ts'
 export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => Row
 
 /**
- * The decoder checks every row against the declared TypeScript types, because other clients can write any value that the
- * column accepts. Null if the handle returns rows as they are.
+ * Returns a decoder that checks every row against the declared types, because other clients can write any value that
+ * the column accepts. Returns null if the handle declares no schema.
  */
 export function createRowDecoder(
   collection: string,
@@ -39,7 +39,10 @@ export function createRowDecoder(
   }
 }
 
-/** `field` is undefined if the handle's schema does not declare it. */
+/**
+ * Converts the values of a `countBy` to the field's declared type. `field` is undefined if the handle's schema does not
+ * declare it.
+ */
 export function decodeGroups(
   collection: string,
   field: SchemaField | undefined,

@@ -14,7 +14,10 @@ import { narrow } from '../../collections/values/exact-json.ts'
 import { parseTimestamp } from '../../collections/values/timestamps.ts'
 import { admitCopy } from '../copy-admission.ts'
 
-/** `fields` are those of the handle's schema. `convert` is applied to the plain value of each field, and may copy it. */
+/**
+ * Converts rows to plain data, and checks them against the `fields` of the handle's schema. `convert` is applied to
+ * each value that is an object, and may copy it.
+ */
 export function plainRows(rows: readonly object[], fields: readonly SchemaField[], convert = trim): Row[] {
   if (!Array.isArray(rows)) throw invalidArgument('rows must be an array of objects')
   let bytes = 0
@@ -35,7 +38,10 @@ export function plainRows(rows: readonly object[], fields: readonly SchemaField[
   })
 }
 
-/** The node checks these fields, because only it knows which columns have defaults. */
+/**
+ * The names of the required fields. The node checks that rows have them, because only it knows which columns have
+ * defaults.
+ */
 export function requiredNames(fields: readonly SchemaField[]): string[] {
   return fields.filter(({ isOptional }) => !isOptional).map(({ name }) => name)
 }

@@ -8,7 +8,10 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { currentStep } from '../migrations/running-step.ts'
 import { toPlainData } from './row-inputs.ts'
 
-/** `options` are those of `dropIndex`, which is permanent by default in a migration. */
+/**
+ * Whether a `dropIndex` with these options is permanent, so that a later `create` does not restore the index. That is
+ * the default in a migration step.
+ */
 export function isPermanent(options: unknown): boolean {
   const permanent = (isPlainObject(options) ? options['permanent'] : null) ?? currentStep() !== undefined
   if (typeof permanent !== 'boolean') throw invalidArgument('permanent must be a boolean')

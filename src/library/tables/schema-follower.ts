@@ -10,10 +10,13 @@ import type { Row } from '../../api/value-types.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { requiredNames } from './row-inputs.ts'
 
-/** Rows without a schema can have any number of different keys. */
+/** Limits the field names that a follower remembers, because rows without a schema can have any number of them. */
 const CHECKED_NAMES_MAX = 256
 const NO_HISTORY: Pick<FieldHistory, 'renamed' | 'relaxed'> = { renamed: [], relaxed: [] }
-/** The node predates schema changes, or the user cannot describe the collection. The decoder then judges the rows as they are. */
+/**
+ * The errors that count as an empty history: the node predates schema changes, or the user cannot describe the
+ * collection. The decoder then checks the rows as they are.
+ */
 const UNAVAILABLE: readonly string[] = ['unimplemented', 'permissionDenied']
 
 export class SchemaFollower {
@@ -21,7 +24,10 @@ export class SchemaFollower {
   readonly #collection: string
   readonly #names: readonly string[]
   readonly #required: readonly string[]
-  /** The keys of rows that `#history` is known to cover. A field never takes the name of another, so a rename shows as a new key. */
+  /**
+   * The field names seen in results that `#history` is known to cover. A field never takes the name of another, so a
+   * rename always appears as a name outside this set.
+   */
   readonly #checked = new Set(['id'])
   #history = NO_HISTORY
   #requestCount = 0
@@ -43,7 +49,10 @@ export class SchemaFollower {
     return true
   }
 
-  /** Gives the values of `rows` their declared names. Returns null if that is already done. `selected` is the read's `fields`. */
+  /**
+   * Renames the fields of `rows` in place to the names that the handle declares. Returns a promise if it must first ask
+   * the node, and otherwise null. `selected` is the `fields` option of the read.
+   */
   follow(rows: readonly Row[], selected: readonly string[] | undefined): Promise<void> | null {
     const [first] = rows
     if (first === undefined) return null

@@ -7,7 +7,10 @@ import type { HandleTransport } from '../handle-policy.ts'
 
 const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']
 
-/** The condition of `getBy()`. */
+/**
+ * Builds the condition of `getBy()`. It accepts only plain values, so that an object from a request cannot act as an
+ * operator.
+ */
 export function equalTo(values: unknown): Where {
   const where = isPlainObject(values) ? { ...values } : {}
   const names = Object.keys(where)
@@ -36,7 +39,10 @@ export function checkingReads(
   }
 }
 
-/** `options` is plain data. The node refuses malformed conditions, and null in the operators that cannot match it. */
+/**
+ * Throws if `options.where` has a null in `eq` or `in`. `options` must be plain data. The node refuses malformed
+ * conditions, and null in the operators that cannot match it.
+ */
 export function refuseNullOperands(options: unknown): void {
   if (isPlainObject(options)) checkConditions(options['where'], 'where')
 }

@@ -9,7 +9,10 @@ import type { Attempt } from './attempt.ts'
 import { CallbackRun } from './callback-run.ts'
 
 const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change', 'commit'])
-/** `holdfast/connect` does not contain the command table. A test compares this list with it. */
+/**
+ * The commands that write no key. They are listed here, because `holdfast/connect` does not contain the command table.
+ * A test compares the two.
+ */
 const NON_WRITING_COMMANDS: ReadonlySet<string> = new Set(
   `bitcount bitfield_ro bitpos cluster dbsize dump eval_ro evalsha_ro exists expiretime fcall_ro function geodist geohash geopos
   georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget holdfast.qget
@@ -51,7 +54,10 @@ export class Callbacks {
     transport.addJob = (command) => check('command', command) ?? inner.addJob(command)
   }
 
-  /** Inside a callback, a strict handle returns a rejection and any other records the write. */
+  /**
+   * Checks a write that bypasses `tx`, and returns null if it may proceed. Inside a callback, a strict handle returns a
+   * rejection, and any other records the write for a later warning.
+   */
   refusal(what: string): Promise<never> | null {
     const run = this.#context.getStore()
     if (run === undefined || run.hasEnded) return null

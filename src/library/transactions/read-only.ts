@@ -29,7 +29,8 @@ export async function runReadOnly(
         message: 'the transaction has ended; await every call on tx inside its callback',
       })
     const begin = (): Promise<ReadToken | null> => transport.call('openRead', name, operation, args)
-    // The error of an earlier read may concern only its own collection.
+    // All reads share the first snapshot that opens. If an earlier read failed to open one, try again, because its
+    // error may concern only its own collection.
     token = token?.then((opened) => opened ?? begin(), begin) ?? begin()
     return token
   }

@@ -8,7 +8,7 @@ import { toWideJson } from '../../base/json/wide-json.ts'
 
 export type Touched = { readonly read: Set<string>; readonly written: Set<string> }
 
-/** `readIds` is null if the result may depend on any row. */
+/** The rows that one statement has read and written. `readIds` is null if its result may depend on any row. */
 export type RowAccess = {
   readonly statement: Statement
   readonly collection: number
@@ -18,7 +18,10 @@ export type RowAccess = {
 
 export const ALL_FIELDS = '*'
 
-/** `shardValue`: that of the shard key, if the attempt covers one. */
+/**
+ * Adds a name for each accessed row and each query to `read` or `written`. `shardValue` is the attempt's tenant, if it
+ * uses sharded tables.
+ */
 export function addTouchedRows(
   { read, written }: Touched,
   accesses: readonly RowAccess[],
@@ -36,7 +39,10 @@ export function addTouchedRows(
   }
 }
 
-/** Increments of fields that the attempt has not seen commute. Taking turns for them would serialize all writers of a hot counter. */
+/**
+ * Whether the change only increments fields that the attempt has not read. Such changes commute, and taking turns for
+ * them would serialize all writers of a hot counter.
+ */
 function commutes(change: RowChange, isSeen: (field: string) => boolean): boolean {
   const { method, options } = partsOf(change)
   const { changes = {}, increments = [], returning } = options

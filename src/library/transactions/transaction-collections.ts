@@ -1,4 +1,8 @@
-/** The handles that `tx.collection()` returns. Their converters are built once for a `Database`, because that costs more than a statement. */
+/**
+ * The table handles of a transaction. Each wraps an ordinary handle, its converter, which turns calls into statements
+ * and decodes their results. Building a converter costs more than a statement, so all transactions of a `Database`
+ * share them.
+ */
 
 import assert from 'node:assert/strict'
 import type { Collection } from '../../api/api.ts'
@@ -23,7 +27,10 @@ const NAMES_MAX = 1_024
 export class TransactionCollections {
   readonly #policy: HandlePolicy
   readonly #converters = new WeakMap<Declaration, Map<string, Collection>>()
-  /** The attempt whose call is starting. A converter passes its statement on before it awaits anything. */
+  /**
+   * Runs a statement in the attempt whose call is starting. One field serves all attempts, because a converter passes
+   * its statement on before it awaits anything.
+   */
   #run: Run | null = null
 
   constructor(policy: HandlePolicy) {

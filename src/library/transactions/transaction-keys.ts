@@ -1,4 +1,7 @@
-/** The keys of one attempt of a transaction. A read adds a check of the key's revision to the commit, and a write a command. */
+/**
+ * Implements `tx.keys` for one attempt. A key may change before the commit, so each read adds a check of the key's
+ * revision to it. Each write adds a command, and is remembered here so that later reads see it.
+ */
 import type { Argument, Keys } from '../../api/api.ts'
 import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -12,13 +15,16 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
 import type { Touched } from './touched-rows.ts'
 
-/** `text` replaces the stored value, and null deletes it. `fields` were set afterwards. */
+/**
+ * What the attempt has written to one key. `text` replaces the stored value, and null deletes it. `fields` are the hash
+ * fields that were set afterwards.
+ */
 type OwnKey = {
   readonly text?: ByteString | null
   readonly fields?: Map<string, string>
 }
 
-/** The caller runs one method at a time. */
+/** The reads and writes of keys in one attempt. The caller must run one method at a time. */
 export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
   readonly #transport: Pick<HandleTransport, 'call'>
   readonly #keys: Keys
@@ -141,7 +147,10 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     return this.#own.get(name) ?? {}
   }
 
-  /** Only the node knows which arguments are keys. With a node before release 0.7, all of them count. */
+  /**
+   * Asks the node which arguments of a command are keys. A node before release 0.7 cannot answer, so all arguments
+   * count as keys then.
+   */
   async #keysOf(command: ByteString[]): Promise<ReadonlySet<ByteString>> {
     const orAll = (error: unknown): ByteString[] => {
       if (error instanceof HoldfastError && error.code === 'unimplemented') return command
@@ -154,7 +163,10 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     return keys
   }
 
-  /** Null if the key was absent at its first read. The check of an absent key would not notice a value that came and went. */
+  /**
+   * Runs `read`, and makes the commit check the key's revision. A key that was absent at its first read always reads as
+   * null, because its check would not notice a value that was set and deleted again.
+   */
   async #read<Value>(key: Argument, read: () => Promise<Value>): Promise<Value | null> {
     const name = encodeArgument(key)
     const check = async (): Promise<void> => {

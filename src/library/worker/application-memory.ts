@@ -25,7 +25,7 @@ export class ApplicationMemory {
   #lastId = 0
   #collecting: Promise<void> | null = null
   #largeDelivery: Promise<void> | null = null
-  /** The most available memory since the application's last collection. */
+  /** The highest amount of available memory measured since the application's last garbage collection. */
   #peakBytes = Number.POSITIVE_INFINITY
 
   constructor(measure: () => MemorySizes, post: (message: FromWorker) => void) {
@@ -38,7 +38,7 @@ export class ApplicationMemory {
     const bytes = resultBytes * COPY_COSTS.delivery
     const memory = this.#measure()
     if (memory.availableBytes - bytes >= LOW_BYTES) return
-    // A refusal would come too late, so the result of the wait is ignored.
+    // Account for the application's copy. The result has already been sent, so a refusal is ignored.
     void Promise.allSettled([lease.hold('delivery', bytes)])
     const shouldCollect = bytes > garbageBytesMax(memory)
     const delivered = sleep(DECODING_MS).then(() => this.#request(shouldCollect))
@@ -52,7 +52,10 @@ export class ApplicationMemory {
     return this.#largeDelivery?.then(() => sleep(DECODING_MS)) ?? null
   }
 
-  /** Call when the node's thread has collected. If the reserve for writes is still missing, the application may hold it as garbage. */
+  /**
+   * Call after a garbage collection on the node's thread. If memory for writes is still short, this asks the
+   * application to collect its garbage too.
+   */
   onNodeCollected(): void {
     const memory = this.#measure()
     this.#peakBytes = Math.max(this.#peakBytes, memory.availableBytes)

@@ -70,13 +70,16 @@ import { type Resolved, resolveStatements } from './resolve-statements.ts'
 
 type Sent = Exclude<CommitOutcome, { readonly kind: 'shardRefused' }>
 /**
- * `results` are the outputs of the statements. A transaction or group that `isStale` has written nothing. A group that must be
- * split gets the `placement`.
+ * The outcome of a commit. `results` are the outputs of its statements. A transaction or group that `isStale` has
+ * written nothing. If a group must be split, `placement` tells the client how to divide it.
  */
 export type CommitResult = Exclude<Sent, { readonly kind: 'split' }> &
   Omit<Verdict, 'rejection'> & { readonly placement?: Placement }
 
-/** As long as the longest lease on a reservation. */
+/**
+ * How long a shard counts as contended after a commit has met a reservation there. It equals the longest lease on a
+ * reservation.
+ */
 const CONTENDED_MS = 5_000
 /** How long a group of transactions queues for its rows. The write ahead of it may be waiting for a reservation. */
 const GROUP_WAIT_MS_MAX = 100
@@ -88,7 +91,8 @@ const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
   validateCommit(call, request)
   const { outcome, note, placement } = await new Committer(call, request).run()
-  // After a lost reply, the client would report the error of a group as `outcomeUnknown`.
+  // Report a group that must be split as stale, not as an error. After a lost reply, the client would turn an error
+  // into `outcomeUnknown`.
   if (outcome.kind === 'split' && isGroup(request.mode))
     return { isStale: true, ...NOTHING, ...(placement && { placement }) }
   if (outcome.kind === 'split') throw storageError('crossGroup')
@@ -115,13 +119,19 @@ async function withReplies(
   }
 }
 
-/** `note` is the verdict of the attempt that the group accepted, which may have come through another node. */
+/**
+ * The end of a commit's attempts. `note` is the verdict of the attempt that the Raft group accepted, which may have
+ * come through another node.
+ */
 type Ended = {
   readonly outcome: Sent
   readonly note?: ByteString | undefined
   readonly placement?: Placement
 }
-/** The `deferred` commands go through the outbox. `jobs` has their checks, unless the group must be split. */
+/**
+ * Where the commands of an attempt go. The `deferred` ones go through the outbox, and `jobs` has the results of
+ * checking them. `jobs` is empty if the group of commits must be split.
+ */
 type Routing = {
   readonly resolved: Resolved
   readonly deferred: readonly Deferred[]
@@ -140,7 +150,10 @@ class Committer {
    * deduplication would not keep it from being applied.
    */
   #mayApplyLater = false
-  /** A group of transactions neither waits for a reservation nor takes one, because that would delay unrelated members. */
+  /**
+   * Set once a group of transactions has given up, so that the client sends its members separately. A group neither
+   * waits for a reservation nor takes one, because that would delay unrelated members.
+   */
   #isDeclined: boolean
   #hadStaleLeaseCheck = false
 
@@ -158,7 +171,8 @@ class Committer {
     let resolved = await this.#resolve()
     observeCommit(this.#call, this.#request, resolved?.statements ?? [])
     this.#call.tracked?.onCommit(resolved?.statements ?? [])
-    // The holder of a position or a reservation must not queue behind writes that wait for it.
+    // Queue behind this gateway's other writes to the same rows. A commit with a position in the call order or with a
+    // reservation skips the queue, because those writes may be waiting for it.
     const footprints = position === undefined && owner === undefined ? footprintsOf(resolved) : []
     let attempts = 0
     const attempt = async (guards: RetryGuards, isSlow: boolean): Promise<Attempted<Ended>> => {
@@ -233,7 +247,7 @@ class Committer {
     assert(!isAborted || verdict.rejection === undefined, 'an aborted transaction violates no constraint')
     const omits = verdict.isStale ? 'keys' : verdict.rejection || isAborted ? 'commands' : undefined
     const note = Object.keys(verdict).length === 0 ? undefined : formatNote(verdict)
-    // Without a request ID or a reservation, the group has nothing to record about a stale attempt.
+    // A stale attempt needs a log entry only to record its request ID or to take a reservation.
     if (verdict.isStale && this.#request.tag === null && (priority ?? retry.reserve) === undefined)
       return { result: { outcome: NOTHING, note } }
 
@@ -244,7 +258,7 @@ class Committer {
 
     // 4. Send the entry, in the order of the client's calls.
     await position?.reached
-    // A pipelined commit cannot be planned again once it is sent.
+    // Check for a new constraint one last time, because a pipelined commit cannot be planned again once it is sent.
     if (plan.attempts.some((one) => one.lacksConstraint)) return OUTDATED
     return this.#send(omits, note, verdict, routing)
   }
@@ -253,7 +267,8 @@ class Committer {
     const [call, request] = [this.#call, this.#request]
     const members = shardedMembers(request, resolved)
     const assumed = request.mode.kind === 'commitGroup' ? request.mode.assumed : undefined
-    // These decide the slot of the session, so they must not depend on the cluster version that this node has seen.
+    // The deferred commands decide which slot holds the deduplication session. Every node must choose the same slot, so
+    // they must not depend on the cluster version that this node has seen.
     const deferred = deferredCommands(members)
     const mustSplit =
       !obeysShardRule(call, request, members) ||
@@ -298,7 +313,10 @@ class Committer {
     )
   }
 
-  /** A refused commit stores nothing, so a starving one reserves its shards in an entry of its own. False if it must wait. */
+  /**
+   * Reserves the shards of a commit that keeps conflicting. This takes a log entry of its own, because a refused commit
+   * stores nothing. Returns false if another writer holds a reservation.
+   */
   async #reserve(retry: RetryGuards): Promise<boolean> {
     if (!hasShardReservations(this.#call) || this.#writes.length === 0) return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
@@ -406,7 +424,10 @@ function watchedReads(call: Call, request: CommitRequest, isSlow: boolean): 'all
   return mustWatch(request) || (!isSlow && hasReadWatches(call)) ? 'all' : 'constraints'
 }
 
-/** A pipelined commit cannot be planned again. The client retries it in its ordered session, as after a change of leader. */
+/**
+ * Fails a pipelined commit whose plan is outdated, because it cannot be planned again. The client retries it in its
+ * ordered session, as after a change of leader.
+ */
 function refusePipelined(cause: string): never {
   throw storageError('groupUnavailable', {
     message: `${cause} during the commit, so nothing was written`,
@@ -457,7 +478,10 @@ function mayPipeline(
   )
 }
 
-/** One commit that meets no reservation does not end the contention: it may have written other rows, or run between two owners. */
+/**
+ * Stops pipelining on these shards for `CONTENDED_MS`. Only time clears the mark: a commit that meets no reservation
+ * may have written other rows, or run between two owners.
+ */
 function markContended({ writer, clock }: Call, writes: readonly ShardWrite[]): void {
   if (writes.length === 0) return
   const nowMs = clock.monotonicMs()

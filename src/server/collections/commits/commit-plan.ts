@@ -1,4 +1,8 @@
-/** One attempt of a commit or transaction: builds its program, runs it, and derives the verdict that the log entry records. */
+/**
+ * The statements of a commit must see each other's writes, so each attempt runs them as one program of the executor.
+ * This module builds and runs that program, and reduces its conclusion to a verdict, which the log entry records for
+ * retries.
+ */
 
 import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
@@ -19,7 +23,10 @@ import { type CommitMode, isGroup, isTransaction } from './commit-request.ts'
 import { unchangedWatches } from './read-guards.ts'
 import type { PlannedStatement } from './resolve-statements.ts'
 
-/** `isStale`: a statement of a transaction has another result now, or a group would differ from its members run in turn. */
+/**
+ * What an attempt has decided. It `isStale` if a statement of a transaction has another result now, or if a group would
+ * not have the same effect as its members run one by one.
+ */
 export type Verdict = {
   readonly results?: readonly unknown[]
   readonly rejection?: RejectionFields
@@ -43,7 +50,10 @@ export class CommitPlan {
       for (const number of shards) this.#attempts.on(call, collection, number)
   }
 
-  /** In the order of the statements. Every attempt of a request has the same shards, however far it gets. */
+  /**
+   * One item for each shard, in the order in which the statements name them. Every attempt of a request has the same
+   * shards, however far it gets.
+   */
   get attempts(): readonly ShardAttempt[] {
     return this.#attempts.all
   }
@@ -52,11 +62,15 @@ export class CommitPlan {
     return this.#outputs[draft] ?? UNTOUCHED
   }
 
-  /** Null if the attempt must be planned again. */
+  /**
+   * Runs all statements and returns the verdict. Returns null if a generated key is in use, so that the attempt must be
+   * planned again.
+   */
   async runAll(watches: Program['watches']): Promise<Verdict | null> {
     const mode = this.#mode
     const early = this.#statements.filter(isEarly)
-    // A group of commits is joined by name, which keeps the order only if each collection has one.
+    // Decline a group of commits whose changes would run out of order. A delete by filter runs first. The other changes
+    // are joined by table name, which keeps their order only if no table appears under two names.
     if (mode.kind === 'commitGroup' && (early.length > 0 || hasSynonyms(this.#statements)))
       return { isStale: true }
     const ordered = early
@@ -119,7 +133,8 @@ export class CommitPlan {
   #verdictOf(conclusion: Conclusion, ordered: readonly PlannedStatement[]): Verdict | null {
     const { kind } = this.#mode
     if (conclusion.kind === 'keyTaken') return null
-    // Each member of a declined group is sent again, so that only the one at fault fails.
+    // A rejection declines a whole group of transactions. The client then sends each member separately, so that only
+    // the one at fault fails.
     if (conclusion.kind === 'rejected')
       return kind === 'transactionGroup' ? { isStale: true } : { rejection: conclusion.rejection }
     const { staleMembers, effects } = conclusion
@@ -133,7 +148,10 @@ export class CommitPlan {
   }
 }
 
-/** An offset applies to the merged rows of several shards, so all of theirs are compared. */
+/**
+ * The part of a statement's rows that its digest covers. With several shards it skips no rows, because the offset
+ * applies only after their rows are merged.
+ */
 export function comparedIn(
   { request, shards }: PlannedStatement,
   collection: Collection,
@@ -154,7 +172,10 @@ function guardIn({ request: { expectation }, shards }: PlannedStatement): unknow
     : expectation.guard
 }
 
-/** In an atomic commit, the filter of a delete matches the rows as they were before the commit. */
+/**
+ * Whether the statement runs before all others. In an atomic commit a delete by filter does, so that it matches the
+ * rows as they were before the commit.
+ */
 function isEarly({ request, plan }: PlannedStatement): boolean {
   return request.method === 'Delete' && request.expectation === undefined && plan.selects === 'filter'
 }

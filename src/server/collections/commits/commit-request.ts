@@ -21,7 +21,10 @@ import { bytesOfCommand } from '../shard-router.ts'
 import { hasOutbox } from './commit-features.ts'
 import type { Resolved, RowRequest } from './resolve-statements.ts'
 
-/** Set after repeated conflicts. If the attempt is stale, its rows are reserved for the next one. Clients before release 0.7 send no `ticket`. */
+/**
+ * A transaction sends this after repeated conflicts. If the attempt is stale, the shards reserve its rows for the next
+ * one. Clients before release 0.7 send no `ticket`.
+ */
 export type Priority = { readonly owner: number; readonly attemptMs: number; readonly ticket?: number }
 
 /** The commands and the collection names of one commit in a group, and the rows or keys of the change to each name. */
@@ -34,14 +37,17 @@ export type MemberTargets = {
 /** The tables and commands of a commit, or of one member of a group. */
 export type MemberAccess = { readonly accesses: readonly Access[]; readonly commands: Commit['commands'] }
 
-/** A handle divides its groups by this. `routes` has the Raft group of each bucket, or 0 for the group of the keys. */
+/**
+ * Where the rows of sharded tables are, so that a handle can group only the commits that share a Raft group. `routes`
+ * has the Raft group of each bucket, or 0 for the group of the keys.
+ */
 export type Placement = {
   readonly routes: readonly number[]
   /** The shard key of each table in the request, sorted by name. */
   readonly shardKeys: readonly (readonly [table: string, field: string | null])[]
 }
 
-/** `isAborted`: only the reads are validated, because the callback has thrown. */
+/** The kind of a commit. A transaction `isAborted` if its callback has thrown; only its reads are validated then. */
 export type CommitMode =
   | { readonly kind: 'commit' }
   /** Several commits of one handle, whose statements are joined. It is refused if the `assumed` placement is outdated. */
@@ -51,7 +57,10 @@ export type CommitMode =
       readonly listMembers: () => readonly MemberTargets[]
     }
   | { readonly kind: 'transaction'; readonly isAborted: boolean; readonly priority: Priority | undefined }
-  /** It is declined at once if it `meetsReservation` on a key. */
+  /**
+   * Several transactions of one handle. `meetsReservation` means that one of their keys is reserved, which declines the
+   * group at once.
+   */
   | {
       readonly kind: 'transactionGroup'
       readonly members: readonly { readonly commands: Commit['commands']; readonly isAborted: boolean }[]
@@ -78,7 +87,10 @@ export function priorityOf(mode: CommitMode): Priority | undefined {
   return mode.kind === 'transaction' ? mode.priority : undefined
 }
 
-/** A commit of only upserts and deletes can fall back to guarding just the rows that it writes. */
+/**
+ * Whether every attempt must guard all of its reads. A commit of only upserts and deletes need not: it can fall back to
+ * guarding the rows that it writes.
+ */
 export function mustWatch({ mode, rows }: CommitRequest): boolean {
   return isTransaction(mode) || rows.some(({ output }) => output !== undefined)
 }
@@ -105,7 +117,7 @@ export function validateCommit(call: Call, request: CommitRequest): void {
   }
 }
 
-/** Empty if no table is sharded. */
+/** Lists the tables and commands of each member, for the shard rule. Returns no members if no table is sharded. */
 export function shardedMembers(
   { commands, mode }: CommitRequest,
   { statements }: Resolved,
@@ -125,7 +137,10 @@ export function shardedMembers(
   }))
 }
 
-/** A single commit throws its error. A group is split, so that only the member at fault gets it. */
+/**
+ * Whether each member that uses a sharded table stays within one tenant. A single commit that does not throws
+ * `crossShard`. A group gets false and is split, so that only the member at fault receives the error.
+ */
 export function obeysShardRule(
   call: Call,
   { checks, mode }: CommitRequest,

@@ -1,4 +1,8 @@
-/** Derives the guarded write of a commit to one shard, with the claim or reservation of a starving transaction. */
+/**
+ * Builds the write that a commit sends to one shard: its rows, and the guards on its reads. A transaction that keeps
+ * conflicting could starve, so its stale attempt also reserves what it has read. It does so with a claim, or with a
+ * coarser reservation if the client or the cluster version has no claims.
+ */
 
 import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
@@ -11,14 +15,17 @@ import type { ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import type { Priority } from './commit-request.ts'
 
-/** `omits` is `keys` for a stale attempt, and `commands` for one that only validates its reads. */
+/**
+ * What the commit adds to the write of a shard. `omits` is `keys` for a stale attempt, and `commands` for one that only
+ * validates its reads.
+ */
 export type WriteTerms = {
   readonly shared: Partial<WriteGuards>
   readonly omits: Commit['omits']
   readonly priority: Priority | undefined
 }
 
-/** Null if the attempt is outdated. */
+/** Returns the guarded write, or null if the attempt is outdated and must be planned again. */
 export async function commitWriteOf(
   attempt: ShardAttempt,
   output: ShardOutput,
@@ -53,7 +60,10 @@ export async function commitWriteOf(
   }
 }
 
-/** A user who may only read must not hold a reservation while application code runs. */
+/**
+ * Whether the caller may reserve rows while application code runs. That delays other writers, so it requires a write
+ * privilege on the table.
+ */
 function mayDelayWrites({ call, collection: { database, name } }: ShardAttempt): boolean {
   if (call.principal.permissions.isAdmin) return true
   return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
@@ -61,7 +71,7 @@ function mayDelayWrites({ call, collection: { database, name } }: ShardAttempt):
   )
 }
 
-/** A reservation names only primary keys, so any other read reserves the shard. */
+/** The key hashes that a reservation holds. It can name only primary keys, so any other read reserves the whole shard. */
 function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
   if (watches === undefined || watches === 'all') return watches
   return watches.every(({ fields }) => fields.join() === String(keyField))

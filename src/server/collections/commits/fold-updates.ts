@@ -1,5 +1,6 @@
 /**
- * Applies the updates that queue for one row in a single write, so that a busy row does not cost one WAL sync for each.
+ * Updates of one row run one after another, so a busy row would cost one WAL sync for each. The gateway therefore
+ * applies the updates that have queued for a row in a single write.
  *
  * Failure model: the shard applies all of them with their receipts, or none. If it refuses, each runs on its own.
  */
@@ -22,7 +23,7 @@ const UPDATES_MAX = 64
 /** Bounds the memory of the returned rows, which their receipts copy. */
 const RETURNED_BYTES_MAX = 32 * 1024
 
-/** A single write, and its outcome in one shard. */
+/** An insert, upsert, update or delete outside a commit. */
 export type SingleWrite = {
   readonly call: Call
   readonly collection: Collection

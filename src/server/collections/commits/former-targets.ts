@@ -1,6 +1,8 @@
 /**
- * The alias fence of writes that a client may send more than once. If a name has moved, another attempt may have reached a former
- * target, or may still do so (docs/internals/design/collections/collection-names.md#retried-writes).
+ * A rename or an alias switch can move a name to another collection between two attempts of a write, which could then
+ * apply in both. A write to a recently moved name therefore first fences the name's former targets. Each either reports
+ * that it has applied the request, or refuses it from then on
+ * (docs/internals/design/collections/collection-names.md#retried-writes).
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -16,15 +18,20 @@ import { type Call, databaseOf, type OfCollection } from '../service/call.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
 import { requestIdOf } from './request-tags.ts'
 
-/** `applied`: the former target that has a receipt of the request, and the note in that receipt. */
+/**
+ * The result of a fence. If a former target has already applied the request, `applied` has that collection and the note
+ * in its receipt.
+ */
 export type Fenced = {
   readonly applied: { readonly collection: Collection; readonly note: ByteString } | undefined
 }
 
 /**
- * Makes the former targets without a receipt refuse every attempt that used an older catalog. `receiptIn` is undefined for a
- * collection in which no attempt can apply. Returns null if the name has not moved recently or the call has no request ID;
- * otherwise the write must carry the catalog's version.
+ * Looks for the request's receipt in each former target, and makes those without one refuse every attempt that used an
+ * older catalog. The write must then carry the catalog's version. `receiptIn` returns the receipt's ID, or undefined
+ * for a collection in which no attempt can apply.
+ *
+ * Returns null if no fence is needed, because the name has not moved recently or the call has no request ID.
  */
 export async function fenceFormerTargets(
   call: Call,
@@ -43,7 +50,7 @@ export async function fenceFormerTargets(
   return { applied: await fenceCollections(call, catalog, formers, receiptIn) }
 }
 
-/** The collections that the name has recently left. */
+/** The collections to which the name referred until recently. */
 export function formerTargets(
   call: Call,
   { index }: Collections,

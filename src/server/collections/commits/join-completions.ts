@@ -1,4 +1,7 @@
-/** Completes the jobs of a group of commits with one command for each queue, which then rewrites its records once. */
+/**
+ * Each command that completes a job rewrites the records of its queue. A group of commits therefore joins its
+ * completions into one command for each queue.
+ */
 
 import { isCompletion } from '../../../kv/outbox/outbox-command.ts'
 import type { Reply } from '../../../kv/reply.ts'
@@ -14,7 +17,7 @@ type JoinedCommands = {
 
 export function joinCompletions(given: Commands): JoinedCommands {
   const byQueue = Map.groupBy(given.filter(isCompletion), ({ args }) => args[1])
-  // A completion must not pass another command on its queue.
+  // Joining moves completions forward, so leave out each queue that another command names.
   for (const command of given)
     if (!isCompletion(command)) for (const word of command.args) byQueue.delete(word)
   const joinedWith = (command: Commands[number]): Commands =>

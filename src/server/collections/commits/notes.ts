@@ -1,4 +1,7 @@
-/** The notes in which a shard keeps the outcome of a request for its retries. */
+/**
+ * A retry must get the result of the attempt that was applied, even though the rows have changed since. The gateway
+ * therefore sends that result with the write as a JSON note, which the shard keeps and returns to a retry.
+ */
 
 import { Buffer } from 'node:buffer'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
@@ -22,7 +25,7 @@ export function formatNote(note: object): ByteString {
   return utf8ToBytes(toWideJson(note))
 }
 
-/** Throws the `rejection` of the note, if it has one. */
+/** Decodes a note. If it records a rejection, this throws that rejection. */
 export function parseNote<Note>(text: ByteString = ''): Partial<Note> {
   if (text === '') return {}
   const note = fromWideJson(bytesToUtf8(text)) as Partial<Note> & { readonly rejection?: Rejection }

@@ -1,4 +1,8 @@
-/** Reports the slots of a commit to `CrossSlotCalls`. The members of a group count separately, because a handle can send them so. */
+/**
+ * A commit that spans key slots works only while they are in one Raft group, so the gateway reports the slots of
+ * commits to `CrossSlotCalls`. The members of a group of commits count separately, because a handle can send them one
+ * by one.
+ */
 
 import { isBucketed } from '../../../base/buckets.ts'
 import { MIGRATION_JOURNAL } from '../../../base/ids.ts'

@@ -49,7 +49,7 @@ function stableContent({ schema, firstAddedField }: Collection, content: Request
   return { parameters, rows: { count: rows.count, columns } }
 }
 
-/** Empty if the client sent none. */
+/** Returns the client's request ID, or an empty string if it sent none. */
 export function requestIdOf({ requestId, metadata }: Call): string {
   const traceId = metadata('client-request-id') ?? ''
   return (
@@ -59,7 +59,7 @@ export function requestIdOf({ requestId, metadata }: Call): string {
   )
 }
 
-/** Null: the client sent no request id. */
+/** Derives the tag from the client's request ID and the content. Returns null if the client sent no ID. */
 export async function explicitTag(
   call: Call,
   collection: Collection,
@@ -75,7 +75,10 @@ export async function explicitTag(
   return { id: await digest(call, [id], stableContent(collection, content)), delivery: null }
 }
 
-/** Returns null if a retry of this request cannot be distinguished from a new request. */
+/**
+ * Derives a tag from the headers of the Node SDK, for a write without a request ID. Returns null if a retry of this
+ * request cannot be distinguished from a new request.
+ */
 export async function inferredTag(
   call: Call,
   collection: Collection,

@@ -1,4 +1,7 @@
-/** Authorizes the row statements of a commit or transaction, resolves their names in one catalog, and plans them. */
+/**
+ * Names and grants can change while a commit is prepared. This module therefore authorizes, resolves and plans all row
+ * statements of a commit or transaction against one version of the catalog.
+ */
 
 import assert from 'node:assert/strict'
 import {
@@ -20,9 +23,9 @@ import { type Fenced, fenceCollections, fenceFormerTargets, formerTargets } from
 export type Expectation =
   /** The client has predicted the row count of a staged write. */
   | { readonly kind: 'count'; readonly count: number }
-  /** `guard` is the `ReadGuard` of a read, as the client has sent it. */
+  /** The digest of the statement's preview. `guard` is the `ReadGuard` of a read, as the client has sent it. */
   | { readonly kind: 'digest'; readonly digest: string; readonly guard: unknown }
-  /** The preview preceded `FEATURE_VERSIONS.executor`. */
+  /** A digest in the older format, from a preview that ran before the cluster reached `FEATURE_VERSIONS.executor`. */
   | {
       readonly kind: 'version7'
       readonly matches: (statement: PlannedStatement, outcome: StatementOutcome) => boolean
@@ -32,9 +35,12 @@ export type Expectation =
 export type RowRequest = OfCollection & {
   /** The method whose privilege the statement needs. */
   readonly method: string
-  /** It also needs that of `Query`. */
+  /** The result reveals stored rows, so the statement also needs the privilege of `Query`. */
   readonly revealsRows?: boolean
-  /** Without one, the statement changes no rows, but its collection is still resolved and authorized. */
+  /**
+   * Plans the statement. If it is absent, the statement changes no rows, but its collection is still resolved and
+   * authorized.
+   */
   readonly planner?: Planner | undefined
   /** The result as plain data. An atomic commit returns it. */
   readonly output?: ((collection: Collection, result: StatementResult) => unknown) | undefined
@@ -68,7 +74,10 @@ const NO_ROWS: RowPlan = {
   summarize: () => ({ count: 0, rows: null }),
 }
 
-/** Null if the catalog changed between two privilege checks. `receipt` is needed to fence former targets. */
+/**
+ * Returns the planned statements, or `applied` if an earlier attempt has left its `receipt` before a name moved.
+ * Returns null if the catalog changed between two privilege checks; the caller then tries again.
+ */
 export async function resolveStatements(
   outer: Call,
   requests: readonly RowRequest[],
@@ -105,7 +114,8 @@ export async function resolveStatements(
     })
     return { statements, catalogVersion: catalog.version, applied: undefined }
   } catch (error) {
-    // The commit cannot reach its session, but an attempt before the move may have left its receipt under another name.
+    // Before reporting the error, look for the receipt of an attempt that was applied before a name moved. The commit
+    // cannot reach its deduplication session, but its other tables may have that receipt.
     const current =
       moved.length === 0
         ? []
@@ -123,7 +133,10 @@ export async function resolveStatements(
   }
 }
 
-/** One request for each name and set of privileges, and the position of each request among those. */
+/**
+ * Deduplicates the privilege checks. `distinct` has one request for each name and set of privileges, and `positions`
+ * maps every request to its index in `distinct`.
+ */
 function distinctPrivileges(requests: readonly RowRequest[]): {
   readonly distinct: RowRequest[]
   readonly positions: number[]

@@ -1,7 +1,10 @@
 /**
- * The gateway's part in a tenant's commit with jobs: checks the commands, stores them with the rows, and delivers them.
+ * A tenant's rows and a queue can be in different Raft groups, so one log entry cannot write both. The gateway
+ * therefore checks the job commands of a commit against their queues, stores them with the rows as outbox messages, and
+ * then delivers them (docs/internals/design/collections/outbox.md).
  *
- * Failure model: a failed check writes nothing. A failed delivery does not fail the commit; the bucket's leader repeats it.
+ * Failure model: a failed check writes nothing. A failed delivery does not fail the commit; the bucket's leader repeats
+ * it.
  */
 import { StorageError } from '../../../base/errors/errors.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -21,7 +24,10 @@ import type { Call } from '../service/call.ts'
 import { bytesOfCommand } from '../shard-router.ts'
 import type { OutboxRelay } from './outbox-relay.ts'
 
-/** A message is one record, and its delivery is exempt from the memory limit of commands. */
+/**
+ * The size limit of a commit's jobs. They need one, because a message is a single record and its delivery is exempt
+ * from the memory limit of commands.
+ */
 const JOB_BYTES_MAX = 8 * 1024 * 1024
 /** The commit is acknowledged after this time even if the queue's group has not answered. */
 const DELIVERY_WAIT_MS = 2_000
@@ -31,7 +37,11 @@ type Command = Commit['commands'][number]
 export type Deferred = { readonly command: Command; readonly position: number; readonly bucket: number }
 export type CheckedJob = Deferred & Lane & { readonly checkedAt: number; readonly error: ErrorReply | null }
 
-/** `readsFences` is set after a `STALE_LEASE_CHECK`: a restore without a consistent cut can leave a cursor below its fence. */
+/**
+ * Checks each command against its queue, and records the lane's cursor at that moment in `checkedAt`. The bucket
+ * refuses a check that is older than its fence with `STALE_LEASE_CHECK`. The next attempt then sets `readsFences`,
+ * because a restore without a consistent cut can leave a cursor below its fence.
+ */
 export async function checkJobs(
   relay: OutboxRelay,
   deferred: readonly Deferred[],
@@ -82,7 +92,10 @@ export function outboxPartOf(jobs: readonly CheckedJob[], keepsReplies: boolean)
   return { kind: 'append', appends }
 }
 
-/** Returns the replies by position in `commands`. Those of a message that is still in the outbox are null. */
+/**
+ * Delivers the messages that a commit has appended, and returns the replies by position in `commands`. A reply is null
+ * if its message is still in the outbox.
+ */
 export async function deliverJobs(
   { outbox, clock, logger }: Call,
   commands: Commit['commands'],

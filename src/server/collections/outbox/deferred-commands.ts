@@ -1,4 +1,8 @@
-/** Finds the commands of a commit that go through the outbox. Placement is ignored, so all attempts of a request agree. */
+/**
+ * Decides which commands of a commit go through the outbox: the job commands of each member that names a tenant of a
+ * sharded table. All attempts of a request must agree, so the decision ignores which Raft groups hold the bucket and
+ * the queue now.
+ */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
 import { bucketOf } from '../../../collections/sharding.ts'
@@ -10,7 +14,10 @@ import { formerTargets } from '../commits/former-targets.ts'
 import type { Call } from '../service/call.ts'
 import type { Deferred } from './commit-jobs.ts'
 
-/** A member that names no tenant writes no sharded row, so its commands go directly to their queues. */
+/**
+ * Returns the commands that go through the outbox, each with its tenant's bucket. A member that names no tenant writes
+ * no sharded row, so its commands go directly to their queues.
+ */
 export function deferredCommands(members: readonly MemberAccess[]): readonly Deferred[] {
   let end = 0
   return members.flatMap(({ accesses, commands }) => {
@@ -26,7 +33,10 @@ export function deferredCommands(members: readonly MemberAccess[]): readonly Def
   })
 }
 
-/** A group runs its direct commands first, and then the messages of one bucket after another. Transactions have no call order. */
+/**
+ * Whether the outbox would reorder commands of a group that depend on their order. A group runs its direct commands
+ * first, and then the messages of one bucket after another. Transactions have no call order to break.
+ */
 export function breaksCallOrder({ commands, mode }: CommitRequest, deferred: readonly Deferred[]): boolean {
   if (mode.kind !== 'commitGroup' || deferred.length === 0) return false
   const buckets = new Map(deferred.map(({ position, bucket }) => [position, bucket]))

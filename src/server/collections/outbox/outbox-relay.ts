@@ -1,5 +1,9 @@
 /**
- * Moves outbox messages from buckets to queues (docs/internals/design/collections/outbox.md). Any number of nodes may relay a lane at once.
+ * Moves outbox messages from buckets to queues (docs/internals/design/collections/outbox.md). Each message must run
+ * once and in order, although any number of nodes may relay it.
+ *
+ * A lane holds the messages from one bucket to one key slot. That slot stores a cursor, the sequence of the last
+ * delivered message, and skips every message at or below it.
  *
  * Failure model: rejects with a `StorageError`. The messages then stay in their bucket.
  */
@@ -43,7 +47,10 @@ export class OutboxRelay {
     return this.#ask(lane.bucket, { kind: 'readFence', lane }, false)
   }
 
-  /** Returns the replies of each message, or null if another relay has delivered it and they were not kept. */
+  /**
+   * Delivers the messages, after any earlier ones that their lanes still hold. Returns the replies of each message, or
+   * null if another relay has delivered it and they were not kept.
+   */
   async deliver(queueSlot: number, deliveries: readonly Delivery[]): Promise<(readonly Reply[] | null)[]> {
     const results = await this.#ask<(readonly Reply[] | number | null)[]>(
       queueSlot,
@@ -82,7 +89,10 @@ export class OutboxRelay {
     }
   }
 
-  /** Deletes delivered messages. Their replies go first, because only the messages lead a later sweep to them. */
+  /**
+   * Deletes delivered messages. It deletes their stored replies first: a later sweep finds replies only through their
+   * messages, so a crash in between would otherwise leak them.
+   */
   async remove(lane: Lane, delivered: readonly Delivery[]): Promise<void> {
     const kept = delivered.filter(({ message }) => message.keepsReplies).map(({ sequence }) => sequence)
     if (kept.length > 0)

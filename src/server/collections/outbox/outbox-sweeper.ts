@@ -1,5 +1,6 @@
 /**
- * Runs on the leader of each bucket: delivers the messages that their gateways have left, and deletes the delivered ones.
+ * A gateway can fail between a commit and the delivery of its outbox messages. The leader of each bucket therefore
+ * sweeps the outbox periodically: it delivers the messages that are left, and deletes the delivered ones.
  *
  * Failure model: a lane that fails is logged and retried by the next sweep, and the other lanes proceed.
  */
@@ -23,7 +24,10 @@ import type { Metric } from '../../monitoring/metrics-text.ts'
 import type { Listed, OutboxRelay } from './outbox-relay.ts'
 
 const SWEEP_MS = 1_000
-/** Replies stay this long for a retried commit, and receipts so that a lease check is rarely repeated. Safety does not depend on it. */
+/**
+ * How long a delivered message with replies or job receipts is kept. A retried commit can then still get its replies,
+ * and a lease check rarely has to be repeated. Safety does not depend on this time.
+ */
 const RETENTION_MS = 10_000
 const WARNING_INTERVAL_MS = 60_000
 
@@ -67,7 +71,7 @@ export class OutboxSweeper {
     return outboxMetric(this.#oldestMs)
   }
 
-  /** Returns the age of the bucket's oldest message. */
+  /** Sweeps each lane of the bucket, if this node leads it. Returns the age of its oldest message. */
   async #sweep(bucket: number): Promise<number> {
     const catalog = this.#sources.clusterCatalog()
     const owner = catalog && groupOfSlot(catalog, bucket)

@@ -1,4 +1,8 @@
-/** Allocates the primary keys of autoID collections, and keeps them apart from the keys that clients choose. */
+/**
+ * An autoID collection generates its primary keys, but a client can also choose one, and a generated key must not
+ * overwrite that row. Shards therefore record the ranges of chosen ("given") keys. The gateway allocates keys outside
+ * those ranges, and guards the write against a key that a client chooses meanwhile.
+ */
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
@@ -44,13 +48,19 @@ export function checkAutoIdMin(call: Call, properties: Properties): void {
     )
 }
 
-/** `onTakenKey` is set if no guard covers the keys, so that the executor must look them up. */
+/**
+ * A range of generated keys that starts at `firstKey`. `onTakenKey` is set if no guard covers them, so that the
+ * executor must look them up.
+ */
 export type GeneratedKeys = {
   readonly firstKey: number
   readonly onTakenKey: OperationOf<'put'>['onTakenKey']
 }
 
-/** The first of `count` consecutive keys that no row has. `attempts` are those of all shards, and guard the keys. */
+/**
+ * Allocates `count` consecutive keys that no row has. `attempts` has one item for each shard that may receive them, and
+ * each gets a guard on the keys.
+ */
 export async function allocateRowIds(
   attempts: readonly ShardAttempt[],
   count: number,
@@ -88,8 +98,9 @@ export async function reserveIds(
 }
 
 /**
- * Guards keys from `reserveIds`. If a client may have chosen one since, other shards may have their rows already. The insert then
- * keeps its keys and omits the rows of those that are taken: the client's concurrent upsert is ordered after it.
+ * Guards keys from `reserveIds`, or returns `omit` if a client may have chosen one of them since. The insert cannot
+ * take new keys then, because other shards may have written their rows. It omits the rows whose keys are taken, as if
+ * the client's concurrent upsert had come later and replaced them.
  */
 export async function guardReserved(
   attempt: ShardAttempt,
@@ -177,7 +188,10 @@ async function areUnused(attempts: readonly ShardAttempt[], first: number, count
   return found.flat().every((rows) => rows.count === 0)
 }
 
-/** Releases before 0.6 did not declare chosen keys, so the first insert into a loaded collection looks up the highest key. */
+/**
+ * Returns the collection with a floor for its generated keys. Releases before 0.6 did not declare chosen keys, so the
+ * first insert into a loaded collection looks up the highest key and records it in the catalog.
+ */
 async function withKeyFloor(attempts: readonly ShardAttempt[]): Promise<Collection> {
   const { call, collection } = attempts[0] as ShardAttempt
   const { id, name, type } = primaryKeyOf(collection.schema)
@@ -209,7 +223,10 @@ async function withKeyFloor(attempts: readonly ShardAttempt[]): Promise<Collecti
   })
 }
 
-/** Concurrent writes take turns, so that only the first one proposes the change. */
+/**
+ * Runs a catalog change on the newest version of the collection. Concurrent writes take turns, so that only the first
+ * one proposes it.
+ */
 function changeOnce(
   call: Call,
   collection: Collection,

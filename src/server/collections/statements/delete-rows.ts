@@ -24,7 +24,10 @@ import { blockOfKeys, routeRows, rowsInShard } from './shard-routing.ts'
 
 export type DeleteOptions = {
   readonly partitionName?: string
-  /** The delete and its count are exact. By default, as in Milvus, listed keys count even without a row. */
+  /**
+   * Counts the rows that were really deleted, and makes a filter conflict with rows that start to match. By default, as
+   * in Milvus, every listed key counts, even without a row.
+   */
   readonly countsRows?: boolean
   /** Changes only this many of the matching rows, those with the lowest keys. */
   readonly limit?: number | undefined
@@ -71,8 +74,9 @@ export function deleteRows(
 }
 
 /**
- * As in Milvus, keys can be deleted from a partition that is not loaded. A tombstone applies to the whole shard, so they are looked
- * up first: in the view, which holds every partition, or else in the shard's records.
+ * Builds the filter of a delete from one partition. A tombstone applies to the whole shard, so even listed keys are
+ * looked up first. As in Milvus, their partition need not be loaded: the lookup reads the view, which holds every
+ * partition, or else the shard's records.
  */
 function inPartition(
   { call, collection }: ShardAttempt,

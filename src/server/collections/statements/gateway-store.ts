@@ -1,6 +1,7 @@
 /**
- * The stored rows of a shard for an executor on the gateway's thread. Each read is a request to some replica's view, which every
- * release serves, or to the records of a collection that is not loaded.
+ * The executor is synchronous, but on the gateway's thread it has no direct access to rows. This store turns each read
+ * into a request, and pauses the executor's task until the reply arrives. The request goes to some replica's view,
+ * which every release serves, or to the records of a collection that is not loaded.
  */
 
 import assert from 'node:assert/strict'
@@ -25,7 +26,10 @@ type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 
 /** The keys per lookup in the records. */
 const LISTED_KEYS_MAX = 16_384
-/** The keys of later operations are not prefetched, which bounds the time until the first one runs. */
+/**
+ * The most keys to prefetch, which bounds the time until the first operation runs. Operations beyond it read their own
+ * keys.
+ */
 const PREFETCHED_KEYS_MAX = 4_096
 
 /** Runs a task that reads from `stores`. It pauses for the event loop where the task does. */
@@ -45,9 +49,9 @@ export class GatewayStore implements RowStore {
   readonly table: Table
   readonly nowMs: number
   readonly isCostly = true
-  /** What the task waits for. */
+  /** The request for which the paused task waits. `runOnGateway` resumes the task when it resolves. */
   pending: Promise<unknown> | null = null
-  /** Null stands for an absent key. */
+  /** The rows that `prefetch` has read. A key without a row maps to null. */
   #prefetched: ReadonlyMap<Key, RowVersion | null> = new Map()
   #prefetchedFields: readonly number[] = []
 
@@ -100,7 +104,10 @@ export class GatewayStore implements RowStore {
     if (admission !== null) yield* this.#wait(admission)
   }
 
-  /** In a collection that is not loaded, the filter and the result have only the primary key. */
+  /**
+   * Runs a query. If the collection is not loaded, the filter can name only the primary key, and the result has no
+   * other field.
+   */
   rowsMatching({ filter, fields, limit, orderBy }: RowQuery): Promise<Rows> {
     return this.askForRows({
       kind: 'query',
@@ -160,7 +167,10 @@ export class GatewayStore implements RowStore {
     return reply
   }
 
-  /** If the promise rejects, `runOnGateway` abandons the task, which holds no resource. */
+  /**
+   * Pauses the task until the promise resolves. If it rejects, `runOnGateway` abandons the task, which holds no
+   * resource.
+   */
   *#wait<Value>(promise: Promise<Value>): Task<Value> {
     let result: Value | undefined
     this.pending = promise.then((value) => (result = value))

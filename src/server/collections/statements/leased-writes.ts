@@ -1,4 +1,7 @@
-/** Admits the memory of rows that a write generates: an update's values for every match, defaults, and the space of null vectors. */
+/**
+ * A write can need far more memory than its request: an update copies its values into every match, and defaults and
+ * null vectors take space too. The call's memory lease therefore grows to cover the rows that it generates.
+ */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { MEMORY_COSTS, type MemoryLease } from '../../../base/memory-lease.ts'
@@ -6,7 +9,10 @@ import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 
 const written = new WeakMap<MemoryLease, Map<ByteString, number>>()
 
-/** `bytes`: all that the call's current attempt writes to the shard. The memory held for its request and reads counts towards it. */
+/**
+ * Grows the lease to cover `bytes`, the total that the call's current attempt writes to the shard. Memory that the
+ * lease already holds for the request and its reads counts towards that. Returns null if the caller need not wait.
+ */
 export function holdWrite(lease: MemoryLease, shard: ByteString, bytes: number): Promise<void> | null {
   if (bytes <= UNLEASED_BYTES_MAX) return null
   const byShard = (written.get(lease) ?? new Map<ByteString, number>()).set(shard, bytes)

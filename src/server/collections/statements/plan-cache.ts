@@ -10,7 +10,7 @@ const PLANS_PER_COLLECTION_MAX = 256
 const INSERTIONS_MAX = 32_768
 const KEY_CHARS_MAX = 1_024
 
-/** A null key is never cached. */
+/** Plans by collection and key. A caller passes a null key for a plan that must not be cached. */
 export class PlanCache<Plan> {
   #plans = new WeakMap<Collection, Map<string, Plan>>()
   #insertions = 0
@@ -19,7 +19,7 @@ export class PlanCache<Plan> {
     return key === null ? undefined : this.#plans.get(collection)?.get(key)
   }
 
-  /** Returns `plan`. */
+  /** Caches `plan` and returns it. */
   set(collection: Collection, key: string | null, plan: Plan): Plan {
     if (key === null || key.length > KEY_CHARS_MAX) return plan
     if (++this.#insertions % INSERTIONS_MAX === 0) this.#plans = new WeakMap()

@@ -1,4 +1,8 @@
-/** Plans a statement so that it survives a schema change between its attempts (docs/internals/design/collections/schema-changes.md). */
+/**
+ * The schema can change between two attempts of a statement. Each attempt must then encode its rows for the new schema,
+ * while the request tag must stay the same, so that shards still recognise a retry
+ * (docs/internals/design/collections/schema-changes.md).
+ */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -8,7 +12,7 @@ import type { Call } from '../service/call.ts'
 import type { Planner, RowPlan } from './row-plan.ts'
 import type { ShardAttempt } from './shard-attempt.ts'
 
-/** The plan validates and encodes its statement again for an attempt with a newer schema. */
+/** Returns a plan that validates and encodes its statement again whenever an attempt sees a newer schema. */
 export function planStatement(call: Call, collection: Collection, planner: Planner): RowPlan {
   const first = planOrReject(call, collection, planner)
   let planned = collection
@@ -57,7 +61,10 @@ export function planIfValid(call: Call, collection: Collection, planner: Planner
   }
 }
 
-/** An earlier attempt may have been applied before a change made the request invalid, so the shard must confirm the refusal. */
+/**
+ * Plans the statement. If only a schema change has made it invalid, the plan sends a rejection to the shard instead of
+ * throwing. An earlier attempt may have been applied before the change, and the shard then returns that result.
+ */
 function planOrReject(call: Call, collection: Collection, planner: Planner): RowPlan {
   try {
     return planner(call, collection)

@@ -1,4 +1,8 @@
-/** A statement that the gateway has validated and routed. Single calls, commits and transactions all plan their statements so. */
+/**
+ * Single calls, commits and transactions run the same statements, and repeat them after a conflict. They share one
+ * form, the `RowPlan`: a statement that the gateway has validated and routed, and that yields an executor operation for
+ * each shard and attempt.
+ */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Effect, RowOperation } from '../../../collections/executor/program.ts'
@@ -13,7 +17,7 @@ import type { ShardAttempt } from './shard-attempt.ts'
 import type { Route } from './shard-routing.ts'
 
 export type StatementResult = {
-  /** Null if rows were deleted without a view to count them. */
+  /** The number of rows that were read or written. Null if rows were deleted without a view to count them. */
   readonly count: number | null
   /** The inserted rows in the order of the request, or else the rows of the effects, merged. */
   readonly rows: RowBlock | null
@@ -22,28 +26,40 @@ export type StatementResult = {
   readonly groups?: readonly AggregateGroup[]
 }
 
-/** Its route is the same in every attempt. */
+/** A validated statement and its shards, which are the same in every attempt. */
 export type RowPlan = Route & {
   /** What the request tag of a single write covers. */
   content(): RequestContent
-  /** Null unless the statement reads the rows that it writes. */
+  /**
+   * The rows for which the statement queues behind the gateway's other writes. Null unless it reads the rows that it
+   * writes.
+   */
   readonly footprint: Footprint | null
-  /** A repetition would change the result, so it is detected without a request ID too. */
+  /**
+   * Set if applying the write twice would change its result. The gateway then tries to recognise a retry even without a
+   * request ID.
+   */
   readonly infersTag?: boolean
   /** The keys that the caller has chosen, and that could also be generated. */
   readonly givenKeys?: readonly number[]
-  /** Set if generated keys choose among several shards. All of those use the same first key. */
+  /**
+   * Allocates the first generated key, once for all shards. It is set if the generated keys decide which shard gets
+   * each row.
+   */
   readonly sharedFirstKey?: (() => Promise<number>) | undefined
   /** How an update or delete that reads rows selects them. */
   readonly selects?: 'oneKey' | 'keys' | 'filter'
-  /** As a single write, it also conflicts with a row that starts to match its filter. */
+  /** Makes the statement conflict with a row that starts to match its filter, even outside a commit. */
   readonly preventsPhantoms?: boolean
 
-  /** It keeps the fields that it does not name, so it is planned again after one was added. */
+  /**
+   * Set if the statement preserves the fields that it does not name. It must then be planned again after a field was
+   * added.
+   */
   readonly keepsNewFields?: boolean
-  /** `firstKey` replaces that of `sharedFirstKey`. */
+  /** Builds the operation for the attempt's shard. `firstKey` overrides the result of `sharedFirstKey`. */
   operationIn(attempt: ShardAttempt, firstKey?: number): RowOperation | Promise<RowOperation>
-  /** `effects` are in the order of `shards`. */
+  /** Combines the effects of all shards, given in the order of `shards`, into the statement's result. */
   summarize(effects: readonly Effect[]): StatementResult
   /** Counts the rows of a single delete by key after it was applied. The shards must return their sequences. */
   readonly countDeleted?: (effects: readonly Effect[]) => Promise<number | null>

@@ -32,7 +32,10 @@ import {
 } from '../../../collections/values/row-block.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
 
-/** `shards` ascend. `shardValues` is null unless the collection is a sharded table. */
+/**
+ * The shards of a statement, in ascending order, and the values of the shard key that it names. `shardValues` is null
+ * unless the collection is a sharded table.
+ */
 export type Route = { readonly shards: readonly number[]; readonly shardValues: ShardValues }
 
 const NO_POSITIONS = new Uint32Array()
@@ -43,7 +46,7 @@ export type RowRoute = Route & { readonly byShard: readonly Uint32Array[] }
 
 const UNSHARDED: RowRoute = { shards: FIRST_SHARD, shardValues: null, byShard: [] }
 
-/** The rows need their shard key or their primary key. */
+/** Assigns each row to its shard. The rows must include their shard key or their primary key. */
 export function routeRows({ schema, shardCount }: Collection, rows: RowBlock): RowRoute {
   if (shardCount === 1 && rows.count > 0) return UNSHARDED
   const key = primaryKeyOf(schema)
@@ -111,7 +114,7 @@ export function valuesOfFilter(schema: Schema, { expression, values }: Filter | 
   return parsed(() => shardValuesNamedBy(expression, schema, values as FilterTemplates))
 }
 
-/** At least one, because even a read that can match nothing needs a reply. */
+/** The shards that a read must ask. There is at least one, because even a read that can match nothing needs a reply. */
 export function shardsToRead(collection: Collection, request: ViewRequest): readonly number[] {
   const { schema, shardCount } = collection
   if (shardCount === 1) return FIRST_SHARD
@@ -121,7 +124,10 @@ export function shardsToRead(collection: Collection, request: ViewRequest): read
   return values?.length === 0 ? FIRST_SHARD : routeValues(collection, values).shards
 }
 
-/** Derives the stored primary key of rows that have their IDs. No client can choose it. */
+/**
+ * Adds the stored primary key of a sharded table, which combines each row's ID and shard key. No client can choose it.
+ * Rows that have no IDs yet are returned unchanged.
+ */
 export function withCompositeKeys(schema: Schema, rows: RowBlock): RowBlock {
   if (!hasCompositeKey(schema) || !hasField(rows, idFieldOf(schema))) return rows
   const shardKey = shardKeyOf(schema) as Field
@@ -135,7 +141,7 @@ export function withCompositeKeys(schema: Schema, rows: RowBlock): RowBlock {
   return withValues(rows, primaryKeyOf(schema), keys)
 }
 
-/** Reports an invalid filter as a view does. */
+/** Runs `parse`, and converts a `FilterError` to the error that a view reports for an invalid filter. */
 export function parsed<Result>(parse: () => Result): Result {
   try {
     return parse()

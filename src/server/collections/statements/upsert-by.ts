@@ -54,10 +54,11 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     const hasIds = [names, ...given].some((list) => list.includes(id.name))
     const plan = (hasIds ? upsertRows(source) : insertRows(source, options))(call, collection)
     const message = `collection '${collection.name}' has no unique constraint on (${names.join(', ')}), which by requires`
-    // Generated IDs choose the shards of this collection, so each of its constraints includes the ID.
+    // Here generated IDs choose the shards, so every unique constraint includes the ID. `by` omits the ID, so it cannot
+    // name one.
     if (plan.sharedFirstKey !== undefined) refuse(message)
     const block = plan.summarize([]).rows as RowBlock
-    // A field without a constraint may have a type that has no hash.
+    // Hash the values only if `by` names a constraint. Other fields may have a type that has no hash.
     const checked = by === undefined ? [] : versionsOf(block)
     const hashes = checked.map((row) => row.hash(fields) ?? refuseNull(row, fields))
     const assigned = given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))

@@ -1,6 +1,7 @@
 /**
- * The upsert of a strict handle: replaces the fields that the handle declares, and keeps the stored values of all others. It reads
- * the rows only if the collection has other fields.
+ * During a rolling deployment, a table can have fields that an older handle does not know, and a whole-row upsert would
+ * erase them. The upsert of a strict handle therefore replaces only the fields that it declares. It reads the stored
+ * rows only if the collection has other fields.
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
@@ -14,7 +15,7 @@ import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { footprintOf, type RowSource, upsertRows } from './write-rows.ts'
 
-/** The rows of the result have the `returned` fields, also those that were kept. */
+/** Plans an upsert of the fields in `names`. `returned` may also list fields whose stored values are kept. */
 export function upsertDeclared(
   source: RowSource,
   names: readonly string[],
@@ -26,7 +27,8 @@ export function upsertDeclared(
     const isReplaced = (field: Field): boolean => isKeyField(field) || declared.has(field.id)
     const stored = storedSchema(schema).fields
     const fields = stored.filter((field) => isReplaced(field) || field.isDynamic)
-    // A declared field that the rows omit is cleared, so it needs values.
+    // Fill in the declared fields that the rows omit. The partial upsert would otherwise keep their stored values
+    // instead of clearing them.
     const replaced: RowSource = (_, rules) =>
       withFields(toBlock(source({ ...schema, fields }, { ...rules, isPartial: false })), fields)
     const isPartial = !stored.every(isReplaced)
@@ -51,7 +53,10 @@ export function upsertDeclared(
   }
 }
 
-/** Each shard has its rows in the order of the request. */
+/**
+ * Merges the rows that the shards have returned into the order of the request. Each shard's rows must already be in
+ * that order.
+ */
 export function inRequestOrder(
   collection: Collection,
   given: RowBlock,

@@ -52,12 +52,12 @@ import {
 
 /** Converts the caller's rows, and validates them against the schema and the rules. */
 export type RowSource = (schema: Schema, rules: WriteRules) => Rows | RowBlock
-/** By field ID. */
+/** The array operation of a partial upsert for each field ID. */
 export type ArrayOperations = ReadonlyMap<number, ArrayOperation>
 
 type PutOptions = {
   readonly partitionName?: string
-  /** The fields of the effects' rows. */
+  /** The fields to return for each written row. */
   readonly returned?: readonly number[] | undefined
 }
 
@@ -116,7 +116,8 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
     const whole = withGivenKeys({ collection, rows, partition, options, parameters }, isReserved)
     if (!isPartial) return whole
     const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
-    // Even an upsert of all known fields reads if it can, so that it keeps a field that is added meanwhile.
+    // A partial upsert of all known fields could skip the read. It still reads if it can, so that it keeps a field that
+    // is added meanwhile.
     const isComplete =
       !keepsPartitions && arrays.length === 0 && keptFields(tableOf(collection), rows.values).length === 0
     if (isComplete && (collection.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null)))
@@ -138,7 +139,7 @@ function encode(source: RowSource, schema: Schema, rules: WriteRules): RowBlock 
   return withCompositeKeys(schema, toBlock(source(declaredSchema(schema), rules)))
 }
 
-/** Request tags hash a composite key after the other fields. */
+/** The content that the request tag covers. A composite key is hashed after the other fields. */
 function contentOf({ collection: { schema }, rows, parameters }: Insertion): RequestContent {
   const fields = hasCompositeKey(schema)
     ? [...declaredSchema(schema).fields, primaryKeyOf(schema)]
@@ -146,7 +147,7 @@ function contentOf({ collection: { schema }, rows, parameters }: Insertion): Req
   return { parameters, rows: toRows({ fields }, rows) }
 }
 
-/** `rows` are those of the attempt's shard. */
+/** Builds the `put` operation for one shard. `rows` are only the rows of that shard. */
 function putOf(
   { draft, number }: ShardAttempt,
   { partition, options }: Insertion,
@@ -169,7 +170,7 @@ function putOf(
   }
 }
 
-/** `isReserved`: the keys come from `reserveIds`. */
+/** Plans a write of rows that already have their keys. `isReserved` means that the keys come from `reserveIds`. */
 function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
   const { collection, rows } = insertion
   const givenKeys = isReserved ? [] : generableKeys(collection.schema, rows)
@@ -193,7 +194,10 @@ function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
   }
 }
 
-/** The keys choose the shards. All shards must use the same keys, so none of them can choose again after a conflict. */
+/**
+ * Plans an insert whose generated keys decide the shard of each row. All shards must use the same range of keys, so
+ * none of them can allocate another after a conflict.
+ */
 function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
   const { collection, rows, options } = insertion
   const unchecked = { ...insertion, options: { returned: options.returned } }
@@ -227,7 +231,10 @@ function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
   }
 }
 
-/** The shard of a row does not depend on its ID, so each shard generates its own IDs and records them in its receipt. */
+/**
+ * Plans an insert in which the shard of a row does not depend on its generated ID. Each shard gets its own range of
+ * IDs, and records it in its receipt.
+ */
 function withIdsByShard(insertion: Insertion): RowPlan {
   const { collection, rows, options } = insertion
   const route = collection.shardCount === 1 ? routeKeys(collection, []) : routeRows(collection, rows)
