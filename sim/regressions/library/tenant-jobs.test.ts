@@ -27,9 +27,9 @@ const DRAIN_MS = 14_000
 type Setup = ConnectScenario & { readonly db: Database; readonly operate: (line: string) => Promise<void> }
 
 /** Every scenario must leave the outbox empty. */
-function scenario(title: string, script: (setup: Setup, t: TestContext) => Promise<void>): void {
+function scenario(title: string, script: (setup: Setup, t: TestContext) => Promise<void>, node = {}): void {
   test(title, (t) =>
-    runConnected({ seed: title, nodes: 1 }, async (connected) => {
+    runConnected({ seed: title, nodes: 1, node }, async (connected) => {
       const { cluster, connect, wait } = connected
       const db = await connect()
       await (await db.collections.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
@@ -331,6 +331,8 @@ scenario(
     }
     assert.notEqual(removals.callCount(), 0)
   },
+  // From version 9, a single node adds an offset to its clock, so its logical time would not stay ahead.
+  { holdClusterVersion: 8 },
 )
 
 scenario('commits keep their order after their table has lost its shard key', async ({ db, connect }) => {
