@@ -9,7 +9,9 @@ import type {
   SnapshotInfo,
 } from '../../server/collections/snapshots/snapshot-info.ts'
 import { renderColumns } from '../columns.ts'
+import type { NodeFlags } from '../commands/node-flags.ts'
 import { counted, showBytes } from '../status/render-status.ts'
+import { repeatNodeFlags } from '../target/settings.ts'
 
 export function qualified({ database, collection }: QualifiedName): string {
   return database === DEFAULT_DATABASE ? collection : `${collection} (database ${database})`
@@ -80,20 +82,23 @@ export function renderJobs(jobs: readonly RestoreInfo[]): string {
   )
 }
 
-/** The result of a completed job. After a replacement, it ends with the command that reverses it. */
-export function renderRestored(job: RestoreInfo, allowsSchemaChange: boolean): string {
+/** The result of a completed job. After a replacement, it ends with the command that reverses it, on the same node. */
+export function renderRestored(
+  job: RestoreInfo,
+  given: NodeFlags & { readonly allowSchemaChange?: true },
+): string {
   const { id, source, database, collection, replacedSnapshot } = job
   const took = `in ${showSeconds(job.elapsedMs)} (job ${id})`
   if (replacedSnapshot === undefined) return `restored ${source} as collection ${qualified(job)} ${took}`
   const flags = [
     ...(database === DEFAULT_DATABASE ? [] : ['--database', database]),
     '--replace',
-    ...(allowsSchemaChange ? ['--allow-schema-change'] : []),
+    ...(given.allowSchemaChange ? ['--allow-schema-change'] : []),
   ]
   return [
     `replaced collection ${qualified(job)} with ${source} ${took}`,
     `its previous rows are kept as snapshot ${replacedSnapshot} until you drop it; bring them back with:`,
-    `  holdfast snapshot restore ${collection} ${replacedSnapshot} ${flags.join(' ')}`,
+    `  holdfast snapshot restore ${collection} ${replacedSnapshot}${repeatNodeFlags(given)} ${flags.join(' ')}`,
   ].join('\n')
 }
 

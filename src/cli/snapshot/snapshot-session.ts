@@ -115,7 +115,7 @@ export class SnapshotSession {
     this.print(
       job,
       job.state === 'Completed'
-        ? renderRestored(job, this.#flags.allowSchemaChange === true)
+        ? renderRestored(job, this.#flags)
         : `started restore job ${id}; follow it with: holdfast snapshot wait ${id}`,
     )
   }

@@ -62,7 +62,16 @@ export function repeatFlags({
   dataDir,
   nodeId,
 }: DirectoryFlags & { readonly nodeId?: string }): string {
-  return Object.entries({ config, 'data-dir': dataDir, 'node-id': nodeId })
+  return showFlags({ config, 'data-dir': dataDir, 'node-id': nodeId })
+}
+
+/** As `repeatFlags`, for the flags that name a running node. */
+export function repeatNodeFlags({ config, dataDir, address, http, redis }: NodeFlags): string {
+  return showFlags({ config, 'data-dir': dataDir, address, http, redis })
+}
+
+function showFlags(values: Readonly<Record<string, string | undefined>>): string {
+  return Object.entries(values)
     .map(([name, value]) => (value === undefined ? '' : ` --${name} ${quoteForShell(value)}`))
     .join('')
 }

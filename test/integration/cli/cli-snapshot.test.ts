@@ -168,6 +168,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   assert.match(await cli('snapshot restore notes monday', 1), /in place with --replace/)
   const [, undo = ''] = /holdfast (.*)/.exec(await cli('snapshot restore notes monday --replace')) ?? []
   assert.equal(await notes.count(), 2)
+  assert.match(undo, / --data-dir /)
   await cli(undo)
   assert.equal(await notes.count(), 1)
 
