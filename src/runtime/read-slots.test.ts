@@ -46,6 +46,26 @@ test('a small read round-trips through a slot, and a large one is rejected', () 
   assert.equal(slots.writeRequest(4_000, 'shard', PLAIN, 0), false)
 })
 
+test('every field of a forwarded read round-trips through a slot', () => {
+  const request: ViewRequest = {
+    kind: 'forwarded',
+    shard: 'shard',
+    read: '\0\xff',
+    number: 1,
+    clusterVersion: 2,
+    catalogVersion: 3,
+    sequence: 4,
+    nowMs: 5,
+    clockOffsetMs: 6,
+    resultBytesMax: 7,
+    client: 8,
+    isBrief: true,
+  }
+  const slots = new ReadSlots()
+  assert(slots.writeRequest(0, '', request, 0))
+  assert.deepEqual(slots.readRequest(0, () => {}).request, request)
+})
+
 test('hits and rows round-trip through a slot and stay valid after its reuse, and oversized results are rejected', () => {
   const slots = new ReadSlots()
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })

@@ -54,6 +54,7 @@ type EncodedForwarded = [
   catalogVersion: number,
   sequence: number,
   nowMs: number,
+  clockOffsetMs: number,
   resultBytesMax: number,
   client: string | number | undefined,
   isBrief: true | undefined,
@@ -167,6 +168,7 @@ function listOf(shard: ByteString, request: ViewRequest, sinceSeconds: number): 
       catalogVersion,
       sequence,
       nowMs,
+      request.clockOffsetMs,
       resultBytesMax,
       client,
       isBrief,
@@ -187,8 +189,9 @@ function forwardedOf(list: EncodedForwarded): ViewRequest {
     catalogVersion: list[4],
     sequence: list[5],
     nowMs: list[6],
-    resultBytesMax: list[7],
-    client: list[8],
-    isBrief: list[9],
+    clockOffsetMs: list[7],
+    resultBytesMax: list[8],
+    client: list[9],
+    isBrief: list[10],
   } as ViewRequest
 }

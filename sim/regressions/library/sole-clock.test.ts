@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
+import { ShardSchedule } from '../../../src/server/collections/compaction/shard-schedule.ts'
 import { examine } from '../../../src/server/diagnosis/examine.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
@@ -183,7 +184,7 @@ test('the log, an alert and doctor name the offset until the operator accepts th
     assert.deepEqual(reports(), [])
   }))
 
-test("rows live for their table's TTL after the clock was set back", () =>
+test("rows live for their table's TTL after the clock was set back", ({ mock }) =>
   onHost('row life', async (host) => {
     await host.writeWithError(2 * HOUR_MS)
     const rows = await host.db.collections.create('rows', { schema: { n: 'integer' } })
@@ -197,8 +198,10 @@ test("rows live for their table's TTL after the clock was set back", () =>
     await rows.insert([{ id: 1, n: 1 }])
     await host.wait(2_000)
     assert.equal(await rows.count(), 1)
+    // Reads must omit the expired row before compaction has written its tombstone.
+    mock.method(ShardSchedule.prototype, 'run', () => Promise.resolve())
     await host.wait(2_500)
-    assert.equal(await rows.count(), 0)
+    assert.deepEqual([await rows.count(), await rows.get([1])], [0, []])
   }))
 
 test('a worker that was idle during a suspend runs a new delayed job on time', () =>

@@ -64,7 +64,14 @@ const member = (...statements: ProgramStatement[]): ProgramMember => ({ statemen
 
 function run(goal: Program['goal'], ...members: ProgramMember[]): Execution {
   const program = { goal, watches: 'all', members } as const
-  const request = { kind: 'program', program, shards: [SHARD], revisions: [0], nowMs: 0 } as const
+  const request = {
+    kind: 'program',
+    program,
+    shards: [SHARD],
+    revisions: [0],
+    nowMs: 0,
+    clockOffsetMs: 0,
+  } as const
   const reply = finish(shard.host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} }))
   assert(reply.kind === 'executed')
   return reply

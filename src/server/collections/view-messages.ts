@@ -118,7 +118,7 @@ export type ProgramRequest = {
   readonly revisions: readonly number[]
   readonly nowMs: number
   /** Converts `nowMs` to logical time, in which the age of a row is measured. */
-  readonly clockOffsetMs?: number
+  readonly clockOffsetMs: number
   readonly resultBytesMax?: number
 }
 
@@ -135,6 +135,7 @@ export type ForwardedRequest = {
   readonly catalogVersion: number
   readonly sequence: number
   readonly nowMs: number
+  readonly clockOffsetMs: number
   readonly resultBytesMax: number
 }
 

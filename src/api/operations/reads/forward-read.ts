@@ -13,6 +13,7 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { bucketOf, shardKeyOf } from '../../../collections/sharding.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
 import { type Call, readSignal } from '../../../server/collections/service/call.ts'
 import { takesSample } from '../../../server/collections/service/query-rows.ts'
 import { withDecodedRows } from '../../../server/collections/statements/run-statements.ts'
@@ -55,6 +56,7 @@ export async function forwardRead<Result>(
     catalogVersion,
     sequence: 0,
     nowMs: 0,
+    clockOffsetMs: 0,
     resultBytesMax: Number.MAX_SAFE_INTEGER as number,
   } satisfies ForwardedRequest
   tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operation)
@@ -62,6 +64,7 @@ export async function forwardRead<Result>(
     feed.currentSequence ?? (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
   request.sequence = sequence
   request.nowMs = call.clock.wallMs()
+  request.clockOffsetMs = clockOffsetOf(call.clock)
   const reply = await reader.run(request, [{ shard, table, sequence }], readSignal(call))
   if (reply?.kind !== 'answered' && reply?.kind !== 'executed') return planHere(call, collection)
   // A later read of this call may go to another replica, and must not see an older state.

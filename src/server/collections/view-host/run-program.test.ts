@@ -103,7 +103,14 @@ function start({ host }: HostedShard, statements: readonly Statement[]): Task<Vi
     'all',
     statements.map((one) => ('kind' in one ? { operations: [one] } : one)),
   )
-  const request = { kind: 'program', program, shards: [SHARD], revisions: [0], nowMs: NOW_MS } as const
+  const request = {
+    kind: 'program',
+    program,
+    shards: [SHARD],
+    revisions: [0],
+    nowMs: NOW_MS,
+    clockOffsetMs: 0,
+  } as const
   return host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} })
 }
 

@@ -100,7 +100,7 @@ export function* runForwarded(
   views: ReadonlyMap<ByteString, Hosted>,
   checkCancelled: () => void,
 ): Task<ViewReply> {
-  const { shard, nowMs, resultBytesMax } = request
+  const { shard, nowMs, clockOffsetMs, resultBytesMax } = request
   const collection = views.get(shard)?.definition.collection
   if (planner === null || collection === undefined) return DECLINED
   const planned = planner.plan(request, collection)
@@ -116,7 +116,15 @@ export function* runForwarded(
   }
   const revisions = [collection.schema.revision ?? 0]
   return yield* runProgram(
-    { kind: 'program', program: planned.program, shards: [shard], revisions, nowMs, resultBytesMax },
+    {
+      kind: 'program',
+      program: planned.program,
+      shards: [shard],
+      revisions,
+      nowMs,
+      clockOffsetMs,
+      resultBytesMax,
+    },
     views,
     checkCancelled,
     answer,
@@ -129,7 +137,7 @@ export function* runProgram(
     shards,
     revisions,
     nowMs,
-    clockOffsetMs = 0,
+    clockOffsetMs,
     resultBytesMax: bytesMax = Number.POSITIVE_INFINITY,
   }: ProgramRequest,
   views: ReadonlyMap<ByteString, Hosted>,
