@@ -6,8 +6,9 @@ import { Mailbox } from './mailbox.ts'
 test('the mailbox takes only the message for which the worker waits', ({ mock }) => {
   const sender = new Mailbox<string>()
   const worker = new Mailbox<string>(sender.buffer)
+  const wait = mock.method(Atomics, 'wait').mock
   const takeDuring = (act: () => void): string | null => {
-    mock.method(Atomics, 'wait', act)
+    wait.mockImplementation(act as never)
     return worker.take(1)
   }
   assert.equal(sender.offer('early'), false)

@@ -154,6 +154,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     bad: 1,
     others: [{ metric: 'holdfast_node_state', labels: { node: 'n1', state: 'serving' }, value: 1 }],
   },
+  { alert: 'HoldfastClockSetBack', metric: 'holdfast_clock_offset_seconds', labels: {}, good: 0, bad: 7_200 },
   { alert: 'HoldfastSlowDisk', metric: 'holdfast_storage_slow_disk', labels: {}, good: 0, bad: 1 },
   {
     alert: 'HoldfastLogStalled',

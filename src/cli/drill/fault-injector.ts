@@ -25,7 +25,7 @@ export type InjectedFaults = {
 
 /** Waits for the parent's first message, and returns the function that wraps the node's devices. */
 export async function receiveFaults(): Promise<(devices: Devices) => Devices> {
-  assert(process.send !== undefined, 'only a drill can start this program')
+  assert(process.send !== undefined, 'this program must be started by a drill')
   // If the drill is killed, a node with a hung disk could not finish a graceful shutdown.
   process.once('disconnect', () => process.kill(process.pid, 'SIGKILL'))
   const [first] = (await once(process, 'message')) as [InjectedFaults]

@@ -99,6 +99,8 @@ test('sentinels do not report a node of an older release as the master, even if 
     leader.start()
     await scenario.cluster.run(2_000)
   }
+  // The nodes join concurrently, and sentinels choose the one that joined first.
+  upgraded.sort((left, right) => Number(left.replicas[0]?.id) - Number(right.replicas[0]?.id))
   for (const node of upgraded) {
     const { call } = await connectScenarioClient(scenario, node)
     assert.deepEqual(await call('SENTINEL GET-MASTER-ADDR-BY-NAME mymaster'), [
