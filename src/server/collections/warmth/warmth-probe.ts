@@ -15,6 +15,7 @@ import { readGroupId } from '../../../base/read-group-id.ts'
 import { SHARD_ID_BYTES } from '../../../base/shard.ts'
 import type { SlotMove } from '../../../cluster/catalog.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
 import { RequestKind } from '../../../replica/request-kinds.ts'
@@ -105,6 +106,8 @@ export class WarmthProbe {
 function readShards(body: ByteReader): readonly ByteString[] {
   const shards: ByteString[] = []
   while (body.remaining > 0) shards.push(body.byteString())
-  if (shards.some(({ length }) => length !== SHARD_ID_BYTES)) throw new MalformedBytes('not a shard ID')
+  const isValid = (shard: ByteString): boolean =>
+    shard.length === SHARD_ID_BYTES && Number.isSafeInteger(parseShardId(shard).collection)
+  if (!shards.every(isValid)) throw new MalformedBytes('not a shard ID')
   return shards
 }
