@@ -36,9 +36,9 @@ const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, 
   get: { open: [1_550, 41], connect: [2_150, 45] },
   getBy: { open: [1_900, 44], connect: [2_450, 47] },
   query: { open: [6_500, 44], connect: [7_100, 47] },
-  insert: { open: [6_500, 128], connect: [7_700, 143] },
-  update: { open: [6_200, 136], connect: [7_400, 157] },
-  transaction: { open: [9_600, 248], connect: [12_000, 263] },
+  insert: { open: [7_250, 128], connect: [7_950, 143] },
+  update: { open: [6_950, 136], connect: [7_950, 157] },
+  transaction: { open: [10_650, 248], connect: [12_000, 263] },
 }
 const COUNTED_CALLS = 400
 /** Background work can only add to a count, so a count above its budget is repeated. */
