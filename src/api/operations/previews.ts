@@ -8,7 +8,6 @@ import type { Effect, ProgramStatement } from '../../collections/executor/progra
 import { Rejection } from '../../collections/executor/rejection.ts'
 import { tableOf } from '../../collections/executor/table.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
-import type { Watches } from '../../collections/shard/watches.ts'
 import { crossShardError } from '../../collections/shard-rule.ts'
 import {
   declaredSchema,
@@ -46,6 +45,7 @@ import type { Id, Row } from '../value-types.ts'
 import { partsOf } from '../write-arguments.ts'
 import { fieldsOf } from './error-fields.ts'
 import { forwardRead } from './reads/forward-read.ts'
+import type { ReadPreview } from './reads/plan-forwarded.ts'
 import { withoutDropped } from './row-encoding.ts'
 import type { ReadClient } from './service-client.ts'
 import {
@@ -68,17 +68,11 @@ type Written = {
   readonly hashes: readonly (readonly [field: number, hashes: readonly (number | null)[]])[]
 }
 
-export type Preview = {
-  readonly collection: number
-  /** The shard key values that the statement can reach. The client and the node each check that a transaction has only one. */
-  readonly shardValues?: ShardValues
+export type Preview = ReadPreview & {
   readonly observed: Observed
-  readonly result?: unknown
   /** An error that depends on the stored rows. */
   readonly error?: ErrorFields
   readonly written?: Written | undefined
-  /** The watches of a partial preview, per shard. The result is valid unless an omitted change matches them. */
-  readonly watches?: readonly Watches[]
   /** Set after a write, unless the client's `layoutVersion` is current. */
   readonly layout?: Layout
 }

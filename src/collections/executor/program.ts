@@ -3,6 +3,7 @@
  * The gateway builds a program from statements that it has authorized and validated, so the executor resolves no name.
  */
 
+import assert from 'node:assert/strict'
 import type { Filter } from '../filter/plan.ts'
 import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
 import type { EncodedBatch, RecordBatch } from '../record-batch.ts'
@@ -203,4 +204,10 @@ export function readsRows(operation: RowOperation, { unique }: Table, goal: Prog
     operation.onConflict !== 'replace' ||
     operation.onTakenKey !== undefined
   )
+}
+
+/** The effect of a program that has run one operation. */
+export function soleEffect(conclusion: Conclusion): Effect {
+  assert(conclusion.kind === 'done', 'the statement has no effect')
+  return conclusion.effects[0]?.[0] ?? assert.fail('the program has no statement')
 }

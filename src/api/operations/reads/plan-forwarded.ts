@@ -7,18 +7,30 @@
 import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { digestOf } from '../../../collections/executor/digest.ts'
-import type { Execution } from '../../../collections/executor/program.ts'
+import { type Execution, soleEffect } from '../../../collections/executor/program.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
-import { guardOf } from '../../../server/collections/commits/read-guards.ts'
-import { programOf, soleEffect } from '../../../server/collections/statements/run-statements.ts'
+import type { Watches } from '../../../collections/shard/watches.ts'
+import type { ShardValues } from '../../../collections/sharding.ts'
+import { guardOf, type ReadGuard } from '../../../server/collections/commits/read-guards.ts'
+import { programOf } from '../../../server/collections/statements/run-statements.ts'
 import type { PlannedRead, ReadPlanner } from '../../../server/collections/view-host/run-program.ts'
 import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
 import { decodeByteString, encodeIfPortable } from '../../wire/value-codec.ts'
-import type { Preview } from '../previews.ts'
 import { type ReadArguments, rowReadOf } from './row-reads.ts'
 
 /** `watches` makes the read a preview, whose reply also has what its commit must validate. */
 export type ForwardedRead = readonly [...ReadArguments, watches?: 'all' | 'ifCostly']
+
+/** The reply to the preview of a read. That of a write has further fields (previews.ts). */
+export type ReadPreview = {
+  readonly collection: number
+  /** The shard key values that the statement can reach. The client and the node each check that a transaction has only one. */
+  readonly shardValues?: ShardValues
+  readonly observed: { readonly digest: string; readonly guard?: ReadGuard | undefined }
+  readonly result?: unknown
+  /** The watches of a partial preview, per shard. The result is valid unless an omitted change matches them. */
+  readonly watches?: readonly Watches[]
+}
 
 export const READ_PLANNER: ReadPlanner = { plan: planForwarded, encode: encodeIfPortable }
 
@@ -56,7 +68,7 @@ function planInShard(request: ForwardedRequest, collection: Collection): Planned
       result,
       ...(shardValues !== null && { shardValues }),
       ...(watches === 'all' && { watches: outputs.map((output) => output.watches) }),
-    } satisfies Preview
+    } satisfies ReadPreview
   }
   return {
     operation,

@@ -9,7 +9,12 @@ import { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Effect, Execution, ShardOutput } from '../../../collections/executor/program.ts'
+import {
+  type Effect,
+  type Execution,
+  type ShardOutput,
+  soleEffect,
+} from '../../../collections/executor/program.ts'
 import { Rejection } from '../../../collections/executor/rejection.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -23,7 +28,7 @@ import { declareGivenKeys } from '../statements/auto-ids.ts'
 import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planIfValid, planStatement, taggedContent } from '../statements/replanning.ts'
 import type { Planner, StatementResult } from '../statements/row-plan.ts'
-import { programOf, runStatements, soleEffect } from '../statements/run-statements.ts'
+import { programOf, runStatements } from '../statements/run-statements.ts'
 import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { awaitReplacement, CollectionReplaced } from './await-replacement.ts'

@@ -3,12 +3,9 @@
  * gateway's thread. Both run the same executor.
  */
 
-import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Comparison, executeProgram } from '../../../collections/executor/execute.ts'
 import {
-  type Conclusion,
-  type Effect,
   type Execution,
   type Program,
   type ProgramStatement,
@@ -136,9 +133,4 @@ export class ShardAttempts {
     const operation = plan.operationIn(this.on(call, collection, plan.shards[0] as number))
     return operation instanceof Promise ? operation.then((one) => [one]) : [operation]
   }
-}
-
-export function soleEffect(conclusion: Conclusion): Effect {
-  assert(conclusion.kind === 'done', 'the statement has no effect')
-  return conclusion.effects[0]?.[0] ?? assert.fail('the program has no statement')
 }

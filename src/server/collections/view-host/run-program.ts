@@ -11,13 +11,14 @@ import type { Collection } from '../../../collections/catalog/collections.ts'
 import { expiredBefore } from '../../../collections/catalog/row-life.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { executeProgram } from '../../../collections/executor/execute.ts'
-import type {
-  Execution,
-  Program,
-  RowFilter,
-  RowOperation,
-  RowQuery,
-  RowStore,
+import {
+  type Execution,
+  type Program,
+  type RowFilter,
+  type RowOperation,
+  type RowQuery,
+  type RowStore,
+  soleEffect,
 } from '../../../collections/executor/program.ts'
 import { blockOfCells, isExpired, RowVersion } from '../../../collections/executor/row-version.ts'
 import type { Table } from '../../../collections/executor/table.ts'
@@ -50,7 +51,6 @@ import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-re
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { readUnique, uniqueLookupOf } from '../../../collections/view/unique-lookup.ts'
 import { shapeKeyOf } from '../../activity/query-shape.ts'
-import { soleEffect } from '../statements/run-statements.ts'
 import {
   DECLINED,
   type ForwardedRequest,
