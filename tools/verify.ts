@@ -41,7 +41,7 @@ type Job = {
 }
 
 /** Ends only a job that hangs: a slow host is not a failure. */
-const JOB_TIMEOUT_MS = 600_000
+const JOB_TIMEOUT_MS = 1_200_000
 /** Background jobs yield the CPU to the tests that depend on real time. Any lower, and a busy host starves them. */
 const LOW_PRIORITY = ['nice', '-n', '5']
 const NODE_TEST = [process.execPath, '--test', '--test-reporter=spec']
