@@ -19,7 +19,7 @@ export function isBackdated(backup: Manifest, other: Manifest): boolean {
   })
 }
 
-/** Of the backups dated up to `atMs`, the one with the latest writes. `backups` are in the order of their dates. */
+/** Returns the backup with the latest writes among those dated up to `atMs`. `backups` are sorted by date. */
 export function newestBackup(backups: readonly Manifest[], atMs: number): Manifest | undefined {
   return backups.findLast((one) => one.madeMs <= atMs && !backups.some((other) => isBackdated(other, one)))
 }
