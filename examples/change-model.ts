@@ -1,6 +1,6 @@
 /**
  * Moves documents to a new embedding model while the application reads and writes them (docs/guide/schema-changes.md).
- * The alias `docs` names the collection that searches use, and a set lists the collections that writes update.
+ * The alias `docs` names the table that searches use, and a set lists the tables that writes update.
  */
 import type { AtomicOperation, Database, Hit } from 'holdfast'
 
@@ -19,7 +19,7 @@ export class Documents {
   readonly #db: Database
   readonly #models: Readonly<Record<string, Model>>
 
-  /** `models` maps the name of each collection to its model. */
+  /** `models` maps the name of each table to its model. */
   constructor(db: Database, models: Readonly<Record<string, Model>>) {
     this.#db = db
     this.#models = models
@@ -35,35 +35,35 @@ export class Documents {
     return this.#write(id, async (commit, name) => commit.deleteRows(name, [id]))
   }
 
-  /** Resolves the alias first, so that a switch cannot pair the vector of one model with the collection of another. */
+  /** Resolves the alias first, so that a switch cannot pair the vector of one model with the table of another. */
   async search(text: string): Promise<Hit<Document>[]> {
-    const { collections } = this.#db
-    const name = (await collections.aliases())[ALIAS] ?? ALIAS
-    return collections.get<Document>(name).search(await this.#modelOf(name).embed(text), { fields: ['body'] })
+    const { tables } = this.#db
+    const name = (await tables.aliases())[ALIAS] ?? ALIAS
+    return tables.get<Document>(name).search(await this.#modelOf(name).embed(text), { fields: ['body'] })
   }
 
-  /** Creates the collection, fills it and switches searches to it. Run it again if it is interrupted. */
+  /** Creates the table, fills it and switches searches to it. Run it again if it is interrupted. */
   async moveTo(name: string): Promise<void> {
-    const { collections, keys } = this.#db
+    const { tables, keys } = this.#db
     const { dimension } = this.#modelOf(name)
-    const target = await collections.create(name, { dimension, hashTag: 'docs', schema: { body: 'string' } })
-    const from = (await collections.aliases())[ALIAS] ?? name
-    // A retired collection has missed deletes, which the copy would not repeat.
+    const target = await tables.create(name, { dimension, hashTag: 'docs', schema: { body: 'string' } })
+    const from = (await tables.aliases())[ALIAS] ?? name
+    // A retired table has missed deletes, which the copy would not repeat.
     if (from !== name && (await target.count()) > 0 && (await keys.command('SISMEMBER', WRITTEN, name)) === 0)
-      throw new Error(`the collection ${name} has stale rows; drop it first`)
+      throw new Error(`the table ${name} has stale rows; drop it first`)
     await keys.command('SADD', WRITTEN, from, name)
     if (from !== name)
-      for await (const { id } of collections.get<Document>(from).scan({ fields: ['id'] })) await this.#copy(id, from, name)
-    await collections.setAlias(ALIAS, name)
+      for await (const { id } of tables.get<Document>(from).scan({ fields: ['id'] })) await this.#copy(id, from, name)
+    await tables.setAlias(ALIAS, name)
   }
 
-  /** Stops the writes to a collection that searches no longer use. Drop it once the calls in progress have ended. */
+  /** Stops the writes to a table that searches no longer use. Drop it once the calls in progress have ended. */
   async retire(name: string): Promise<void> {
-    if ((await this.#db.collections.aliases())[ALIAS] === name) throw new Error(`searches still use the collection ${name}`)
+    if ((await this.#db.tables.aliases())[ALIAS] === name) throw new Error(`searches still use the table ${name}`)
     await this.#db.keys.command('SREM', WRITTEN, name)
   }
 
-  /** The check repeats a write that has missed a new collection. */
+  /** The check repeats a write that has missed a new table. */
   async #write(id: number, change: (commit: AtomicOperation, name: string) => Promise<unknown>): Promise<void> {
     const db = this.#db
     for (;;) {
@@ -80,7 +80,7 @@ export class Documents {
     const db = this.#db
     for (;;) {
       const commit = db.atomic().check(markerOf(id), await db.keys.revision(markerOf(id)))
-      const [row] = await db.collections.get<Document>(from).get([id])
+      const [row] = await db.tables.get<Document>(from).get([id])
       if (row === undefined) return
       const vector = await this.#modelOf(to).embed(row.body)
       if ((await commit.upsertRows(to, [{ ...row, vector }]).commit()).ok) return
@@ -89,7 +89,7 @@ export class Documents {
 
   #modelOf(name: string): Model {
     const model = this.#models[name]
-    if (model === undefined) throw new Error(`this release has no model for the collection ${name}`)
+    if (model === undefined) throw new Error(`this release has no model for the table ${name}`)
     return model
   }
 }

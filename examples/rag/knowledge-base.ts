@@ -61,9 +61,9 @@ export class KnowledgeBase {
   constructor(db: Database, models: Models) {
     this.jobs = db.queues.get<Step>('{rag}:embed')
     this.#db = db
-    this.#documents = db.collections.get('rag_documents', DOCUMENTS)
-    this.#chunks = db.collections.get('rag_chunks', CHUNKS)
-    this.#originals = db.collections.get('rag_originals', ORIGINALS)
+    this.#documents = db.tables.get('rag_documents', DOCUMENTS)
+    this.#chunks = db.tables.get('rag_chunks', CHUNKS)
+    this.#originals = db.tables.get('rag_originals', ORIGINALS)
     this.#models = models
   }
 
@@ -79,10 +79,10 @@ export class KnowledgeBase {
     await this.#db.transaction(async (tx) => {
       await this.#delete(tx, owner, name)
       await tx
-        .collection(this.#documents)
+        .table(this.#documents)
         .insert([{ id, owner, name, words, status: 'embedding', chunks: rows.length, embedded: 0 }])
-      await tx.collection(this.#chunks).insert(rows)
-      await tx.collection(this.#originals).insert([{ owner, id, text: original }])
+      await tx.table(this.#chunks).insert(rows)
+      await tx.table(this.#originals).insert([{ owner, id, text: original }])
       // Groups take turns, so one user's large upload does not delay the others.
       tx.enqueueBatch(this.jobs, steps, { final: { owner, document: id }, group: owner, maxAttempts: 5 })
     })
@@ -99,8 +99,8 @@ export class KnowledgeBase {
 
   original(owner: string, name: string): Promise<string | null> {
     return this.#db.transaction(async (tx) => {
-      const keys = await tx.collection(this.#documents).query({ where: { owner, name }, fields: ['id'] })
-      const [original] = await tx.collection(this.#originals).get(keys)
+      const keys = await tx.table(this.#documents).query({ where: { owner, name }, fields: ['id'] })
+      const [original] = await tx.table(this.#originals).get(keys)
       return original?.text ?? null
     })
   }
@@ -153,9 +153,9 @@ export class KnowledgeBase {
 
   async #delete(tx: Transaction, owner: string, name: string): Promise<void> {
     const where = { owner, name }
-    const [document] = await tx.collection(this.#documents).delete({ where }, { returning: ['id'] })
+    const [document] = await tx.table(this.#documents).delete({ where }, { returning: ['id'] })
     if (document === undefined) return
-    await tx.collection(this.#chunks).delete({ where })
-    await tx.collection(this.#originals).delete([document])
+    await tx.table(this.#chunks).delete({ where })
+    await tx.table(this.#originals).delete([document])
   }
 }

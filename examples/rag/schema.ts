@@ -1,4 +1,4 @@
-/** The collections of the application, and the migrations that bring a database of any age to their current schema. */
+/** The tables of the application, and the migrations that bring a database of any age to their current schema. */
 import type { Database, Migration } from 'holdfast'
 
 /** Every table is sharded by owner, so one transaction can cover all rows of a user, and users spread over a cluster. */
@@ -37,14 +37,14 @@ export function migrationsOf(db: Database): Migration[] {
       // `create` accepts an existing collection, so this step also adopts a database that has no record of migrations.
       name: 'rag: create documents and chunks',
       async run() {
-        await db.collections.create('rag_documents', DOCUMENTS_V1)
-        await db.collections.create('rag_chunks', CHUNKS_V1)
+        await db.tables.create('rag_documents', DOCUMENTS_V1)
+        await db.tables.create('rag_chunks', CHUNKS_V1)
       },
     },
     {
       name: 'rag: count words',
       async run({ backfill }) {
-        const documents = await db.collections.create('rag_documents', DOCUMENTS_V2)
+        const documents = await db.tables.create('rag_documents', DOCUMENTS_V2)
         await backfill(documents, async ({ id }) => ({
           words: countWords((await db.keys.get(originalKey(id))) ?? ''),
         }))
@@ -53,15 +53,15 @@ export function migrationsOf(db: Database): Migration[] {
     {
       name: 'rag: shard by owner',
       async run({ once }) {
-        const documents = await db.collections.rebuild('rag_documents', DOCUMENTS, undefined, {
+        const documents = await db.tables.rebuild('rag_documents', DOCUMENTS, undefined, {
           key: 'by owner',
           allowLoss: ['hashTag'],
         })
-        await db.collections.rebuild('rag_chunks', CHUNKS, undefined, {
+        await db.tables.rebuild('rag_chunks', CHUNKS, undefined, {
           key: 'by owner',
           allowLoss: ['hashTag'],
         })
-        const originals = await db.collections.create('rag_originals', ORIGINALS)
+        const originals = await db.tables.create('rag_originals', ORIGINALS)
         await once('move originals', async () => {
           for await (const { owner, id } of documents.scan()) {
             const text = await db.keys.get(originalKey(id))

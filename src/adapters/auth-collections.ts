@@ -84,7 +84,7 @@ async function adopt(
     const found = storedName(stored, field)
     if (found === undefined && required.includes(field))
       throw refuse(
-        `it has no field '${field}'; set modelName or fields to the stored names, or call collections.addField()`,
+        `it has no field '${field}'; set modelName or fields to the stored names, or call db.tables.addField()`,
       )
     const [name, type] = found === undefined ? [field, wanted] : [found, stored.fields[found] as FieldType]
     const [from, to] = [wanted.replace('?', ''), type.replace('?', '')]

@@ -9,7 +9,7 @@ export interface SchemaChanges {
    * The stored fields of a collection, for code that adapts to a table that it has not created.
    *
    * @example
-   * const { fields } = await db.collections.describe('notes')
+   * const { fields } = await db.tables.describe('notes')
    * @throws `collectionNotFound`.
    */
   describe(
@@ -24,7 +24,7 @@ export interface SchemaChanges {
    * Adds a field, which must be optional or have a default. Unlike `create()`, it can reuse the name of a dropped field.
    *
    * @example
-   * await db.collections.addField('notes', 'pinned', 'boolean', { default: false })
+   * await db.tables.addField('notes', 'pinned', 'boolean', { default: false })
    * @throws `collectionNotFound`; `parameterInvalid` if the field exists with another type, or a renamed field had the name.
    */
   addField(
@@ -37,7 +37,7 @@ export interface SchemaChanges {
    * Removes a field, and the indexes and unique constraints that include it. Its values are erased in the background.
    *
    * @example
-   * await db.collections.dropField('notes', 'tags')
+   * await db.tables.dropField('notes', 'tags')
    * @throws `collectionNotFound`; `parameterInvalid` for a key, a vector or a full-text field.
    */
   dropField(name: string, field: string): Promise<void>
@@ -45,7 +45,7 @@ export interface SchemaChanges {
    * Renames a field. Handles that declare the old name keep working.
    *
    * @example
-   * await db.collections.renameField('notes', 'views', 'viewCount')
+   * await db.tables.renameField('notes', 'views', 'viewCount')
    * @throws The errors of `dropField`; `parameterInvalid` if `to` is, or was, the name of another field.
    */
   renameField(name: string, from: string, to: string): Promise<void>
@@ -54,7 +54,7 @@ export interface SchemaChanges {
    * read the field's first default, unless it is set with `keepNulls`.
    *
    * @example
-   * await db.collections.alterField('notes', 'tags', { default: [], optional: false })
+   * await db.tables.alterField('notes', 'tags', { default: [], optional: false })
    * @throws The errors of `dropField`; `parameterInvalid` if the field is to be required and a row has no value.
    */
   alterField(
@@ -72,7 +72,7 @@ export interface SchemaChanges {
    * Makes each row expire at the time in a date field. Null turns expiry off. Rows that have already expired stay deleted.
    *
    * @example
-   * await db.collections.setExpiry('sessions', 'expiresAt')
+   * await db.tables.setExpiry('sessions', 'expiresAt')
    * @throws `collectionNotFound`; `parameterInvalid` unless the field holds dates.
    */
   setExpiry(name: string, field: string | null): Promise<void>

@@ -7,6 +7,7 @@ import type {
   SnapshotDetails,
   SnapshotInfo,
 } from '../server/collections/snapshots/snapshot-info.ts'
+import type { Added } from './added-members.ts'
 import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { BackupInfo, BackupOptions } from './backup-types.ts'
@@ -53,8 +54,14 @@ export type Endpoint = { readonly host: string; readonly port: number }
 export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoint | null }
 
 /** The result of `open()` or `connect()`. Use one for the whole process. `await using` closes it at the end of the block. */
-export interface Database extends AsyncDisposable {
+export interface Database
+  extends AsyncDisposable,
+    Added<{
+      /** Creates, lists, changes and drops tables. */
+      readonly tables: Collections
+    }> {
   readonly keys: Keys
+  /** Another name for `tables`. */
   readonly collections: Collections
   readonly queues: Queues
   readonly snapshots: Snapshots
@@ -93,13 +100,13 @@ export interface Database extends AsyncDisposable {
    *
    * @example
    * await db.transaction(async (tx) => {
-   *   const [note] = await tx.collection(notes).get([1])
-   *   if (note !== undefined) await tx.collection(notes).update([1], { views: note.views * 2 })
+   *   const [note] = await tx.table(notes).get([1])
+   *   if (note !== undefined) await tx.table(notes).update([1], { views: note.views * 2 })
    * })
    * @example
    * const views = await db.transaction(async (tx) => {
    *   let sum = 0
-   *   for await (const note of tx.collection(notes).scan()) sum += note.views
+   *   for await (const note of tx.table(notes).scan()) sum += note.views
    *   return sum
    * }, { readOnly: true })
    * @throws The callback's error; `uniqueViolation`; `transactionConflict` at the deadline; `crossGroup`; `leaseLost`;
@@ -201,7 +208,7 @@ export interface Collections extends SchemaChanges {
    * options and adds the optional fields, the defaults and the indexes that it lacks, unless a migration has removed them.
    *
    * @example
-   * const notes = await db.collections.create('notes', {
+   * const notes = await db.tables.create('notes', {
    *   dimension: 2,
    *   analyzer: 'english',
    *   schema: { views: 'integer', tags: 'string[]?' },
@@ -216,7 +223,7 @@ export interface Collections extends SchemaChanges {
    * Returns the existing collection if it has the same options.
    *
    * @example
-   * const books = await db.collections.create('books', { dimension: 2, analyzer: 'english', indexes: ['year'] })
+   * const books = await db.tables.create('books', { dimension: 2, analyzer: 'english', indexes: ['year'] })
    * @throws `collectionExists` if it exists with other options.
    */
   create<R extends object = Row>(name: string, options: UntypedOptions): Promise<Collection<R>>
@@ -232,7 +239,7 @@ export interface Collections extends SchemaChanges {
    * Reads continue meanwhile, and writes reject with `collectionRebuilding`.
    *
    * @example
-   * await db.collections.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }))
+   * await db.tables.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }))
    * @throws `parameterInvalid` or `uniqueViolation` for a row that does not fit; `rebuildAborted`; the error of `transform`. The
    * collection is then unchanged.
    */
@@ -258,7 +265,7 @@ export interface Collections extends SchemaChanges {
    * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node.
    *
    * @example
-   * const events = db.collections.get('events', { schema: { at: 'date' } })
+   * const events = db.tables.get('events', { schema: { at: 'date' } })
    */
   get<const O extends TypedOptions>(name: string, options: O): TypedCollection<O>
   /** @deprecated A Date in `R` is returned as a string. Declare the field as `'date'` in `schema`, or as a string in `R`. */
@@ -267,21 +274,21 @@ export interface Collections extends SchemaChanges {
    * A handle on a collection or alias, including one that a Milvus client created. Each call resolves the name.
    *
    * @example
-   * const books = db.collections.get<{ id: number; year: number }>('books')
+   * const books = db.tables.get<{ id: number; year: number }>('books')
    */
   get<R extends object = Row>(name: string): Collection<R>
   /**
    * The names of the collections, without aliases.
    *
    * @example
-   * const names = await db.collections.list()
+   * const names = await db.tables.list()
    */
   list(options?: ReadOptions): Promise<string[]>
   /**
    * Deletes a collection and its rows. Has no effect if it does not exist.
    *
    * @example
-   * await db.collections.drop('drafts')
+   * await db.tables.drop('drafts')
    * @throws `parameterInvalid` if `name` is an alias, or the collection has one.
    */
   drop(name: string): Promise<void>
@@ -290,7 +297,7 @@ export interface Collections extends SchemaChanges {
    * step, so that existing handles keep working.
    *
    * @example
-   * await db.collections.rename('docs', 'docs_v1', { keepAlias: true })
+   * await db.tables.rename('docs', 'docs_v1', { keepAlias: true })
    * @throws `collectionNotFound`; `collectionExists` if `to` is in use; `parameterInvalid` if `from` is an alias.
    */
   rename(from: string, to: string, options?: { readonly keepAlias?: boolean }): Promise<void>
@@ -298,7 +305,7 @@ export interface Collections extends SchemaChanges {
    * Creates an alias, or switches it atomically. Every call on the alias that starts afterwards uses `collection`.
    *
    * @example
-   * await db.collections.setAlias('docs', 'docs_v2')
+   * await db.tables.setAlias('docs', 'docs_v2')
    * @throws `collectionNotFound`; `aliasIsCollection` if a collection has the name `alias`.
    */
   setAlias(alias: string, collection: string): Promise<void>
@@ -349,8 +356,8 @@ export interface Snapshots {
    * Creates or replaces the collection `target`, completely or not at all, and loads it.
    *
    * @example
-   * const old = await db.snapshots.restore({ collection: 'books', snapshot: 'before_import' }, 'books_old')
-   * await db.snapshots.restore({ collection: 'books', snapshot: 'before_import' }, 'books', { replace: true })
+   * const old = await db.snapshots.restore({ table: 'books', snapshot: 'before_import' }, 'books_old')
+   * await db.snapshots.restore({ table: 'books', snapshot: 'before_import' }, 'books', { replace: true })
    * @throws `snapshotNotFound`; `collectionExists` if `target` is in use without `replace`; `parameterInvalid` if its schema differs;
    * `restoreFailed` if the job fails or is cancelled.
    */

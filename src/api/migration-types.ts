@@ -1,4 +1,4 @@
-/** The types of `db.migrate()` and `collections.rebuild()`. Part of the public API: see docs/guide/migrations.md. */
+/** The types of `db.migrate()` and `db.tables.rebuild()`. Part of the public API: see docs/guide/migrations.md. */
 import type { Added } from './added-members.ts'
 import type { RowOfHandle } from './schema-types.ts'
 import type { Transaction } from './transaction-types.ts'

@@ -64,8 +64,13 @@ export interface TransactionCommands {
 }
 
 /** One attempt of `db.transaction()`. Its reads see its own writes, which nobody else sees before the commit. */
-export interface Transaction extends TransactionCommands {
-  /** The collection of a handle or name, inside the transaction. */
+export interface Transaction
+  extends TransactionCommands,
+    Added<{
+      /** Returns the table of a handle or name, inside the transaction. */
+      table: Transaction['collection']
+    }> {
+  /** Another name for `table()`. */
   collection<C extends { readonly name: string }>(
     handle: C,
   ): TransactionCollection<C> & Pick<C, 'aggregate' & keyof C>
@@ -74,9 +79,13 @@ export interface Transaction extends TransactionCommands {
   ): TransactionCollection<Collection<R>> & Pick<Collection<R>, 'aggregate'>
 }
 
-/** A snapshot of the collections of one group. */
-export interface ReadOnlyTransaction {
-  /** The collection of a handle or name, in the snapshot. */
+/** A snapshot of the tables of one group. */
+export interface ReadOnlyTransaction
+  extends Added<{
+    /** Returns the table of a handle or name, in the snapshot. */
+    table: ReadOnlyTransaction['collection']
+  }> {
+  /** Another name for `table()`. */
   collection<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
   collection<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
 }

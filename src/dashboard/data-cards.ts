@@ -94,7 +94,7 @@ export function collectionsCard({ collections, isEmbedded }: DashboardState): Co
       label: title,
       rows: collections.items,
       total: collections.total,
-      empty: `No ${title.toLowerCase()}. Create one with db.collections.create().`,
+      empty: `No ${title.toLowerCase()}. Create one with db.tables.create().`,
       columns: [
         {
           title: 'Name',

@@ -49,6 +49,7 @@ export function createDatabase(
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
   const transact = createTransactions(transport, keys, reads, gate)
+  const tables = createCollections(transport)
   const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(
@@ -60,7 +61,8 @@ export function createDatabase(
     ),
     queues,
     atomic: () => new AtomicBuilder(transport),
-    collections: createCollections(transport),
+    tables,
+    collections: tables,
     snapshots: traced('snapshots', guardOptions(policy, 'snapshots', createSnapshots(transport))),
     ...traced<Pick<Database, 'health' | 'backup' | 'publish' | 'subscribe' | 'transaction'>>('db', {
       transaction: ((...args: Parameters<typeof transact>) => awaitedByStep(transact(...args))) as never,

@@ -1,7 +1,10 @@
-/** The application's handle on snapshots. The handle polls a restore's progress, so `close()` does not wait for the restore. */
+/**
+ * Implements `db.snapshots`. A restore can take minutes, and `close()` waits for every call that is in progress. `restore()`
+ * therefore starts a job on the node and polls it with short calls. Every other method is a single call to the node.
+ */
 
 import type { ReadOptions, ReplaceOptions, RestoreFrom, RestoreOptions, Snapshots } from '../api/api.ts'
-import { checkOptions, invalidArgument } from '../api/arguments.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { delay } from '../client/client-env.ts'
 import { abortable } from './abortable.ts'
@@ -34,7 +37,7 @@ export function createSnapshots(thread: HandleTransport): Snapshots {
         waitForJob(thread, await startRestore(thread, from, target, options), onProgress),
       )
       const collection = createCollections(thread).get<R>(target)
-      // A replaced table is loaded already or by its first read, and its user may lack the privilege to load it.
+      // Load only a new table. A replaced one is loaded by its first read at the latest, and the user may not be allowed to load it.
       if (job.replacedSnapshot === undefined) await collection.load()
       return collection
     },
@@ -43,11 +46,12 @@ export function createSnapshots(thread: HandleTransport): Snapshots {
 
 async function startRestore(
   thread: HandleTransport,
-  from: RestoreFrom,
+  source: RestoreFrom,
   target: string,
   { replace = false, allowSchemaChange = false }: ReplaceOptions,
 ): Promise<number> {
-  // A migration step identifies a call by its arguments, so an ordinary restore sends no options.
+  const from = toWireSource(source)
+  // Omit the default options. A migration's journal identifies a call by its arguments, and older journals have no options.
   if (!replace && !allowSchemaChange) return thread.call('snapshots.startRestore', from, target)
   if (currentStep() !== undefined)
     throw invalidArgument(
@@ -56,6 +60,17 @@ async function startRestore(
   return thread.call('snapshots.startRestore', from, target, { replace, allowSchemaChange })
 }
 
+/** Renames `table` to `collection`. It keeps the order of the properties, so a migration's journal sees the same call. */
+function toWireSource(from: RestoreFrom): RestoreFrom {
+  if (!isPlainObject(from) || !('table' in from) || from.table === undefined) return from
+  if ('collection' in from)
+    throw invalidArgument('the source of a restore has both table and collection; give only table')
+  return Object.fromEntries(
+    Object.entries(from).map(([name, value]) => [name === 'table' ? 'collection' : name, value]),
+  ) as RestoreFrom
+}
+
+/** Polls a restore job until it completes, and reports each increase of its progress. Throws if the job fails. */
 async function waitForJob(
   thread: HandleTransport,
   id: number,

@@ -70,7 +70,7 @@ export function modeOf(options: ReplaceOptions): RestoreMode {
   return 'create'
 }
 
-function nameOf(database: string, collection: unknown, what = 'collection'): QualifiedName {
+function nameOf(database: string, collection: unknown, what = 'table'): QualifiedName {
   return { database, collection: text(what, collection) }
 }
 

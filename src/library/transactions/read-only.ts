@@ -43,10 +43,12 @@ export async function runReadOnly(
       ? reader.call(operation, name, ...(args as [never]))
       : reader.call('readAt', opened, operation, name, args)
   }
+  const table = (handle: string): unknown =>
+    createCollection({ ...transport, call: call as CallOperation }, nameOf(handle), declaredFields(handle))
   const tx = {
     attempt: 1,
-    collection: (handle: string) =>
-      createCollection({ ...transport, call: call as CallOperation }, nameOf(handle), declaredFields(handle)),
+    table,
+    collection: table,
     // The type omits these, but JavaScript callers need an explanation.
     keys: new Proxy({}, { get: () => refuse }),
     ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),

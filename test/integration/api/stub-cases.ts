@@ -45,6 +45,21 @@ export const STUB_CASES: Cases = {
     assert.equal(await db.keys.command('GETDEL', 'stubbed'), 'yes')
   },
 
+  async 'tables and table() are other names for collections and collection(), which a stub may omit'(db) {
+    const { tables, ...released } = db
+    const stub: Database = released
+    assert.equal(stub.collections, tables)
+    const notes = await db.tables.create('two_names', NOTES)
+    await db.transaction(async (tx) => {
+      const { table, ...rest } = tx
+      const inner: typeof tx = rest
+      await table(notes).insert([{ id: 1, title: 'a' }])
+      assert.equal(await inner.collection(notes).count(), 1)
+    })
+    const rows: Note[] = await db.transaction((tx) => tx.table(notes).get([1]), { readOnly: true })
+    assert.deepEqual(rows, [{ id: 1, title: 'a' }])
+  },
+
   async 'every write is callable on a union of handles'(db) {
     const notes = await db.collections.create('unions', NOTES)
     const other = await db.collections.create('unions_other', { schema: { title: 'string', n: 'integer?' } })

@@ -109,8 +109,7 @@ function compare(name: string, schema: Schema, wanted: Field, declared: string):
   if (found === null) return compareMissing(name, schema, wanted, declared)
   const subject = `field '${wanted.name}' of collection '${name}'`
   const difference = `${subject} is '${declaredType(found)}', but schema declares '${declared}'`
-  const alter = (change: string): string =>
-    `collections.alterField('${name}', '${found.name}', { ${change} })`
+  const alter = (change: string): string => `db.tables.alterField('${name}', '${found.name}', { ${change} })`
   if (!hasSameType(found, wanted))
     throw mismatchError(difference, `Convert it with collections.rebuild('${name}', options, transform).`)
   if (found.isNullable !== wanted.isNullable) {
@@ -129,7 +128,7 @@ function compare(name: string, schema: Schema, wanted: Field, declared: string):
 }
 
 function compareMissing(name: string, schema: Schema, wanted: Field, declared: string): string | null {
-  const add = `collections.addField('${name}', '${wanted.name}', '${declared}'${wanted.isNullable ? '' : ', { default: value }'})`
+  const add = `db.tables.addField('${name}', '${wanted.name}', '${declared}'${wanted.isNullable ? '' : ', { default: value }'})`
   const missing = `collection '${name}' has no field '${wanted.name}', which schema declares as '${declared}'`
   if (isDropped(schema, wanted.name)) {
     if (wanted.isNullable) return `${missing}: it was dropped; remove it from schema, or call ${add}`

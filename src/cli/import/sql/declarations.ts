@@ -20,7 +20,7 @@ export function showDeclarations(plans: readonly { collection: string; options: 
     const used = Object.entries(options).filter(
       ([name, value]) => name === 'schema' || !/^(\[\]|\{\})$/.test(literal(value, '')),
     )
-    return `    ${propertyName(collection)}: await db.collections.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
+    return `    ${propertyName(collection)}: await db.tables.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
   })
   if (lines.length === 0) return ''
   return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  return {\n${lines.join('')}  }\n}\n`
