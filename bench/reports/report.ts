@@ -1,6 +1,6 @@
 /** The results of `npm run bench` in Markdown: every table for the terminal, and a summary for the performance page. */
 import type { LoadTest } from '../../src/cli/bench/resp-requests.ts'
-import type { CrossCheck } from '../cross-check.ts'
+import type { CrossCheck } from '../keys/cross-check.ts'
 import type { DiskRate } from '../probes/disk-rate.ts'
 import type { RunRecord } from '../results.ts'
 import { SUBJECT_NAMES, SUBJECTS, type SubjectName } from '../stores/subjects.ts'

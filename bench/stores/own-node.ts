@@ -44,10 +44,6 @@ export async function withNode<Result>(
   }
 }
 
-export function withLoad<Result>(use: (client: LoadClient) => Promise<Result>): Promise<Result> {
-  return withLoads(1, ([client]) => use(client as LoadClient))
-}
-
 /** Runs `use` with `count` load processes. */
 export async function withLoads<Result>(
   count: number,

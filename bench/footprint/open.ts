@@ -3,7 +3,7 @@
  * row has been written and read, the size of a new directory, and an idle process. Each sample is a new process with the built
  * package. Needs Linux and the git history.
  *
- *   npm run build && node bench/open.ts [--rounds 5] [--settle-seconds 35] [--idle-seconds 15]
+ *   npm run build && node bench/footprint/open.ts [--rounds 5] [--settle-seconds 35] [--idle-seconds 15]
  *
  * The two idle processes run side by side. They settle first, because V8 shrinks its heaps for about half a minute.
  */
@@ -12,10 +12,10 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
-import { renderColumns } from '../src/cli/columns.ts'
-import { checkoutOf, LATEST_RELEASE } from '../tools/previous-release.ts'
-import { PROJECT_ROOT } from '../tools/source-files.ts'
-import { summarize } from './reports/rounds.ts'
+import { renderColumns } from '../../src/cli/columns.ts'
+import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { summarize } from '../reports/rounds.ts'
 
 type Figure =
   | 'openMs'

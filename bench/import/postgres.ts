@@ -2,27 +2,27 @@
  * `holdfast import postgres` against `pg_dump | psql` into a second server. Each copy goes to a new server, and is timed from the
  * start of its command until its indexes have answered a read. Needs `bash tools/setup-conda.sh pgvector` and `npm run build`.
  *
- *   node bench/import-postgres.ts [--rows 1000000] [--rounds 3] [--program dist/cli/main.js] [--profiles DIRECTORY]
+ *   node bench/import/postgres.ts [--rows 1000000] [--rounds 3] [--program dist/cli/main.js] [--profiles DIRECTORY]
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
-import { connect } from '../src/connect.ts'
-import { ordersSql, REPORT_PEAK } from '../test/support/import/postgres-orders.ts'
+import { connect } from '../../src/connect.ts'
+import { ordersSql, REPORT_PEAK } from '../../test/support/import/postgres-orders.ts'
 import {
   holdfastServer,
   type MeasuredServer,
   postgresServer,
   temporaryDirectory,
-} from './application/servers.ts'
-import { summarize } from './reports/rounds.ts'
-import { printRows, type Row } from './stores/own-node.ts'
+} from '../application/servers.ts'
+import { summarize } from '../reports/rounds.ts'
+import { printRows, type Row } from '../stores/own-node.ts'
 
 type Figures = Record<'seconds' | 'sourceCpu' | 'targetCpu', number>
 
 const BUFFERS_MIB = 512
-const BIN = join(import.meta.dirname, '../.programs/pgvector/bin')
+const BIN = join(import.meta.dirname, '../../.programs/pgvector/bin')
 /** The first row of the table. */
 const FIRST = { reference: 'c4ca4238-a0b9-2382-0dcc-509a6f75849b', customer: 7_919 }
 
@@ -30,7 +30,7 @@ const { values } = parseArgs({
   options: {
     rows: { type: 'string', default: '1000000' },
     rounds: { type: 'string', default: '3' },
-    program: { type: 'string', default: join(import.meta.dirname, '../dist/cli/main.js') },
+    program: { type: 'string', default: join(import.meta.dirname, '../../dist/cli/main.js') },
     profiles: { type: 'string' },
   },
 })

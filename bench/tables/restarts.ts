@@ -2,7 +2,7 @@
  * The cost of loading, restarting, backing up and restoring a large table of orders and one of texts, through `open()`. Each phase runs in a
  * new process, with a warm page cache, and must get the same answers. A size of 0 skips its table. `--kill` ends the loading process with SIGKILL.
  *
- *   npm run build && node bench/restarts.ts [--orders 2000000] [--texts 300000] [--words 150] [--kill] [--from dist|src]
+ *   npm run build && node bench/tables/restarts.ts [--orders 2000000] [--texts 300000] [--words 150] [--kill] [--from dist|src]
  */
 import assert from 'node:assert/strict'
 import { execFileSync, fork } from 'node:child_process'
@@ -11,9 +11,9 @@ import { globSync, mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { createSimRandom } from '../sim/world/random.ts'
-import type * as Library from '../src/index.ts'
-import { printRows, type Row } from './stores/own-node.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
+import type * as Library from '../../src/index.ts'
+import { printRows, type Row } from '../stores/own-node.ts'
 import { randomText, TEXT_QUERY } from './zipf-texts.ts'
 
 const BATCH_ROWS = 1_000
@@ -81,7 +81,7 @@ async function openTexts(db: Library.Database): Promise<Table> {
 /** Runs in the child process. */
 async function runPhase(kind: Kind, phase: string, directory: string): Promise<void> {
   const { open } = (await import(
-    `../${values.from}/index.${values.from === 'src' ? 'ts' : 'js'}`
+    `../../${values.from}/index.${values.from === 'src' ? 'ts' : 'js'}`
   )) as typeof Library
   const [beganMs, beganCpu] = [performance.now(), process.cpuUsage()]
   const elapsed = (): Elapsed => {
@@ -128,7 +128,7 @@ async function measureTable(kind: Kind, directory: string): Promise<Row[]> {
   const disk = `${diskUse('data/**')} (postings ${diskUse('data/indexes/*.postings')})`
   const restart = await measurePhase(kind, 'restart', directory)
   const beganMs = performance.now()
-  const cli = join(import.meta.dirname, '..', values.from, 'cli', 'main.js')
+  const cli = join(import.meta.dirname, '../..', values.from, 'cli', 'main.js')
   const places = ['--from', join(directory, 'backup'), '--data-dir', join(directory, 'restored')]
   execFileSync(process.execPath, [cli, 'backup', 'restore', ...places], { stdio: 'pipe' })
   const restoreMs = performance.now() - beganMs

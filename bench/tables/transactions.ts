@@ -2,19 +2,19 @@
  * Constraints and transactions on one node through `connect()`, beside PostgreSQL at SERIALIZABLE. Both sync every commit and run
  * the same statements. The loads of a comparison alternate, and ratios are taken within a round. Needs bench/application/setup.sh.
  *
- *   node bench/transactions.ts [--rounds 3] [--seconds 0.8] [--only REGEXP] [--profile DIRECTORY]
+ *   node bench/tables/transactions.ts [--rounds 3] [--seconds 0.8] [--only REGEXP] [--profile DIRECTORY]
  */
 
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { connect, increment } from '../src/index.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { ConnectionPool } from './application/connection-pool.ts'
-import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from './application/servers.ts'
-import { ratioSpread } from './reports/markdown.ts'
-import { summarize } from './reports/rounds.ts'
-import { holdfastStore } from './request/holdfast-store.ts'
-import { loadChat } from './request/workload.ts'
+import { connect, increment } from '../../src/index.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { ConnectionPool } from '../application/connection-pool.ts'
+import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from '../application/servers.ts'
+import { ratioSpread } from '../reports/markdown.ts'
+import { summarize } from '../reports/rounds.ts'
+import { holdfastStore } from '../request/holdfast-store.ts'
+import { loadChat } from '../request/workload.ts'
 
 type Client = {
   connect(): Promise<void>

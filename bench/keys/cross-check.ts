@@ -1,15 +1,15 @@
 /**
  * Repeats the load of `npm run bench` with the other stores' own clients: redis-benchmark, and etcd's Go client if
- * ETCD_BENCHMARK names it (bench/build-etcd-benchmark.sh builds it). If our load generator were slow or wrong, the
+ * ETCD_BENCHMARK names it (bench/keys/build-etcd-benchmark.sh builds it). If our load generator were slow or wrong, the
  * rates would disagree.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { randomText } from '../src/cli/bench/requests.ts'
-import { cpuMicroseconds } from './probes/process-usage.ts'
-import type { Cell, Rounds } from './reports/rounds.ts'
-import type { Subject } from './stores/subjects.ts'
+import { randomText } from '../../src/cli/bench/requests.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import type { Cell, Rounds } from '../reports/rounds.ts'
+import type { Subject } from '../stores/subjects.ts'
 
 export type CrossCheck = {
   readonly cell: Cell

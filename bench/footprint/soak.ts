@@ -3,7 +3,7 @@
  * resident memory and heap size after a garbage collection, open descriptors, and p99 latency. It fits a line to each
  * metric, excluding the warm-up windows.
  *
- *   node bench/soak.ts [--minutes 30] [--windows 20] [--keys 100000]
+ *   node bench/footprint/soak.ts [--minutes 30] [--windows 20] [--keys 100000]
  *
  * A metric counts as growing if its slope, less its uncertainty, exceeds 5% of its mean per hour (descriptors: one per
  * hour; p99 latency: 25% over the whole run). A short run shows that the test works, not that there is no leak.
@@ -14,13 +14,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
-import { numberOption } from '../tools/number-option.ts'
-import type { LoadClient } from './load/load-client.ts'
-import type { MemoryReading } from './probes/memory-probe.ts'
-import { fitLine } from './reports/slope.ts'
-import { fill, printRows, type Row, taskFor, withLoads, withNode } from './stores/own-node.ts'
+import { KEY_DIGITS } from '../../src/cli/bench/requests.ts'
+import type { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import type { LoadClient } from '../load/load-client.ts'
+import type { MemoryReading } from '../probes/memory-probe.ts'
+import { fitLine } from '../reports/slope.ts'
+import { fill, printRows, type Row, taskFor, withLoads, withNode } from '../stores/own-node.ts'
 
 const BYTES_PER_MIB = 1_048_576
 const MS_PER_MINUTE = 60_000
@@ -127,7 +127,7 @@ function checkGrowth(found: readonly Window[]): readonly Row[] {
 const directory = await mkdtemp(join(tmpdir(), 'holdfast-probe-'))
 const file = join(directory, 'reading')
 const environment = {
-  NODE_OPTIONS: `--import ${new URL('probes/memory-probe.ts', import.meta.url).href}`,
+  NODE_OPTIONS: `--import ${new URL('../probes/memory-probe.ts', import.meta.url).href}`,
   MEMORY_PROBE_FILE: file,
 }
 try {

@@ -2,7 +2,7 @@
  * Compares key commands on this checkout with releases or other checkouts, or profiles them. The builds take turns, because
  * ratios within a round vary less than rates do.
  *
- *   node bench/compare.ts [0.5.0 ../other …] [--nodes 1] [--loads get:16,set:16] [--rounds 5] [--seconds 2] [--keys 100000]
+ *   node bench/keys/compare.ts [0.5.0 ../other …] [--nodes 1] [--loads get:16,set:16] [--rounds 5] [--seconds 2] [--keys 100000]
  *     [--profile DIRECTORY] [--top 25]
  *
  * A load is a command and a pipeline length. --profile saves the profiles of all threads, and lists the functions with the most
@@ -10,24 +10,24 @@
  */
 import { basename, join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { LOAD_TESTS, type LoadTest } from '../src/cli/bench/resp-requests.ts'
-import { type RealCluster, startCluster } from '../test/faults/nemesis/real-cluster.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { checkoutOf } from '../tools/previous-release.ts'
-import { PROJECT_ROOT } from '../tools/source-files.ts'
-import { choose } from './choose.ts'
-import { LoadClient } from './load/load-client.ts'
-import type { LoadFigures, LoadTask } from './load/load-task.ts'
+import { LOAD_TESTS, type LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import { type RealCluster, startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { checkoutOf } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { choose } from '../choose.ts'
+import { LoadClient } from '../load/load-client.ts'
+import type { LoadFigures, LoadTask } from '../load/load-task.ts'
 import {
   countCalls,
   probeEnvironment,
   renderTally,
   sampleThreads,
   totalOf,
-} from './probes/thread-profiles.ts'
-import { short, spread, table } from './reports/markdown.ts'
-import { summarize } from './reports/rounds.ts'
-import { fill, taskFor } from './stores/own-node.ts'
+} from '../probes/thread-profiles.ts'
+import { short, spread, table } from '../reports/markdown.ts'
+import { summarize } from '../reports/rounds.ts'
+import { fill, taskFor } from '../stores/own-node.ts'
 
 type Measurement = {
   readonly build: string

@@ -2,15 +2,15 @@
  * Schema changes, rebuilds, sums and backfills on one Holdfast server, beside PostgreSQL. Both sync every commit, and are called over
  * loopback. PostgreSQL has the table in its buffers and may use parallel workers.
  *
- *   node bench/migrations.ts [--rows 1000000] [--backfill-rows 200000] [--sums-only]
+ *   node bench/tables/migrations.ts [--rows 1000000] [--backfill-rows 200000] [--sums-only]
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connect, type RowOf } from '../src/index.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { connectPostgres } from './application/postgres-client.ts'
-import { holdfastServer, type MeasuredServer, postgresServer } from './application/servers.ts'
+import { connect, type RowOf } from '../../src/index.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { connectPostgres } from '../application/postgres-client.ts'
+import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
 
 const ORDERS = {
   schema: { customer: 'string', shop: 'integer', cents: 'integer', code: 'string', placed: 'date' },

@@ -1,5 +1,5 @@
 /** Seeded texts whose word frequencies follow Zipf's law. */
-import { createSimRandom } from '../sim/world/random.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
 
 const VOCABULARY = 50_000
 const random = createSimRandom(1)

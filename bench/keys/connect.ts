@@ -1,25 +1,25 @@
 /**
  * `connect()` against ioredis for keys, and against the Milvus SDK for searches, on one node and from one process.
  *
- *   node bench/connect.ts [--rounds 5] [--seconds 2] [--only get,set,search] [--results DIRECTORY]
+ *   node bench/keys/connect.ts [--rounds 5] [--seconds 2] [--only get,set,search] [--results DIRECTORY]
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { ConsistencyLevelEnum } from '@zilliz/milvus2-sdk-node'
-import { connect } from '../src/index.ts'
-import { withClients } from '../test/compatibility/fixtures/clients.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { cpuMicroseconds } from './probes/process-usage.ts'
+import { connect } from '../../src/index.ts'
+import { withClients } from '../../test/compatibility/fixtures/clients.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
 import {
   type CallFigures,
   type ConnectRound,
   type ConnectRun,
   connectTargets,
   renderConnect,
-} from './reports/connect-report.ts'
-import { targetTable } from './reports/targets.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { withNode } from './stores/own-node.ts'
+} from '../reports/connect-report.ts'
+import { targetTable } from '../reports/targets.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { withNode } from '../stores/own-node.ts'
 
 /** `number` differs for each call. */
 type Call = (number: number) => Promise<unknown>

@@ -2,7 +2,7 @@
  * How long the first reads of a large table of texts take after `open()`, and how long the reads of another table wait while the
  * large one is loaded, indexed and compacted. The same reads on the idle node are the baseline.
  *
- *   npm run build && node bench/stalls.ts [--rows 100000] [--words 100] [--library ../dist/index.js]
+ *   npm run build && node bench/tables/stalls.ts [--rows 100000] [--words 100] [--library ../dist/index.js]
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -10,9 +10,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import type * as Library from '../src/index.ts'
-import { summarize } from './reports/rounds.ts'
-import { printRows, type Row } from './stores/own-node.ts'
+import type * as Library from '../../src/index.ts'
+import { summarize } from '../reports/rounds.ts'
+import { printRows, type Row } from '../stores/own-node.ts'
 import { randomText, TEXT_QUERY } from './zipf-texts.ts'
 
 const BATCH_ROWS = 500
@@ -24,7 +24,7 @@ const { values } = parseArgs({
   options: {
     rows: { type: 'string', default: '100000' },
     words: { type: 'string', default: '100' },
-    library: { type: 'string', default: '../dist/index.js' },
+    library: { type: 'string', default: '../../dist/index.js' },
   },
 })
 const { open } = (await import(values.library)) as typeof Library

@@ -2,16 +2,16 @@
  * Counts the elections that large writes cause on an idle three-node cluster with default options, then measures
  * failover on the same cluster. Exits with 1 if a write fails or causes an election.
  *
- *   node bench/large-writes.ts [--megabytes 60] [--keys 100000] [--rounds 1] [--failovers 3] [--logs]
+ *   node bench/keys/large-writes.ts [--megabytes 60] [--keys 100000] [--rounds 1] [--failovers 3] [--logs]
  */
 import { loadavg } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
-import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
-import { DATA_GROUP, type RealCluster, startCluster } from '../test/faults/nemesis/real-cluster.ts'
-import { milvusAddress, succeeded } from '../test/integration/milvus-client.ts'
-import { send } from './long-work.ts'
+import type { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
+import { DATA_GROUP, type RealCluster, startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { milvusAddress, succeeded } from '../../test/integration/milvus-client.ts'
+import { send } from '../load/send-pipeline.ts'
 
 const DIMENSION = 768
 /** Flushes and WAL compaction follow a write; the elections that they cause count too. */

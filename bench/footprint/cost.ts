@@ -2,7 +2,7 @@
  * The footprint of a node: its startup time on an empty directory, its idle memory, and its longest event loop stall
  * under load.
  *
- *   node bench/cost.ts [--starts 9] [--requests 100000]
+ *   node bench/footprint/cost.ts [--starts 9] [--requests 100000]
  *
  * A busy host gives worse figures, so the load average is printed with them.
  */
@@ -12,11 +12,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs, promisify } from 'node:util'
-import { distribution } from '../test/faults/nemesis/gap-meter.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { describeReading, probeEnvironment, readProbe, resetProbe } from './probes/loop-reading.ts'
-import { residentMib } from './probes/process-usage.ts'
-import { printRows, type Row, withNode } from './stores/own-node.ts'
+import { distribution } from '../../test/faults/nemesis/gap-meter.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { describeReading, probeEnvironment, readProbe, resetProbe } from '../probes/loop-reading.ts'
+import { residentMib } from '../probes/process-usage.ts'
+import { printRows, type Row, withNode } from '../stores/own-node.ts'
 
 const IDLE_MS = 5_000
 const BENCHMARK_TESTS = ['set', 'get', 'incr', 'mset', 'hset'] as const

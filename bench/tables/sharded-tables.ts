@@ -2,7 +2,7 @@
  * One tenant's calls on a sharded table and on an unsharded one with the same rows, through `connect()`. One node hosts one data
  * group, and then four. The two tables alternate, and ratios are taken within a round. The calls come from `--active` of the 200 tenants.
  *
- *   node bench/sharded-tables.ts [--rows 32000] [--callers 32] [--active 200] [--rounds 3] [--seconds 0.5] [--groups 1,4]
+ *   node bench/tables/sharded-tables.ts [--rows 32000] [--callers 32] [--active 200] [--rounds 3] [--seconds 0.5] [--groups 1,4]
  *     [--only REGEXP] [--profile DIRECTORY]
  */
 
@@ -10,13 +10,13 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { type Collection, connect, increment, type Row, type RowKey } from '../src/index.ts'
-import { MAIN } from '../test/support/cli-main.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { temporaryDirectory } from './application/servers.ts'
-import { cpuMicroseconds } from './probes/process-usage.ts'
-import { summarize } from './reports/rounds.ts'
-import { BenchNode } from './vectors/bench-node.ts'
+import { type Collection, connect, increment, type Row, type RowKey } from '../../src/index.ts'
+import { MAIN } from '../../test/support/cli-main.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { temporaryDirectory } from '../application/servers.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import { summarize } from '../reports/rounds.ts'
+import { BenchNode } from '../vectors/bench-node.ts'
 
 /** `orders` takes the writes, so that the searches of `documents` include no indexing. */
 type Tables = {

@@ -2,25 +2,25 @@
  * Strings, lists, sets, sorted sets, streams and BullMQ on one Holdfast node, Kvrocks and redis-server, each syncing its
  * WAL before it replies. Run `bash test/compatibility/redis-libraries/setup.sh all` first.
  *
- *   node bench/redis-types.ts [--rounds 3] [--seconds 5] [--pipelines 1] [--quick] [--results DIRECTORY]
+ *   node bench/keys/redis-types.ts [--rounds 3] [--seconds 5] [--pipelines 1] [--quick] [--results DIRECTORY]
  *
  * Stores take turns in rotating order, and ratios are computed within a round. An error or an empty pop ends the run.
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { Endpoint } from '../test/compatibility/differential/redis-server.ts'
-import { connectRespClient } from '../test/compatibility/differential/resp-client.ts'
-import { isError } from '../test/compatibility/differential/resp-reply.ts'
-import { startPeer } from '../test/compatibility/redis-libraries/peer-servers.ts'
-import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { runJobs, useExactTrimming } from './load/bullmq-load.ts'
-import { LoadClient } from './load/load-client.ts'
-import { CONNECTION, type LoadTask } from './load/load-task.ts'
-import { measureDisk } from './probes/disk-rate.ts'
-import { cpuMicroseconds } from './probes/process-usage.ts'
-import { targetTable } from './reports/targets.ts'
+import { KEY_DIGITS } from '../../src/cli/bench/requests.ts'
+import type { Endpoint } from '../../test/compatibility/differential/redis-server.ts'
+import { connectRespClient } from '../../test/compatibility/differential/resp-client.ts'
+import { isError } from '../../test/compatibility/differential/resp-reply.ts'
+import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
+import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { runJobs, useExactTrimming } from '../load/bullmq-load.ts'
+import { LoadClient } from '../load/load-client.ts'
+import { CONNECTION, type LoadTask } from '../load/load-task.ts'
+import { measureDisk } from '../probes/disk-rate.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import { targetTable } from '../reports/targets.ts'
 import {
   JOBS,
   loadName,
@@ -29,9 +29,9 @@ import {
   type StoreName,
   type TypesRun,
   typeTargets,
-} from './reports/types-report.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { startKvrocks } from './stores/subjects.ts'
+} from '../reports/types-report.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { startKvrocks } from '../stores/subjects.ts'
 
 const CLIENTS = 50
 const STRING_KEYS = 100_000

@@ -2,24 +2,24 @@
  * GEOSEARCH around random members of one index, on one Holdfast node and on Kvrocks. Run
  * `bash test/compatibility/redis-libraries/setup.sh all` first.
  *
- *   node bench/geo-search.ts [--points 1000000] [--rounds 3] [--seconds 4] [--results DIRECTORY]
+ *   node bench/keys/geo-search.ts [--points 1000000] [--rounds 3] [--seconds 4] [--results DIRECTORY]
  *
  * The points are uniform in a square that grows with their number, so a search finds equally many at every size.
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { createSimRandom } from '../sim/world/random.ts'
-import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { RunningRedis } from '../test/compatibility/differential/redis-server.ts'
-import { connectRespClient } from '../test/compatibility/differential/resp-client.ts'
-import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { LoadClient } from './load/load-client.ts'
-import { type GeoRound, type GeoRun, geoTargets, renderGeo } from './reports/geo-report.ts'
-import { targetTable } from './reports/targets.ts'
-import type { Sample } from './reports/types-report.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
-import { startKvrocks } from './stores/subjects.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
+import { KEY_DIGITS } from '../../src/cli/bench/requests.ts'
+import type { RunningRedis } from '../../test/compatibility/differential/redis-server.ts'
+import { connectRespClient } from '../../test/compatibility/differential/resp-client.ts'
+import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { LoadClient } from '../load/load-client.ts'
+import { type GeoRound, type GeoRun, geoTargets, renderGeo } from '../reports/geo-report.ts'
+import { targetTable } from '../reports/targets.ts'
+import type { Sample } from '../reports/types-report.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { startKvrocks } from '../stores/subjects.ts'
 
 const POINTS = 1_000_000
 const POINTS_PER_KM2 = 100

@@ -2,7 +2,7 @@
  * `holdfast import` against inserts whose columns were encoded in advance, with the same batch size and concurrency, and the importer's
  * peak RSS. Each run fills an unloaded collection on a new node. The importer's time includes its startup.
  *
- *   node bench/import.ts [--rows 200000] [--dimension 128] [--formats parquet,jsonl,csv] [--rounds 3]
+ *   node bench/import/files.ts [--rows 200000] [--dimension 128] [--formats parquet,jsonl,csv] [--rounds 3]
  */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
@@ -14,21 +14,21 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { MilvusConnection } from '../src/cli/import/milvus-connection.ts'
-import { BATCH_BYTES, BATCH_ROWS_MAX } from '../src/cli/import/source.ts'
-import { DataType } from '../src/collections/schema.ts'
-import { ColumnBuilder } from '../src/milvus/json/column-builder.ts'
-import type { KeyValue } from '../src/milvus/messages.ts'
-import { encodeSchema } from '../src/milvus/schema-codec.ts'
-import { milvusAddress } from '../test/integration/milvus-client.ts'
-import { makeField } from '../test/support/collections/arbitrary-rows.ts'
-import { vectorOf, writeParquetRows } from '../test/support/import/parquet-rows.ts'
-import { summarize } from './reports/rounds.ts'
-import { printRows, type Row, withNode } from './stores/own-node.ts'
+import { MilvusConnection } from '../../src/cli/import/milvus-connection.ts'
+import { BATCH_BYTES, BATCH_ROWS_MAX } from '../../src/cli/import/source.ts'
+import { DataType } from '../../src/collections/schema.ts'
+import { ColumnBuilder } from '../../src/milvus/json/column-builder.ts'
+import type { KeyValue } from '../../src/milvus/messages.ts'
+import { encodeSchema } from '../../src/milvus/schema-codec.ts'
+import { milvusAddress } from '../../test/integration/milvus-client.ts'
+import { makeField } from '../../test/support/collections/arbitrary-rows.ts'
+import { vectorOf, writeParquetRows } from '../../test/support/import/parquet-rows.ts'
+import { summarize } from '../reports/rounds.ts'
+import { printRows, type Row, withNode } from '../stores/own-node.ts'
 
 type Fill = (connection: MilvusConnection, dataDir: string) => Promise<void>
 
-const MAIN = fileURLToPath(new URL('../src/cli/main.js', import.meta.url))
+const MAIN = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
 const REPORT_PEAK =
   "data:text/javascript,process.on('exit', () => console.log(process.resourceUsage().maxRSS))"
 const IN_FLIGHT = 4

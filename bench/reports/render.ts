@@ -2,26 +2,24 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { type ApplicationRun, applicationTargets, renderApplication } from './application/report.ts'
-import { type QueueRun, queueTargets, renderQueues } from './queues/report.ts'
-import { type ArchiveRun, archiveTargets } from './reports/archive-report.ts'
-import { type AtomicRun, atomicTargets } from './reports/atomic-report.ts'
-import { type ConnectRun, connectTargets, renderConnect } from './reports/connect-report.ts'
-import { type GeoRun, geoTargets, renderGeo } from './reports/geo-report.ts'
-import { fillBlock } from './reports/markdown.ts'
-import { type KeyRun, renderKeySummary } from './reports/report.ts'
-import { Rounds } from './reports/rounds.ts'
-import { keyTargets, targetTable } from './reports/targets.ts'
-import { renderTypes, type TypesRun, typeTargets } from './reports/types-report.ts'
-import { type RequestRun, renderRequest, requestTargets } from './request/report.ts'
-import { RESULTS, type RunRecord, readRuns } from './results.ts'
-import { DATA_SET_NAMES } from './vectors/data-set.ts'
-import type { VectorResults, VectorRun } from './vectors/figures.ts'
-import { renderPlot } from './vectors/plot.ts'
-import { renderConnectSearches, renderLibraries, renderServers } from './vectors/report.ts'
-import { vectorTargets } from './vectors/targets.ts'
+import { type ApplicationRun, applicationTargets, renderApplication } from '../application/report.ts'
+import { type QueueRun, queueTargets, renderQueues } from '../queues/report.ts'
+import { type RequestRun, renderRequest, requestTargets } from '../request/report.ts'
+import { RESULTS, type RunRecord, readRuns } from '../results.ts'
+import { DATA_SET_NAMES } from '../vectors/data-set.ts'
+import type { VectorResults, VectorRun } from '../vectors/figures.ts'
+import { renderPlot } from '../vectors/plot.ts'
+import { renderConnectSearches, renderLibraries, renderServers } from '../vectors/report.ts'
+import { vectorTargets } from '../vectors/targets.ts'
+import { type ConnectRun, connectTargets, renderConnect } from './connect-report.ts'
+import { type GeoRun, geoTargets, renderGeo } from './geo-report.ts'
+import { fillBlock } from './markdown.ts'
+import { type KeyRun, renderKeySummary } from './report.ts'
+import { Rounds } from './rounds.ts'
+import { keyTargets, targetTable } from './targets.ts'
+import { renderTypes, type TypesRun, typeTargets } from './types-report.ts'
 
-const ROOT = join(import.meta.dirname, '..')
+const ROOT = join(import.meta.dirname, '../..')
 
 const { values } = parseArgs({
   options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: ROOT } },
@@ -30,8 +28,6 @@ const request = readRuns<RequestRun>(values.results, 'request')
 const keys = readRuns<KeyRun>(values.results, 'keys')
 const types = readRuns<TypesRun>(values.results, 'types')
 const connect = readRuns<ConnectRun>(values.results, 'connect')
-const atomic = readRuns<AtomicRun>(values.results, 'atomic')
-const archive = readRuns<ArchiveRun>(values.results, 'archive')
 const application = readRuns<ApplicationRun>(values.results, 'application')
 const queues = readRuns<QueueRun>(values.results, 'queues')
 const geo = readRuns<GeoRun>(values.results, 'geo')
@@ -65,8 +61,6 @@ const runs = [
   ...keys,
   ...types,
   ...connect,
-  ...atomic,
-  ...archive,
   ...application,
   ...queues,
   ...geo,
@@ -81,8 +75,6 @@ const targets = targetTable([
   ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
   ...types.flatMap(typeTargets),
   ...connect.flatMap(connectTargets),
-  ...atomic.flatMap(atomicTargets),
-  ...archive.flatMap(archiveTargets),
   ...geo.flatMap(geoTargets),
 ])
 fillPage('bench/targets.md', { targets })
