@@ -147,4 +147,6 @@ export const FEATURE_VERSIONS = {
   loadsOnUse: 9,
   /** Entries that carry a clock offset, and its record in the catalog. */
   clockOffset: 9,
+  /** An ordered session enters a further slot at any age, if its watermark shows that the command is new. */
+  continuedSessions: 9,
 } as const

@@ -146,6 +146,15 @@ for (const errorMs of [2 * HOUR_MS, 2 * DAY_MS, -2 * DAY_MS]) {
     }))
 }
 
+test("pipelined writes succeed once each while only the node's clock is two days ahead", () =>
+  onHost('pipelined', async ({ db, node }) => {
+    await db.keys.set('known', 0)
+    node.clock?.jump(2 * DAY_MS)
+    // The handle's session has a record in the slot of `known`, and none in the other slots.
+    const keys = ['first', 'known', 'second', 'known']
+    assert.deepEqual(await Promise.all(keys.map((key) => db.keys.command('INCR', key))), [1, 1, 1, 2])
+  }))
+
 test('a daily schedule runs once and on time after the clock was set back twice', () =>
   onHost('daily', async (host) => {
     const due = new Date(Math.floor(host.nowMs / 1_000) * 1_000 + 4_000)

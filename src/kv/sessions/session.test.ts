@@ -15,6 +15,7 @@ import {
 import { SESSION_REPLIES_MAX } from './session-record.ts'
 
 const HOUR_MS = 3_600_000
+const ORDERED_ID = Buffer.from(ORDERED_SESSION_PREFIX.padEnd(32, '7'), 'hex').toString('latin1')
 
 function tag(sequence: number, lowestUnacknowledged: number, more: Partial<DedupTag> = {}): DedupTag {
   return { id: 'session-12345678', startedMs: TEST_START_MS, sequence, lowestUnacknowledged, ...more }
@@ -36,7 +37,7 @@ test('a duplicate gets the stored reply and does not execute', () => {
 
 test('an ordered session refuses an overtaken write to any key, and still returns recorded replies', () => {
   const client = createKvClient()
-  const id = Buffer.from(ORDERED_SESSION_PREFIX.padEnd(32, '7'), 'hex').toString('latin1')
+  const id = ORDERED_ID
   assert.equal(client.log(['incr', 'a'], tag(1, 1, { id })), 1)
   assert.equal(client.log(['incr', 'b'], tag(4, 1, { id })), 1)
   assert.deepEqual(client.log(['incr', 'b'], tag(2, 1, { id })), SESSION_OVERTAKEN)
@@ -132,6 +133,24 @@ test('an idle session expires, and its commands never execute again', () => {
   assert.equal(client.log(['incr', 'n'], tag(2, 2)), SESSION_EXPIRED)
   assert.equal(client.call('get', 'n'), '1')
 })
+
+for (const isCold of [false, true]) {
+  test(`an old ordered session enters a slot only with a new command (${isCold ? 'cold' : 'warm'} cache)`, () => {
+    const client = createKvClient({ isCold })
+    const increment = (key: string, sequence: number) =>
+      client.log(['incr', key], tag(sequence, 1, { id: ORDERED_ID }))
+    assert.equal(increment('a', 1), 1)
+    client.timeMs += 2 * SESSION_IDLE_MAX_MS
+    assert.deepEqual([increment('b', 2), increment('b', 2)], [1, 1])
+    assert.equal(client.maintain({ kind: 'expireSessions', limit: 10 }), 1)
+    assert.equal(increment('a', 1), SESSION_EXPIRED)
+    assert.equal(increment('a', 3), 2)
+    assert.equal(increment('a', 1), SESSION_OVERTAKEN)
+    client.timeMs += 2 * SESSION_IDLE_MAX_MS
+    assert.equal(client.maintain({ kind: 'expireSessions', limit: 10 }), 3)
+    assert.equal(increment('a', 3), SESSION_EXPIRED)
+  })
+}
 
 test('sessions work when logical time starts at 0', () => {
   const client = createKvClient()

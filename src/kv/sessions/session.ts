@@ -117,9 +117,7 @@ export function beginDedupSession(
   slot: number,
 ): DedupVerdict | undefined {
   const verdict = deduplicate(transaction, tag, slot)
-  const isOrdered =
-    transaction.machineVersion >= FEATURE_VERSIONS.orderedSessions && tag.id.startsWith(ORDERED_PREFIX)
-  if (!isOrdered || verdict?.kind === 'answer') return verdict
+  if (!isOrdered(transaction, tag) || verdict?.kind === 'answer') return verdict
   const watermark = hasWatermark(transaction, slot) ? readWatermark(transaction, tag) : null
   if (verdict === undefined || watermark === undefined) return undefined
   const { record, isNew } = verdict.session
@@ -127,6 +125,24 @@ export function beginDedupSession(
     countFrom(record.runs, tag.sequence) > 0 || (watermark?.record?.lowest ?? 0) > tag.sequence
   if (isOvertaken) return { kind: 'answer', reply: SESSION_OVERTAKEN }
   return watermark === null ? verdict : { kind: 'execute', session: { tag, slot, record, isNew, watermark } }
+}
+
+function isOrdered({ machineVersion }: KvTransaction, tag: DedupTag): boolean {
+  return machineVersion >= FEATURE_VERSIONS.orderedSessions && tag.id.startsWith(ORDERED_PREFIX)
+}
+
+/**
+ * Whether the watermark proves that the command has never been executed. Undefined after a cache miss.
+ *
+ * A forward jump of the clock makes a live session too old to enter further slots. Without this proof, a pipeline would
+ * have some writes refused and later ones applied, and could not resend the refused ones in order.
+ */
+function isAboveWatermark(transaction: KvTransaction, tag: DedupTag): boolean | undefined {
+  // After a slot migration, another group may have executed the command.
+  const hasSeenAll = transaction.scope === null && isOrdered(transaction, tag)
+  if (!hasSeenAll || transaction.machineVersion < FEATURE_VERSIONS.continuedSessions) return false
+  const watermark = readWatermark(transaction, tag)
+  return watermark && watermark.record !== null && tag.sequence > watermark.record.lowest
 }
 
 /** Slots in different groups, and buckets, are ordered only singly: a redirected write arrives after later writes to other slots. */
@@ -160,7 +176,9 @@ function deduplicate(transaction: KvTransaction, tag: DedupTag, slot: number): D
   const stored = transaction.get(sessionKey(slot, tag.id))
   if (stored === undefined) return undefined
   if (stored === null) {
-    if (!mayOpen(tag, transaction)) return { kind: 'answer', reply: SESSION_EXPIRED }
+    const isAdmitted = mayOpen(tag, transaction) || isAboveWatermark(transaction, tag)
+    if (isAdmitted === undefined) return undefined
+    if (!isAdmitted) return { kind: 'answer', reply: SESSION_EXPIRED }
     const record = { lowest: tag.lowestUnacknowledged, activeMs: 0, indexedMs: 0, runs: [] }
     if (tag.sequence < record.lowest) return { kind: 'answer', reply: SESSION_FORGOTTEN }
     return { kind: 'execute', session: { tag, slot, record, isNew: true } }
