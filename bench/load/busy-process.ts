@@ -28,15 +28,18 @@ HostPool.prototype.failed = function (host, reason): void {
   if (!wasEjected && this.isEjected(host)) ejections += 1
 }
 
+/** Gives each scan its own pattern, because a node caches the result of a filter. */
+let scans = 0
+
 async function run({ call, url, options, callers, durationMs }: BusyTask): Promise<BusyResult> {
   const db = await connect(url, { deadlineMs: 60_000, ...options })
   const startedMs = performance.now()
   let calls = 0
   ejections = 0
-  const work = async (_: unknown, caller: number): Promise<void> => {
+  const work = async (): Promise<void> => {
     do {
       if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
-      else await db.collections.get('texts').count({ filter: `body like "%absent ${caller}%"` })
+      else await db.collections.get('texts').count({ filter: `body like "%of%_absent ${scans++}%"` })
       calls += 1
     } while (performance.now() < startedMs + durationMs)
   }
