@@ -17,7 +17,7 @@ jobs:
         suites:
           - core
           - long
-          - seeds more_seeds
+          - seeds more_seeds availability
           - mutants
           - nemesis kills exactly_once
           - operations growth drills
