@@ -111,6 +111,7 @@ export type {
   LimitOptions,
   Returning,
   UpsertOptions,
+  UpsertUpdate,
   WriteOptions,
 } from './api/write-types.ts'
 export type {

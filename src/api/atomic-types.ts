@@ -3,7 +3,14 @@
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { RowOfHandle, Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row, RowKey } from './value-types.ts'
-import type { Changes, InsertOptions, LimitOptions, UpsertOptions, WriteOptions } from './write-types.ts'
+import type {
+  Changes,
+  InsertOptions,
+  LimitOptions,
+  UpsertOptions,
+  UpsertUpdate,
+  WriteOptions,
+} from './write-types.ts'
 
 /** Changes with every write to a key. Null: the key does not exist. */
 export type Revision = number | null
@@ -52,7 +59,13 @@ export interface AtomicOperation {
           readonly upsert: (rows: readonly Keyed[]) => unknown
         },
     rows: readonly NoInfer<New | Keyed>[],
-    options: UpsertOptions,
+    options: UpsertOptions & NoInfer<UpsertUpdate<New | Keyed, Changes<Keyed>>>,
+  ): this
+  /** Inserts rows, or changes those whose keys exist, as `upsert` does with `update`. */
+  upsertRows<R extends object = Row>(
+    collection: string | { readonly name: string; readonly upsert: (rows: readonly R[]) => unknown },
+    rows: readonly NoInfer<R>[],
+    options: NoInfer<UpsertUpdate<R>>,
   ): this
   /**
    * Inserts or replaces whole rows, which must have their primary keys. Pass a collection handle instead of a name to have

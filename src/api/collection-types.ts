@@ -1,5 +1,6 @@
 /** The handle of a table without a declared schema. Part of the public API: see docs/guide/queries.md. */
 
+import type { Added } from './added-members.ts'
 import type { Aggregates } from './aggregate-types.ts'
 import type { Indexes, OrderBy, PageOptions, RowPage, Selection } from './schema-types.ts'
 import type {
@@ -20,11 +21,23 @@ import type {
   LimitOptions,
   Returning,
   UpsertOptions,
+  UpsertUpdate,
   WriteOptions,
 } from './write-types.ts'
 
+type FirstRow<R> = {
+  /**
+   * The first matching row by `orderBy` and then by key, or null.
+   *
+   * @example
+   * const newest = await books.first({ filter: 'year < 2020', orderBy: { year: 'desc' } })
+   * @throws The errors of `query`.
+   */
+  first(options?: Omit<QueryOptions, 'limit'> & Matching & { readonly orderBy?: OrderBy }): Promise<R | null>
+}
+
 /** A read sees every write that resolved before it started. */
-export interface Collection<R extends object = Row> extends Aggregates, Indexes {
+export interface Collection<R extends object = Row> extends Aggregates, Indexes, Added<FirstRow<R>> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert(rows: readonly R[], options: WriteOptions & InsertOptions & Returning): Promise<R[]>
@@ -40,9 +53,15 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes 
    */
   insert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
-  upsert(rows: readonly R[], options: WriteOptions & Partial<UpsertOptions> & Returning): Promise<R[]>
-  /** With `by`, updates the rows that have the same unique values, and inserts the others. */
-  upsert(rows: readonly R[], options: (WriteOptions & Partial<UpsertOptions>) | undefined): Promise<Id[]>
+  upsert(
+    rows: readonly R[],
+    options: WriteOptions & Partial<UpsertOptions> & UpsertUpdate<R> & Returning,
+  ): Promise<R[]>
+  /** With `by`, updates the rows that have the same unique values, and inserts the others. `update` has separate values for the former. */
+  upsert(
+    rows: readonly R[],
+    options: (WriteOptions & Partial<UpsertOptions> & UpsertUpdate<R>) | undefined,
+  ): Promise<Id[]>
   /**
    * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
    *

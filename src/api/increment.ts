@@ -7,7 +7,7 @@ const MARK = Symbol.for('holdfast.increment')
 export type Increment = { readonly by: number | bigint; toJSON(): never }
 
 /**
- * As a value in `update()`, adds `by` to the stored number on the node, so that concurrent increments all count. A negative
+ * As a value in `update()` or in the option `update` of `upsert()`, adds `by` to the stored number on the node, so that concurrent increments all count. A negative
  * amount subtracts. Null counts as 0.
  *
  * @example

@@ -1,5 +1,6 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 
+import type { Added } from './added-members.ts'
 import type { Aggregates } from './aggregate-types.ts'
 import type { RuleOptions, Validator } from './rule-types.ts'
 import type {
@@ -22,6 +23,7 @@ import type {
   Returned,
   Returning,
   UpsertOptions,
+  UpsertUpdate,
   WriteOptions,
 } from './write-types.ts'
 
@@ -246,6 +248,24 @@ type Fields<Name> = ReadOptions & {
 type Hits<O extends TypedOptions, Name> = Hit<Selected<O, NoInfer<Name>>, IdOf<O>>[]
 type Rows<O extends TypedOptions, Name> = Selected<O, NoInfer<Name>>[]
 type KeyOf<O extends TypedOptions, ShardKey> = [ShardKey] extends ['id'] ? IdOf<O> : Selected<O, ShardKey>
+type UpdateOf<O extends TypedOptions> = UpsertUpdate<
+  NewRowOf<O> | KeyedRowOf<O>,
+  Changes<Flatten<Content<O>>>
+>
+
+type FirstRow<O extends TypedOptions, ShardKey> = {
+  /**
+   * The first matching row by `orderBy` and then by key, or null.
+   *
+   * @example
+   * const top = await notes.first({ where: { views: { gte: 20 } }, orderBy: { views: 'desc' } })
+   * @throws The errors of `query`.
+   */
+  first<Name extends FieldOf<O> = FieldOf<O>>(
+    options?: Matching<RowOf<O>> &
+      Fields<Name> & { readonly offset?: number; readonly orderBy?: OrderBy<FieldOf<O>> },
+  ): Promise<Rows<O, Name | ShardKey>[number] | null>
+}
 
 export type ShardedOptions = TypedOptions & { readonly shardBy: string }
 
@@ -258,7 +278,8 @@ export type ShardedCollection<O extends ShardedOptions> = TypedCollection<O, O['
  */
 export interface TypedCollection<O extends TypedOptions, ShardKey extends string = never>
   extends Indexes<FieldOf<O>, RowOf<O>>,
-    Aggregates<RowOf<O>> {
+    Aggregates<RowOf<O>>,
+    Added<FirstRow<O, ShardKey>> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert<Name extends FieldOf<O> = FieldOf<O>>(
@@ -282,12 +303,12 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
   /** With `by`, resolves with the inserted or updated rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly (NewRowOf<O> | KeyedRowOf<O>)[],
-    options: WriteOptions & UpsertOptions<FieldOf<O>> & Returning<Name>,
+    options: WriteOptions & UpsertOptions<FieldOf<O>> & UpdateOf<O> & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** Resolves with the stored rows, in the order of `rows`. */
   upsert<Name extends FieldOf<O> = FieldOf<O>>(
     rows: readonly KeyedRowOf<O>[],
-    options: WriteOptions & Returning<Name>,
+    options: WriteOptions & UpdateOf<O> & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /**
    * Updates the rows that have the same values in the fields of `by`, inserts the others, and resolves with the key of each.
@@ -296,10 +317,18 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
    */
   upsert(
     rows: readonly (NewRowOf<O> | KeyedRowOf<O>)[],
-    options: WriteOptions & UpsertOptions<FieldOf<O>>,
+    options: WriteOptions & UpsertOptions<FieldOf<O>> & UpdateOf<O>,
   ): Promise<IdOf<O>[]>
-  /** With a `signal`. */
-  upsert(rows: readonly KeyedRowOf<O>[], options: WriteOptions | undefined): Promise<IdOf<O>[]>
+  /**
+   * With `update`, changes the rows whose keys exist instead of replacing them.
+   *
+   * @example
+   * await notes.upsert([{ id: 1, vector: [1, 0], text: 'Raft', views: 1 }], { update: { views: increment(1) } })
+   */
+  upsert(
+    rows: readonly KeyedRowOf<O>[],
+    options: (WriteOptions & UpdateOf<O>) | undefined,
+  ): Promise<IdOf<O>[]>
   /**
    * Like `insert`, but each row has its key, even with `id: 'auto'`.
    *

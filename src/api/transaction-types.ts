@@ -15,13 +15,15 @@ export type TransactionOptions = {
 /** The methods of the collection handle `C` that a read-only transaction has. */
 export type ReadOnlyCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'getBy' | 'query' | 'page' | 'scan' | 'count' | 'countBy' | 'aggregate') & keyof C
+  ('name' | 'get' | 'getBy' | 'first' | 'query' | 'page' | 'scan' | 'count' | 'countBy' | 'aggregate') &
+    keyof C
 >
 
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'getBy' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') & keyof C
+  ('name' | 'get' | 'getBy' | 'first' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') &
+    keyof C
 > &
   Added<Pick<C, 'aggregate' & keyof C>>
 

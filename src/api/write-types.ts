@@ -26,6 +26,18 @@ export type UpsertOptions<Name extends string = string> = {
   readonly by: Name | readonly Name[]
 }
 
+/** Gives `upsert` separate values for a row that exists. `R` is a row of the call, and `C` the changes that `update()` takes. */
+export type UpsertUpdate<R, C = Changes<R>> = {
+  /**
+   * A stored row takes only these values, which may have an `increment()`, and none from the given row. `{}` leaves it unchanged.
+   * A function returns the values for each given row. Without `by`, rows match by their key.
+   */
+  readonly update?: (C & NotFunction) | ((row: R) => C) | undefined
+}
+
+/** A function has a `name` and a `length`, so without this it could pass for the changes of a table with such a field. */
+type NotFunction = { readonly [Symbol.hasInstance]?: never }
+
 /** Makes a write resolve with its rows: whole, or the primary key and the listed fields. */
 export type Returning<Name extends string = string> = { readonly returning: true | readonly Name[] }
 

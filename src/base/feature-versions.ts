@@ -149,4 +149,6 @@ export const FEATURE_VERSIONS = {
   clockOffset: 9,
   /** An ordered session enters a further slot at any age, if its watermark shows that the command is new. */
   continuedSessions: 9,
+  /** Upserts with separate values for a stored row. Any gateway may receive the retry of one. */
+  upsertUpdates: 9,
 } as const

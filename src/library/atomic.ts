@@ -12,7 +12,7 @@ import type { Check } from '../api/operations/atomic-operations.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
-import type { InsertOptions, LimitOptions, UpsertOptions } from '../api/write-types.ts'
+import type { InsertOptions, LimitOptions } from '../api/write-types.ts'
 import { type ByteString, bytesToUtf8 } from '../base/bytes.ts'
 import { droppable } from './abortable.ts'
 import { copyOf } from './copy-values.ts'
@@ -81,9 +81,13 @@ export class AtomicBuilder implements AtomicOperation {
     return this.#put(collection, 'Insert', rows, options)
   }
 
-  upsertRows(collection: Named, rows: readonly object[], options?: UpsertOptions): this {
-    reportUnknown(this.#transport.policy, 'upsertRows()', options, ['by'])
-    return this.#put(collection, 'Upsert', rows, options?.by === undefined ? undefined : { by: options.by })
+  upsertRows(
+    collection: Named,
+    rows: readonly object[],
+    options?: { readonly by?: unknown; readonly update?: unknown },
+  ): this {
+    reportUnknown(this.#transport.policy, 'upsertRows()', options, ['by', 'update'])
+    return this.#put(collection, 'Upsert', rows, { by: options?.by, update: options?.update })
   }
 
   #put(collection: Named, ...args: Parameters<RowChanges['put']>): this {

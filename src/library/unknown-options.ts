@@ -85,7 +85,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
   },
   collection: {
     insert: [1, { onConflict: true, returning: true, ...WRITE }],
-    upsert: [1, { by: true, returning: true, ...WRITE }],
+    upsert: [1, { by: true, update: true, returning: true, ...WRITE }],
     update: [2, { limit: true, returning: true, ...WRITE }],
     delete: [1, { limit: true, returning: true, ...WRITE }],
     createIndex: [1, { unique: true }],

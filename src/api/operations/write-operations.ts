@@ -11,7 +11,7 @@ import {
 } from '../../collections/request/output-fields.ts'
 import { timeZoneOf } from '../../collections/request/property-values.ts'
 import { DataType, dynamicFieldOf, type Field, fieldNamed } from '../../collections/schema.ts'
-import { idFieldOf, isKeyField, type ShardValues } from '../../collections/sharding.ts'
+import { idFieldOf, type ShardValues } from '../../collections/sharding.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { keysInBlock, type RowBlock, withFields } from '../../collections/values/row-block.ts'
 import { objectsFromRows } from '../../collections/values/stored-values.ts'
@@ -35,6 +35,7 @@ import { selectionOf } from './reads/read-options.ts'
 import { comparedOf } from './reads/row-reads.ts'
 import { isInt64, rowSource } from './row-encoding.ts'
 import { visibleOutput } from './row-keys.ts'
+import { type RowUpdate, refuseKeyChange, resolveUpdates, splitKeys } from './row-updates.ts'
 import type { ReadClient, ServiceClient } from './service-client.ts'
 
 type Selection = readonly RowKey[] | Filter
@@ -47,8 +48,10 @@ export type ChangeOptions = InsertOptions &
     readonly changes?: Row
     /** An upsert replaces only these fields. */
     readonly strictFields?: readonly string[]
-    /** An upsert matches stored rows by these fields. */
+    /** An upsert matches stored rows by these fields. With `update`, an empty list stands for the key. */
     readonly by?: readonly string[]
+    /** With `by`: what a matched row takes instead of the given fields. It has one item for each row, or one for all. */
+    readonly update?: readonly RowUpdate[]
     /** With `by`: the fields of each row that only an insert sets. */
     readonly generated?: readonly (readonly string[])[]
   }
@@ -90,7 +93,7 @@ export type Use = Pick<RowRequest, 'expectation' | 'member'> & {
 
 const OPTIONS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Insert', ['returning', 'onConflict']],
-  ['Upsert', ['returning', 'strictFields', 'by', 'generated']],
+  ['Upsert', ['returning', 'strictFields', 'by', 'generated', 'update']],
   ['Update', ['returning', 'changes', 'increments', 'limit']],
   ['Delete', ['returning', 'limit']],
 ])
@@ -138,7 +141,7 @@ export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowR
   const { method: kind, collection: name, options } = partsOf(change)
   const what = (use.kind === 'commit' ? COMMIT_METHODS : METHODS)[kind]
   checkOptions(what, options, use.kind === 'commit' ? allowed.slice(1) : allowed)
-  const { returning = true, onConflict = 'replace', limit = 1, strictFields = [], by } = options
+  const { returning = true, onConflict = 'replace', limit = 1, strictFields = [], by, update } = options
   if (returning !== true && !isNameList(returning))
     throw invalidArgument('returning must be true or an array of field names')
   if (!['error', 'ignore', 'replace'].includes(onConflict))
@@ -146,7 +149,7 @@ export function requestOf(caller: ReadClient, change: RowChange, use: Use): RowR
   if (!Number.isSafeInteger(limit) || limit < 1)
     throw invalidArgument(`limit must be a positive integer, not ${showValue(limit)}`)
   if (!isNameList(strictFields)) throw invalidArgument('strictFields must be an array of field names')
-  if (by !== undefined && !(isNameList(by) && by.length > 0))
+  if (update === undefined ? by !== undefined && !(isNameList(by) && by.length > 0) : !isNameList(by))
     throw invalidArgument('by must be a field name or a non-empty array of them')
   const method = kind === 'Update' ? 'UpdateRows' : kind
   const isInTransaction = use.kind === 'preview' || use.kind === 'transaction'
@@ -178,7 +181,7 @@ function plannerOf(
   [kind, , rows, required, options = {}]: RowChange,
   use: Use,
 ): Planner | undefined {
-  const { returning, onConflict, changes, increments = [], limit, strictFields } = options
+  const { returning, onConflict, changes, increments = [], limit, strictFields, update } = options
   const wanted = wantedFields(kind, options, use)
   if (kind === 'Insert' || kind === 'Upsert') {
     if (!Array.isArray(rows) || !rows.every(isPlainObject))
@@ -191,6 +194,7 @@ function plannerOf(
       if (options.by !== undefined)
         return upsertRowsBy(rowSource(rows, required), {
           ...matchingOf(rows, options),
+          update: update === undefined ? undefined : resolveUpdates(what, collection, rows, update, required),
           firstKey: use.firstKey,
           returned,
         })(call, collection)
@@ -206,30 +210,13 @@ function plannerOf(
     const returned = returnedFields(collection, wanted)
     if (kind === 'Delete')
       return deleteRows(filter, { returned, limit, countsRows: use.kind === 'single' })(call, collection)
-    if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
-    if (
-      !Array.isArray(increments) ||
-      !increments.every((one) => Array.isArray(one) && typeof one[0] === 'string')
-    )
-      throw invalidArgument('increments must be pairs of a field and an amount')
-    const keys = collection.schema.fields.filter(
-      (field) => isKeyField(field) && changes[field.name] !== undefined,
-    )
-    const values =
-      keys.length === 0
-        ? changes
-        : Object.fromEntries(
-            Object.entries(changes).filter(([name]) => !keys.some((key) => key.name === name)),
-          )
+    const { keys, values } = splitKeys(what, collection.schema, options)
     const plan = updateRows(filter, rowSource([values], required), { increments, returned, limit })(
       call,
       collection,
     )
-    const changed = keys.find((key) => !keepsShardKey(key, changes[key.name], plan.shardValues))
-    if (changed === undefined) return plan
-    throw invalidArgument(
-      `${what} cannot change the ${changed.isShardKey ? 'shard' : 'primary'} key '${changed.name}'; insert a new row instead`,
-    )
+    const changed = keys.find((key) => !keepsShardKey(key, changes?.[key.name], plan.shardValues))
+    return changed === undefined ? plan : refuseKeyChange(what, changed)
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * A write of some fields stores the whole row again. These functions carry over what it must not lose: the row's
- * partition, and the keys of its dynamic field that the write does not name.
+ * other fields, its partition, and the keys of its dynamic field that the write does not name.
  */
 
 import { Buffer } from 'node:buffer'
@@ -9,9 +9,18 @@ import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Cell } from '../values/cells.ts'
 import { checkJson } from '../values/json-values.ts'
+import { slotOfField } from '../values/row-block.ts'
 import type { Placement } from './program.ts'
 import type { RowVersion } from './row-version.ts'
 import type { Table } from './table.ts'
+
+/**
+ * The fields that a write must copy from the stored row, because `given` omits them. They always include the dynamic
+ * field, which is merged key by key.
+ */
+export function keptFields({ storedFields, dynamicField }: Table, given: readonly unknown[]): number[] {
+  return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
+}
 
 export function partitionFor(
   { partitions }: Table,

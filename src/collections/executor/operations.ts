@@ -3,25 +3,17 @@
 import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
-import { DECODED_BYTES_MAX } from '../values/assemble-rows.ts'
-import { type Cell, type Key, valuesBytes } from '../values/cells.ts'
-import { blockBytes, EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
+import type { Cell, Key } from '../values/cells.ts'
+import { EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
 import { isOptional } from '../values/spread-column.ts'
 import { aggregateDraft } from './aggregate-draft.ts'
+import { admitUpdate, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
-import { incremented } from './increments.ts'
-import { mergeObjects, partitionFor } from './kept-values.ts'
+import { keptFields, mergeObjects, partitionFor } from './kept-values.ts'
 import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
-import {
-  blockOfVersions,
-  type CellChanges,
-  RowVersion,
-  STEP_ROWS,
-  TOMBSTONE,
-  versionsOf,
-} from './row-version.ts'
-import { fieldIn, idsOfFields, type Table } from './table.ts'
+import { blockOfVersions, RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
+import { fieldIn, idsOfFields } from './table.ts'
 import { conflictingRows } from './unique-rows.ts'
 import { upsertBy } from './upsert-by.ts'
 
@@ -121,14 +113,6 @@ function* select(
   return needsPartitions ? yield* draft.get(keysInBlock(found, key), fields, true) : versionsOf(found)
 }
 
-/**
- * The fields that a write must copy from the stored row, because `given` omits them. They always include the dynamic
- * field, which is merged key by key.
- */
-export function keptFields({ storedFields, dynamicField }: Table, given: readonly unknown[]): number[] {
-  return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
-}
-
 function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const { table } = draft
   const { changes, increments } = operation
@@ -151,47 +135,6 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
     (id) => changes[slotOfField(id)] !== undefined || increments.some(({ field }) => field === id),
   )
   return effectOf(draft, rows, operation.returned)
-}
-
-/**
- * Obtains the memory for the updated rows, or throws if they are too large. Each row gets a copy of the new values, so
- * a small request can need much memory.
- */
-function admitUpdate({ table, store }: Draft, rows: readonly RowVersion[], changes: CellChanges): Task<void> {
-  const { length } = rows
-  const keptBytes = blockBytes(blockOfVersions(table, rows, keptFields(table, changes)))
-  const bytes = keptBytes + length * valuesBytes(changes.filter((cell) => cell !== undefined))
-  if (bytes <= DECODED_BYTES_MAX) return store.admit(bytes)
-  const most = Math.floor((length * DECODED_BYTES_MAX) / bytes)
-  throw new RequestError(
-    'parameterTooLarge',
-    `the update would rewrite ${length} rows of a shard (${bytes} bytes) and changed nothing; update up to ${most} at a time`,
-  )
-}
-
-function changesTo(
-  table: Table,
-  row: RowVersion,
-  shared: CellChanges,
-  increments: OperationOf<'update'>['increments'],
-  position: number,
-): CellChanges {
-  const changes = shared.slice()
-  const { dynamicField } = table
-  if (dynamicField !== null && changes[slotOfField(dynamicField.id)] !== undefined) {
-    const slot = slotOfField(dynamicField.id)
-    changes[slot] = mergeObjects(dynamicField, row.cell(dynamicField), changes[slot] ?? '{}', position)
-  }
-  for (const increment of increments) {
-    const field = fieldIn(table, increment.field)
-    const slot = slotOfField(field.id)
-    changes[slot] = incremented(
-      field,
-      changes[slot] === undefined ? row.cell(field) : changes[slot],
-      increment,
-    )
-  }
-  return changes
 }
 
 function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {

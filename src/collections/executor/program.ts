@@ -38,6 +38,8 @@ export type RowQuery = {
 }
 
 export type FieldIncrement = { readonly field: number; readonly name: string; readonly by: number | bigint }
+/** The new values of a stored row, and the amounts to add to it. */
+export type Assignment = { readonly changes: CellChanges; readonly increments: readonly FieldIncrement[] }
 export type ArrayOperation = 'append' | 'remove'
 
 /** `returned` lists the fields to return for each written row, including the primary key. */
@@ -86,14 +88,11 @@ export type RowOperation = { readonly draft: number } & (
         /** For each row, the timestamps in `by` that match any stored time within their millisecond. */
         readonly truncated?: readonly (readonly number[])[] | undefined
         readonly assigned: readonly (readonly number[])[]
+        /** If set, a matched row takes this instead of `assigned`. It has one item for each given row, or one for all. */
+        readonly updates?: readonly Assignment[] | undefined
         readonly firstKey: number | undefined
       })
-  | (SelectedRows &
-      Placement & {
-        readonly kind: 'update'
-        readonly changes: CellChanges
-        readonly increments: readonly FieldIncrement[]
-      })
+  | (SelectedRows & Placement & Assignment & { readonly kind: 'update' })
   | (SelectedRows & { readonly kind: 'delete' })
   /** Deletes keys without reading their rows. */
   | { readonly kind: 'tombstones'; readonly rows: RowBlock }

@@ -10,6 +10,7 @@ import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import { narrow } from '../values/exact-json.ts'
 import { slotOfField } from '../values/row-block.ts'
+import { admitUpdate, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
 import { mergeObjects, partitionFor } from './kept-values.ts'
 import type { Effect, OperationOf } from './program.ts'
@@ -22,7 +23,7 @@ type UpsertBy = OperationOf<'upsertBy'>
 
 export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
   const { table } = draft
-  const { firstKey, returned } = operation
+  const { firstKey, returned, updates } = operation
   const fields = operation.by.map((id) => fieldIn(table, id))
   const given = versionsOf(operation.rows, operation.partition)
   for (const [at, truncated] of operation.truncated?.entries() ?? [])
@@ -37,6 +38,9 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
   const byValues = new Map(stored.map((row) => [tupleOf(row, fields), row]))
   const unmatched = given.filter((row) => !byValues.has(tupleOf(row, fields)))
   const taken = keysOf(yield* rivalsOf(draft, unmatched, [table.key]))
+  const shared = updates?.length === 1 ? updates[0] : undefined
+  if (shared !== undefined && given.length > 1)
+    yield* admitUpdate(draft, stored.concat(repeatedRows(unmatched, fields)), shared.changes)
   for (const row of given) {
     const values = tupleOf(row, fields)
     const match = byValues.get(values)
@@ -51,6 +55,13 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
   const rows = given.map((row) => byValues.get(tupleOf(row, fields)) as RowVersion)
   draft.write([...new Set(rows)], () => true)
   return { result: firstKey ?? rows.length, rows: returned && blockOfVersions(table, rows, returned) }
+}
+
+/** The new rows that a later row of the same call will update. */
+function repeatedRows(rows: readonly RowVersion[], fields: readonly Field[]): RowVersion[] {
+  return [...Map.groupBy(rows, (row) => tupleOf(row, fields)).values()].flatMap((same) =>
+    same.length > 1 ? same.slice(0, 1) : [],
+  )
 }
 
 /**
@@ -95,6 +106,10 @@ function* withStoredTimes(
 
 function updated(table: Table, match: RowVersion, given: RowVersion, operation: UpsertBy): RowVersion {
   const position = operation.positions?.[given.at] ?? given.at
+  const partition = partitionFor(table, match, operation)
+  const update = operation.updates?.[given.at] ?? operation.updates?.[0]
+  if (update !== undefined)
+    return match.changed(changesTo(table, match, update.changes, update.increments, position), partition)
   const changes: Cell[] = []
   for (const id of operation.assigned[given.at] as readonly number[]) {
     const field = fieldIn(table, id)
@@ -102,5 +117,5 @@ function updated(table: Table, match: RowVersion, given: RowVersion, operation: 
       ? mergeObjects(field, match.cell(field), given.cell(field), position)
       : given.cell(field)
   }
-  return match.changed(changes, partitionFor(table, match, operation))
+  return match.changed(changes, partition)
 }

@@ -113,6 +113,10 @@ export function createCollection(
       checkOptions('getBy()', options, ['fields', 'signal'])
       return (await query({ where: equalTo(values), limit: 1, ...options }))[0] ?? null
     },
+    async first(options = {}) {
+      checkOptions('first()', options, ['where', 'filter', 'values', 'orderBy', 'offset', 'fields', 'signal'])
+      return (await query({ ...options, limit: 1 }))[0] ?? null
+    },
     query,
     async page(options = {}) {
       const page = await abortable(thread, options).call('page', name, sent(options))

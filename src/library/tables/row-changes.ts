@@ -3,6 +3,7 @@
 import type { Filter, Row, RowKey } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { isIncrement } from '../../api/increment.ts'
+import type { RowUpdate } from '../../api/operations/row-updates.ts'
 import type { ChangeOptions, ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
 import type { Amount } from '../../collections/executor/increments.ts'
 import { setMember } from '../../collections/values/stored-values.ts'
@@ -21,6 +22,8 @@ export type RowChanges = {
   delete(rows: Selection, options?: unknown): RowChange
 }
 
+type Convert = (rows: readonly object[]) => Row[]
+
 const withGeneratedIds = new WeakSet<object>()
 
 /** Whether a handle has generated an ID in the rows of this change. A repetition of the call would have other IDs. */
@@ -34,27 +37,36 @@ export function hasGeneratedIds(rows: object): boolean {
  */
 export function rowChanges(
   name: string,
-  { fields, strictFields, rules }: Declaration,
+  declaration: Declaration,
   { isStrict }: HandlePolicy,
   copy?: (value: unknown) => unknown,
 ): RowChanges {
+  const { fields, strictFields, rules } = declaration
   const required = requiredNames(fields)
   const selected = (rows: Selection): Selection => {
     const plain = toPlainData(rows, 'IDs and filter values')
     if (isStrict) refuseNullOperands(plain)
     return (copy?.(plain) ?? plain) as Selection
   }
-  const converted = (rows: readonly object[]): Row[] => {
+  const converted: Convert = (rows) => {
     const plain = plainRows(rows, fields, copy)
     if (strictFields !== null) for (const row of plain) refuseUndeclared(row, strictFields)
     return plain
   }
   return {
     put(method, given, options) {
-      if (method === 'Upsert' && isPlainObject(options) && options['by'] !== undefined) {
+      if (
+        method === 'Upsert' &&
+        isPlainObject(options) &&
+        (options['by'] !== undefined || options['update'] !== undefined)
+      ) {
         const { rows, generated } = withInsertDefaults(given, rules)
-        const by = [options['by']].flat() as string[]
-        return [method, name, converted(rows), required, { ...optionsOf(options), by, generated }]
+        const plain = converted(rows)
+        const matched =
+          options['update'] === undefined
+            ? { generated }
+            : { update: updatesOf(options['update'], given, declaration, converted) }
+        return [method, name, plain, required, { ...optionsOf(options), by: byOf(options['by']), ...matched }]
       }
       const rows = converted(
         rules === null || !Array.isArray(given)
@@ -72,17 +84,7 @@ export function rowChanges(
     },
     update(rows, input, options) {
       if (!isPlainObject(input)) throw invalidArgument('update() takes an object with the new values')
-      const given = rules?.apply('Update', input, 'the update') ?? input
-      const increments: [string, Amount][] = []
-      const values: Row = {}
-      for (const field of Object.keys(given)) {
-        const value = given[field]
-        if (isIncrement(value)) increments.push([field, value.by])
-        else setMember(values, field, value)
-      }
-      if (strictFields !== null && increments.length > 0)
-        refuseUndeclared(Object.fromEntries(increments), strictFields)
-      const changes = converted([increments.length === 0 ? given : values])[0] as Row
+      const { changes, increments } = updateOf(input, 'the update', declaration, converted)
       return [
         'Update',
         name,
@@ -93,6 +95,56 @@ export function rowChanges(
     },
     delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
   }
+}
+
+/** Applies the rules to the new values of a stored row, and separates the increments. `what` names the values in errors. */
+function updateOf(
+  input: Row,
+  what: string,
+  { rules, strictFields }: Declaration,
+  converted: Convert,
+): RowUpdate {
+  const given = rules?.apply('Update', input, what) ?? input
+  const increments: [string, Amount][] = []
+  const values: Row = {}
+  for (const field of Object.keys(given)) {
+    const value = given[field]
+    if (isIncrement(value)) increments.push([field, value.by])
+    else setMember(values, field, value)
+  }
+  if (strictFields !== null && increments.length > 0)
+    refuseUndeclared(Object.fromEntries(increments), strictFields)
+  const changes = converted([increments.length === 0 ? given : values])[0] as Row
+  return { changes, increments }
+}
+
+/** Converts the option `update` of an upsert. A function runs here, once for each row, so a retry sends the same values. */
+function updatesOf(
+  update: unknown,
+  rows: readonly object[],
+  declaration: Declaration,
+  converted: Convert,
+): RowUpdate[] {
+  const convert = (input: unknown, what: string): RowUpdate => {
+    if (!isPlainObject(input) || isIncrement(input))
+      throw invalidArgument(
+        'update must be an object with the new values, or a synchronous function that returns one',
+      )
+    // An update without values leaves the row as it is, so `onUpdate` does not apply.
+    return Object.values(input).every((value) => value === undefined) && !('toJSON' in input)
+      ? { changes: {}, increments: [] }
+      : updateOf(input, what, declaration, converted)
+  }
+  return typeof update === 'function'
+    ? rows.map((row, at) => convert((update as (row: object) => unknown)(row), `the update of row ${at}`))
+    : [convert(update, 'the update')]
+}
+
+/** Converts the option `by`. Without it, the list is empty, which the node reads as the key. */
+function byOf(by: unknown): string[] {
+  if (Array.isArray(by) && by.length === 0)
+    throw invalidArgument('by must be a field name or a non-empty array of them')
+  return by === undefined ? [] : ([by].flat() as string[])
 }
 
 /** Applies the rules to the rows of an upsert with `by`, and lists the fields of each that only an insert may set. */
@@ -133,7 +185,7 @@ function withLimit(options: unknown): ChangeOptions {
  */
 function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
-  checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by'])
+  checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by', 'update'])
   return { ...withoutSignal(options) }
 }
 

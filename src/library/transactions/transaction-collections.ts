@@ -54,6 +54,7 @@ export class TransactionCollections {
       name: whole.name,
       get: bind('get'),
       getBy: bind('getBy'),
+      first: bind('first'),
       query: bind('query'),
       count: bind('count'),
       aggregate: bind('aggregate'),

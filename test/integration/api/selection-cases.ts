@@ -10,6 +10,29 @@ const descending = (length: number): { id: number }[] =>
   Array.from({ length }, (_, at) => ({ id: length - at }))
 
 export const SELECTION_CASES: Cases = {
+  async 'first returns the first row of any condition and order, or null'(db) {
+    const clicks = await db.tables.create('first_rows', { schema: { link: 'string', count: 'integer' } })
+    assert.equal(await clicks.first(), null)
+    await clicks.insert([5, 9, 9, 1].map((count, id) => ({ id, link: `l${id}`, count })))
+    const top = { orderBy: { count: 'desc' }, fields: ['count'] } as const
+    const row = await clicks.first(top)
+    row satisfies { id: number; count: number } | null
+    // @ts-expect-error `fields` omits it.
+    assert.equal(row?.link, undefined)
+    assert.deepEqual(row, { id: 1, count: 9 })
+    assert.equal((await clicks.first({ ...top, where: { count: { lt: 9 } }, offset: 1 }))?.id, 3)
+    assert.equal(await db.tables.get('first_rows').first({ filter: 'count > 9' }), null)
+    assert.deepEqual(await db.transaction((tx) => tx.table(clicks).first(top), { readOnly: true }), row)
+    await db.transaction(async (tx) => {
+      await tx.table(clicks).update([3], { count: 10 })
+      assert.equal((await tx.table(clicks).first(top))?.id, 3)
+    })
+    // @ts-expect-error It takes no limit.
+    await assert.rejects(clicks.first({ limit: 2 }), /first\(\) has no option 'limit'/)
+    // @ts-expect-error The field is misspelt.
+    await assert.rejects(clicks.first({ orderBy: { cuont: 'asc' } }), { code: 'parameterInvalid' })
+  },
+
   async 'getBy returns one row or null, and accepts only plain values'(db) {
     const users = await db.collections.create('sel_users', { schema: { email: 'string?', at: 'date' } })
     const at = new Date(5)

@@ -1,5 +1,6 @@
-/** Upserts by a unique field. */
+/** Upserts by a unique field, and with separate values for a stored row. */
 import assert from 'node:assert/strict'
+import { increment } from './increment.ts'
 import type { Cases } from './suite.ts'
 
 let ticks = 0
@@ -12,8 +13,117 @@ const USERS = {
   validate: { plan: ['free', 'pro'] },
 } as const
 const BY_EMAIL = { by: 'email' } as const
+const CLICKS = { schema: { link: 'string', count: 'integer', name: 'string?' }, unique: ['link'] } as const
+const ADD_ONE = { update: { count: increment(1) } }
 
 export const UPSERT_CASES: Cases = {
+  async 'an upsert with update gives a stored row only those values'(db) {
+    const users = await db.tables.create('upserts_update', USERS)
+    const options = { ...BY_EMAIL, returning: true, update: { plan: 'pro' } } as const
+    const [ada] = await users.upsert([{ email: 'ada', name: 'Ada' }], options)
+    const [again, bob] = await users.upsert([{ email: 'ada', name: 'Other' }, { email: 'bob' }], options)
+    assert(ada && again && again.updated > ada.updated)
+    assert.deepEqual(
+      [ada.plan, bob?.plan, again],
+      ['free', 'free', { ...ada, plan: 'pro', updated: again.updated }],
+    )
+    assert.deepEqual(await users.upsert([{ email: 'ada', name: null }], { ...options, update: {} }), [again])
+    assert.deepEqual(
+      await users.upsert([{ id: ada.id, email: 'x' }], {
+        update: { name: null },
+        returning: ['email', 'name'],
+      }),
+      [{ id: ada.id, email: 'ada', name: null }],
+    )
+    // @ts-expect-error The list lacks the value.
+    await assert.rejects(users.upsert([ada], { update: { plan: 'gold' } }), { fields: ['plan'] })
+
+    const untyped = await db.tables.create('upserts_update_untyped', { dimension: 2 })
+    const row = { id: 1, vector: [1, 0], a: 1, b: 1 }
+    await untyped.upsert([row, row], { update: { a: increment(2), c: 'new', vector: [0, 1] } })
+    assert.deepEqual(await untyped.get([1]), [{ id: 1, vector: [0, 1], a: 3, b: 1, c: 'new' }])
+  },
+
+  async 'an upsert with an invalid update writes nothing'(db) {
+    const clicks = await db.tables.create('upserts_invalid', CLICKS)
+    const stored = await clicks.insert([{ id: 1, link: 'a', count: Number.MAX_SAFE_INTEGER }], {
+      returning: true,
+    })
+    const added = { id: 2, link: 'b', count: 0 }
+    for (const refused of [
+      // @ts-expect-error The field is misspelt.
+      () => clicks.upsert([added], { update: { cuont: 1 } }),
+      () =>
+        db
+          .atomic()
+          // @ts-expect-error The field is misspelt.
+          .upsertRows(clicks, [added], { update: { cuont: 1 } })
+          .commit(),
+      // @ts-expect-error The field is not numeric.
+      () => clicks.upsert([added], { by: 'link', update: { link: increment(1) } }),
+      // @ts-expect-error The field is required.
+      () => clicks.upsert([added], { update: { count: null } }),
+      // @ts-expect-error The key cannot change.
+      () => clicks.upsert([added], { update: { id: 3 } }),
+      // @ts-expect-error The function returns a value of another type.
+      () => clicks.upsert([added], { update: () => ({ count: 'one' }) }),
+      // @ts-expect-error The function must be synchronous.
+      () => clicks.upsert([added], { update: async () => ({ count: 1 }) }),
+      // @ts-expect-error Null is not an update.
+      () => clicks.upsert([added], { update: null }),
+      // @ts-expect-error Without `by`, a row needs its key.
+      () => clicks.upsert([{ link: 'b', count: 0 }], ADD_ONE),
+      () => clicks.upsert([added], { ...ADD_ONE, by: [] }),
+      () => clicks.upsert([added, ...stored], ADD_ONE),
+    ])
+      await assert.rejects(refused, { code: 'parameterInvalid' }, String(refused))
+    await assert.rejects(clicks.upsert([added, ...stored], { update: { link: 'b' } }), {
+      code: 'uniqueViolation',
+    })
+    assert.deepEqual(await clicks.query({ limit: 9 }), stored)
+  },
+
+  async 'concurrent upserts of a counter all count, in every call form'(db) {
+    const clicks = await db.tables.create('upserts_counted', { ...CLICKS, id: 'auto' })
+    const [byLink, byKey] = [[{ link: 'a', count: 1 }], [{ id: -1, link: 'b', count: 1 }]]
+    const options = { ...ADD_ONE, by: 'link' } as const
+    const forms = [
+      () => clicks.upsert(byLink, options),
+      () => clicks.upsert(byKey, ADD_ONE),
+      () => db.atomic().upsertRows(clicks, byLink, options).upsertRows(clicks, byKey, ADD_ONE).commit(),
+      () =>
+        db.transaction(async (tx) => {
+          await tx.table(clicks).upsert(byLink, options)
+          const rows = await tx.table(clicks).upsert(byKey, { ...ADD_ONE, returning: true })
+          assert.deepEqual(await tx.table(clicks).get([-1]), rows)
+        }),
+    ]
+    await Promise.all(forms.flatMap((call): Promise<unknown>[] => Array.from({ length: 10 }, () => call())))
+    assert.deepEqual(
+      (await clicks.query({ limit: 9 })).map(({ count }) => count),
+      [30, 30],
+    )
+  },
+
+  async 'a function gives each row of an upsert its own update, across buckets'(db) {
+    const clicks = await db.tables.create('upserts_each', { schema: CLICKS.schema, shardBy: 'link' })
+    const rows = Array.from({ length: 300 }, (_, id) => ({ id, link: `l${id % 7}`, count: id }))
+    await clicks.upsert(rows.slice(0, 200), ADD_ONE)
+    await clicks.upsert(rows, { update: (row) => ({ ...row, count: increment(row.count) }) })
+    await db
+      .atomic()
+      .upsertRows(clicks, rows.slice(0, 1), { update: ({ count }) => ({ count: increment(count) }) })
+      .commit()
+    assert.deepEqual(
+      await clicks.upsert(rows, { ...ADD_ONE, returning: ['count'] }),
+      rows.map((row) => ({ ...row, count: (row.id < 200 ? 2 : 1) * row.id + 1 })),
+    )
+    await assert.rejects(
+      clicks.upsert(rows, { update: { link: 'l0' } }),
+      /cannot change the shard key 'link'/,
+    )
+  },
+
   async 'an upsert by a unique field keeps the ID and the omitted fields'(db) {
     const users = await db.collections.create('upserts', USERS)
     const options = { ...BY_EMAIL, returning: true } as const

@@ -7,12 +7,16 @@ import type {
   MigrationStep,
   Transaction,
   TransactionCollection,
+  TypedCollection,
 } from '../../../src/index.ts'
 
 type Methods07 = 'name' | 'get' | 'getBy' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete'
 type Fits<Double, Type> = [Double] extends [Type] ? true : false
 true satisfies Fits<Pick<Collection, Methods07>, TransactionCollection<Collection>>
 true satisfies Fits<Pick<Collection, Methods07 | 'aggregate'>, TransactionCollection<Collection>>
+type Typed = TypedCollection<{ schema: { n: 'integer' } }>
+true satisfies Fits<Omit<Collection, 'first'>, Collection>
+true satisfies Fits<Omit<Typed, 'first'>, Typed>
 // A caller still uses the added method without a check.
 true satisfies Fits<TransactionCollection<Collection>['aggregate'], Collection['aggregate']>
 true satisfies Fits<ReturnType<Transaction['collection']>, Record<'aggregate', unknown>>

@@ -35,7 +35,7 @@ export function describeWrite(
   made: RowCalls,
   used: ReadonlySet<string>,
 ): Write {
-  const { changes = {}, increments = [], onConflict, limit } = options
+  const { changes = {}, increments = [], onConflict, limit, update = [] } = options
   const { where, filter } = (Array.isArray(rows) ? {} : (rows ?? {})) as { where?: Row; filter?: string }
   const [assigned, filtered] = [Object.keys(changes), Object.keys(where ?? {})]
   const isFill = increments.length === 0 && assigned.some((field) => where?.[field] === null)
@@ -49,7 +49,10 @@ export function describeWrite(
   const addsRows =
     method === 'Insert' &&
     (onConflict !== 'ignore' || hasGeneratedIds(rows) || rows.some(({ id }) => id === undefined))
-  const isRepeatable = isFill || !(converts || addsRows || increments.length > 0 || limit !== undefined)
+  // A second run of such an upsert would update the rows that the first has inserted.
+  const updatesRows = update.some((one) => one.increments.length + Object.keys(one.changes).length > 0)
+  const isRepeatable =
+    isFill || !(converts || addsRows || updatesRows || increments.length > 0 || limit !== undefined)
   return { table, isFill, isRepeatable, fields: isSimple ? [...assigned, ...filtered] : ['*'] }
 }
 

@@ -1,13 +1,13 @@
 /**
  * Updates of one row run one after another, so a busy row would cost one WAL sync for each. The gateway therefore
- * applies the updates that have queued for a row in a single write.
+ * applies the updates that have queued for a row in a single write. Upserts of one row with `update` count as updates.
  *
  * Failure model: the shard applies all of them with their receipts, or none. If it refuses, each runs on its own.
  */
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Effect, RowOperation, ShardOutput } from '../../../collections/executor/program.ts'
+import type { Effect, ProgramStatement, ShardOutput } from '../../../collections/executor/program.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
 import { blockBytes } from '../../../collections/values/row-block.ts'
@@ -62,7 +62,8 @@ function joinGroup(
   } = write
   const groups = waiting.get(writer) ?? new Map<string, Queued[]>()
   waiting.set(writer, groups)
-  const name = `${collection.id} ${collection.nextFieldId} ${footprint.rows[0]}`
+  // An upsert names its row by a hash, which a row of another shard may share.
+  const name = `${collection.id} ${collection.nextFieldId} ${write.plan.shards[0]} ${footprint.rows[0]}`
   const last = groups.get(name) ?? []
   const isRetry = tag !== null && last.some((other) => other.tag?.id === tag.id)
   const group = isRetry || last.length >= UPDATES_MAX ? [] : last
@@ -98,10 +99,12 @@ async function planTogether(
   const [first] = group as [SingleWrite]
   // The first call's ReadIndex round may have preceded the other calls. That is safe, because the shard checks all reads of the group.
   const attempt = attemptOn(first.call, first.collection, first.plan.shards[0] as number)
-  const statements = group.map(({ call, plan }) => {
+  const statements: ProgramStatement[] = []
+  for (const { call, plan } of group) {
     call.signal?.throwIfAborted()
-    return { operations: [plan.operationIn(attempt) as RowOperation] }
-  })
+    const operation = plan.operationIn(attempt)
+    statements.push({ operations: [operation instanceof Promise ? await operation : operation] })
+  }
   const { conclusion, shards } = await runStatements([attempt], programOf('group', 'all', statements))
   if (conclusion.kind !== 'done') return null
   const effects = conclusion.effects.flat()

@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict'
 import type { Rows } from '../../../collections/column.ts'
-import { keptFields } from '../../../collections/executor/operations.ts'
+import { keptFields } from '../../../collections/executor/kept-values.ts'
 import type { RowFilter, RowOperation, RowQuery, RowStore } from '../../../collections/executor/program.ts'
 import { RowVersion } from '../../../collections/executor/row-version.ts'
 import type { Table } from '../../../collections/executor/table.ts'

@@ -47,7 +47,7 @@ export type RowPlan = Route & {
    * each row.
    */
   readonly sharedFirstKey?: (() => Promise<number>) | undefined
-  /** How an update or delete that reads rows selects them. */
+  /** How a write selects the stored rows that it changes. `oneKey` is one primary key, or one unique value of an upsert. */
   readonly selects?: 'oneKey' | 'keys' | 'filter'
   /** Makes the statement conflict with a row that starts to match its filter, even outside a commit. */
   readonly preventsPhantoms?: boolean

@@ -42,6 +42,8 @@ export async function runStatements(
           sequences.add(attempt.begin())
         if ('rows' in operation) givenBytes += blockBytes(operation.rows)
         else if (operation.kind === 'update') givenBytes += valuesBytes(operation.changes as Cell[])
+        if (operation.kind === 'upsertBy')
+          for (const { changes } of operation.updates ?? []) givenBytes += valuesBytes(changes as Cell[])
       }
   if (sequences.size > 0)
     await (sequences.size === 1 ? sequences.values().next().value : Promise.all(sequences))

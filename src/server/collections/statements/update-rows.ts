@@ -5,13 +5,15 @@
  * they are read again. So a filter on a version field makes an update a compare-and-set.
  */
 
+import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Amount, resolveIncrement } from '../../../collections/executor/increments.ts'
+import type { Assignment } from '../../../collections/executor/program.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { timeZoneOf } from '../../../collections/request/property-values.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { withoutKeyFields } from '../../../collections/sharding.ts'
 import { cellAt } from '../../../collections/values/cells.ts'
-import { toBlock, toRows } from '../../../collections/values/row-block.ts'
+import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
 import { mergeEffects, type Planner } from './row-plan.ts'
 import { type RowsNamed, selectedFootprint, selectionIn, selectRows } from './select-rows.ts'
 import { type RowSource, writtenPartition } from './write-rows.ts'
@@ -24,6 +26,26 @@ export type UpdateOptions = {
   readonly returned?: readonly number[] | undefined
 }
 
+/** Validates new values and increments. `row` has the values as `source` has encoded them. */
+export function resolveAssignment(
+  collection: Collection,
+  source: RowSource,
+  amounts: NonNullable<UpdateOptions['increments']>,
+): { readonly row: RowBlock; readonly assignment: Assignment } {
+  const { schema, properties } = collection
+  const { bySlot } = tableOf(collection)
+  const row = toBlock(
+    source(withoutKeyFields(schema), {
+      autoId: 'refused',
+      isPartial: true,
+      timeZone: timeZoneOf(properties),
+    }),
+  )
+  const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
+  const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+  return { row, assignment: { changes, increments } }
+}
+
 /** `source` yields one row with the new values, without a primary key. */
 export function updateRows(
   given: RowsNamed,
@@ -31,17 +53,7 @@ export function updateRows(
   { increments: amounts = [], returned, limit }: UpdateOptions = {},
 ): Planner {
   return (_call, collection) => {
-    const { schema, properties } = collection
-    const { bySlot } = tableOf(collection)
-    const row = toBlock(
-      source(withoutKeyFields(schema), {
-        autoId: 'refused',
-        isPartial: true,
-        timeZone: timeZoneOf(properties),
-      }),
-    )
-    const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
-    const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+    const { row, assignment } = resolveAssignment(collection, source, amounts)
     const selected = selectRows('an update', collection, given, limit)
     const { filter, named, route } = selected
     return {
@@ -55,7 +67,7 @@ export function updateRows(
           ...amounts,
           ...(limit === undefined ? [] : [limit]),
         ],
-        rows: toRows(schema, row),
+        rows: toRows(collection.schema, row),
       }),
       footprint: selectedFootprint(collection, selected),
       selects: named === null ? 'filter' : named.length === 1 ? 'oneKey' : 'keys',
@@ -70,8 +82,8 @@ export function updateRows(
           draft,
           selection,
           limit,
-          changes,
-          increments,
+          changes: assignment.changes,
+          increments: assignment.increments,
           partition,
           keepsPartitions,
           returned,

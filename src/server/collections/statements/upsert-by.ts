@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import type { Assignment } from '../../../collections/executor/program.ts'
 import { type RowVersion, versionsOf } from '../../../collections/executor/row-version.ts'
 import { idsOfFields } from '../../../collections/executor/table.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -17,12 +18,14 @@ import {
 } from '../../../collections/schema.ts'
 import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
 import { blockBytes, type RowBlock } from '../../../collections/values/row-block.ts'
+import type { Footprint } from '../conflict-loop.ts'
 import { requireVersion } from '../service/call.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { inRequestOrder } from './upsert-declared.ts'
 import {
   FOOTPRINT_KEYS_MAX,
+  footprintOf,
   type InsertOptions,
   insertRows,
   type RowSource,
@@ -32,7 +35,10 @@ import {
 type Names = readonly string[]
 
 export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
+  /** Empty for the key. */
   readonly by: Names
+  /** What a matched row takes instead of the given fields: one assignment for each row, or one for all. The request tag covers `digest`. */
+  readonly update?: { readonly assignments: readonly Assignment[]; readonly digest: () => string } | undefined
   /** The fields that each row has. */
   readonly given: readonly Names[]
   /** The fields of each row that only an insert sets. */
@@ -42,10 +48,12 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
 }
 
 export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
-  const { by: names, given, generated, returned } = options
+  const { given, generated, returned, update } = options
   return (call, collection) => {
+    if (update !== undefined) requireVersion(call, FEATURE_VERSIONS.upsertUpdates, 'an upsert with update')
     requireVersion(call, FEATURE_VERSIONS.upsertBy, 'an upsert with by')
     const { schema, hasPartitionKey, partitions } = collection
+    const names = options.by.length > 0 ? options.by : keyFieldsOf(schema).map(({ name }) => name)
     const fields = names.map(
       (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
     )
@@ -61,16 +69,20 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     // Hash the values only if `by` names a constraint. Other fields may have a type that has no hash.
     const checked = by === undefined ? [] : versionsOf(block)
     const hashes = checked.map((row) => row.hash(fields) ?? refuseNull(row, fields))
-    const assigned = given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
+    const assigned = update ? [] : given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
     const { byShard } = routeRows(collection, block)
     return {
       ...plan,
-      content: () => ({ parameters: ['UpsertBy', names], rows: plan.content().rows }),
-      footprint: {
-        collection: collection.id,
-        rows: block.count > FOOTPRINT_KEYS_MAX ? [] : hashes.map((hash) => `by ${hash}`),
-        bytes: blockBytes(block),
-      },
+      content: () => ({
+        parameters: ['UpsertBy', options.by, ...(update ? [update.digest()] : [])],
+        rows: plan.content().rows,
+      }),
+      // With the footprint of its keys, an upsert shares a write with the plain updates of the same row.
+      footprint:
+        update && by?.[0] === primaryKeyOf(schema).id
+          ? footprintOf(collection, block)
+          : footprintOfValues(collection, block, hashes),
+      ...(update && hashes.length === 1 && { selects: 'oneKey' }),
       async operationIn(attempt) {
         const { draft, number } = attempt
         // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
@@ -90,8 +102,8 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
           by,
           truncated: truncatedFields(fields, options, positions),
           keepsPartitions: !hasPartitionKey && partitions.length > 1,
-          assigned:
-            positions === undefined ? assigned : Array.from(positions, (at) => assigned[at] as number[]),
+          assigned: itemsInShard(assigned, positions),
+          updates: update && itemsInShard(update.assignments, positions),
         }
       },
       summarize: (effects) => ({
@@ -104,13 +116,29 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
   }
 }
 
+function footprintOfValues({ id }: Collection, block: RowBlock, hashes: readonly number[]): Footprint {
+  const rows = block.count > FOOTPRINT_KEYS_MAX ? [] : hashes.map((hash) => `by ${hash}`)
+  return { collection: id, rows, bytes: blockBytes(block) }
+}
+
+/** Picks the items of one shard's rows. A single item applies to every shard. */
+function itemsInShard<Item>(items: readonly Item[], positions: Uint32Array | undefined): readonly Item[] {
+  return positions === undefined || items.length < 2
+    ? items
+    : Array.from(positions, (at) => items[at] as Item)
+}
+
+function keyFieldsOf(schema: Schema): Field[] {
+  return declaredSchema(schema).fields.filter(isKeyField)
+}
+
 /** The stored key, or the constraint, that has exactly these fields in any order. */
 function constraintOn(collection: Collection, fields: readonly Field[]): readonly number[] | undefined {
   const { schema } = collection
   const wanted = new Set(idsOfFields(fields))
   const matches = (ids: readonly number[]): boolean =>
     ids.length === wanted.size && ids.every((id) => wanted.has(id))
-  if (matches(idsOfFields(declaredSchema(schema).fields.filter(isKeyField)))) return [primaryKeyOf(schema).id]
+  if (matches(idsOfFields(keyFieldsOf(schema)))) return [primaryKeyOf(schema).id]
   return constraintsOf(collection).unique.find((one) => one.isValid && matches(one.fields))?.fields
 }
 
