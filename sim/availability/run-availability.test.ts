@@ -6,3 +6,5 @@ for (let seed = 1; seed <= FAULT_NAMES.length; seed++) {
   const { fault, role } = planAvailability(seed)
   test(`no call fails or stalls: ${fault}, ${role} (seed ${seed})`, () => runAvailability(seed))
 }
+
+test('a leader stays if all disks are slow and a follower is one sync ahead', () => runAvailability(89))

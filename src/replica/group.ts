@@ -147,7 +147,9 @@ export class Group<Command, Reply> {
     this.#snapshots = parts.snapshots
     const isDegraded = (): boolean => this.health.kind === 'unfit'
     const isShort = (): boolean => isOnlyNodeLow(world, id)
-    const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isDegraded, isShort }
+    // If all disks are slow, some follower is often one sync ahead by chance.
+    const isOutpaced = (): boolean => isOvertaken(raft) && world.disks?.areAllSlow !== true
+    const watched = { ...parts, isOvertaken: isOutpaced, isDegraded, isShort }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#failures = new FailureHandler(this, {
       replicaHealth: this.#replicaHealth,

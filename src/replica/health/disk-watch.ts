@@ -38,7 +38,7 @@ export type DiskWatchWorld = {
   readonly transport: Pick<Transport, 'handle' | 'request'>
 }
 
-export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn'>
+export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn' | 'areAllSlow'>
 
 type Write = {
   readonly number: number
@@ -66,6 +66,8 @@ export class DiskWatch {
   #comparedMs = Number.NEGATIVE_INFINITY
   /** When a comparison last found the disk slow. Null while the disk is healthy. */
   #foundSlowMs: number | null = null
+  /** When a comparison last found no peer much faster. A comparison that finds one resets it. */
+  #foundAlikeMs = Number.NEGATIVE_INFINITY
 
   /** `otherVoters` returns one list for each group that has a replica on this node. */
   constructor(world: DiskWatchWorld, tickMs: number, otherVoters: () => readonly (readonly ReplicaId[])[]) {
@@ -80,6 +82,11 @@ export class DiskWatch {
 
   get isSlow(): boolean {
     return this.#foundSlowMs !== null
+  }
+
+  /** Whether this disk is slow, but a recent comparison found no peer much faster. */
+  get areAllSlow(): boolean {
+    return this.#world.clock.monotonicMs() - this.#foundAlikeMs < REPORT_MS
   }
 
   isSlowOn(peer: ReplicaId): boolean {
@@ -127,8 +134,11 @@ export class DiskWatch {
   async #compare(writeMs: number): Promise<void> {
     const { clock, logger } = this.#world
     const groups = await this.#askVoters()
+    const isFaster = (peerMs: number): boolean => peerMs * FASTER_FACTOR <= writeMs
     const areMostFaster = (peersMs: readonly number[]): boolean =>
-      peersMs.filter((peerMs) => peerMs * FASTER_FACTOR <= writeMs).length > peersMs.length / 2
+      peersMs.filter(isFaster).length > peersMs.length / 2
+    const areAlike = writeMs >= SLOW_WRITE_MS && groups.length > 0 && !groups.flat().some(isFaster)
+    this.#foundAlikeMs = areAlike ? clock.monotonicMs() : Number.NEGATIVE_INFINITY
     // Every group must agree, because the voters of an idle group have no recent writes to compare with.
     if (writeMs >= SLOW_WRITE_MS && groups.length > 0 && groups.every(areMostFaster)) {
       if (!this.isSlow) {

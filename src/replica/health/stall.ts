@@ -67,7 +67,7 @@ export type StallParts = {
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
   readonly store: Pick<StateStore, 'takeLargestWriteBytes'>
   readonly compactor: Pick<LogCompactor, 'isFull' | 'compactions'>
-  /** Leader only. A follower has persisted entries that the leader has not. */
+  /** Leader only. A follower has persisted entries that the leader has not, and may have a faster disk. */
   readonly isOvertaken: () => boolean
   readonly isDegraded: () => boolean
   /** Disk space or memory is low: see `GroupWorld.shortage`. */
