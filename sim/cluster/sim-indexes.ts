@@ -7,7 +7,7 @@
  * The thresholds are scaled down from thousands of rows to dozens.
  */
 import assert from 'node:assert/strict'
-import { READ_PLANNER } from '../../src/api/operations/reads/plan-forwarded.ts'
+import { READ_PLANNER } from '../../src/api/operations/reads/plan-read.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import type {

@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { READ_PLANNER } from '../../src/api/operations/reads/plan-forwarded.ts'
+import { READ_PLANNER } from '../../src/api/operations/reads/plan-read.ts'
 import { serveCalls } from '../../src/api/wire/serve-calls.ts'
 import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'

@@ -4,8 +4,8 @@ import { bug } from './scripted.ts'
 
 const EXECUTOR = 'src/collections/executor'
 const SERVER = 'src/server/collections'
-const UNIQUE_LOOKUP = 'src/collections/view/unique-lookup.ts'
-const RUN_PROGRAM = `${SERVER}/view-host/run-program.ts`
+const EQUALITY_LOOKUP = 'src/collections/view/equality-lookup.ts'
+const VIEW_STORE = `${SERVER}/view-host/view-store.ts`
 
 export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
@@ -25,49 +25,49 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
     'executor-unique-reads-dead-row',
     'a unique lookup skips replaced rows',
-    UNIQUE_LOOKUP,
-    '!hasBit(alive, row)',
-    'false',
+    EQUALITY_LOOKUP,
+    'hasBit(alive, row)',
+    'true',
   ),
   bug(
     'executor-unique-ignores-visibility',
     'a unique lookup hides expired rows and other partitions',
-    UNIQUE_LOOKUP,
+    EQUALITY_LOOKUP,
     'partitions !== null || sinceSeconds > 0',
     'false',
   ),
   bug(
     'executor-unique-trusts-truncated-key',
     'a truncated key does not identify a value',
-    UNIQUE_LOOKUP,
+    EQUALITY_LOOKUP,
     'found?.isExact === true',
     'found',
   ),
   bug(
     'executor-ignores-reload',
     'a program stops when its view is reloaded',
-    RUN_PROGRAM,
+    VIEW_STORE,
     'views.get(shard) !== this.#hosted',
     'false',
   ),
   bug(
     'executor-ignores-table-change',
     'a program stops when its table changes',
-    RUN_PROGRAM,
+    VIEW_STORE,
     'definition.table !== this.table',
     'false',
   ),
   bug(
     'executor-ignores-newer-revision',
     'a view with rows of a newer schema runs no program',
-    RUN_PROGRAM,
+    VIEW_STORE,
     'view.lastRevision <= revision',
     'true',
   ),
   bug(
     'executor-ignores-newer-field',
     'a view with rows that have an unknown field runs no program',
-    RUN_PROGRAM,
+    VIEW_STORE,
     'view.lastFieldId < this.table.nextFieldId',
     'true',
   ),
@@ -95,7 +95,7 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
     'executor-forwards-without-read-index',
     'a forwarded read sees every write before its read index',
-    'src/api/operations/reads/forward-read.ts',
+    'src/api/operations/reads/run-read.ts',
     '[{ shard, table, sequence }]',
     '[{ shard, table, sequence: null }]',
   ),
@@ -144,7 +144,7 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
     'executor-reads-stored-expired-row',
     'a lookup hides expired rows',
-    RUN_PROGRAM,
+    VIEW_STORE,
     '!isExpired(row, table, this.nowMs)',
     'true',
   ),

@@ -51,7 +51,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'interference-guard-ignores-own-rows',
     'a read that has seen the transaction’s own rows is executed again',
-    'src/api/operations/previews.ts',
+    'src/api/operations/preview-plan.ts',
     'earlier.length === 0',
     'true',
   ),

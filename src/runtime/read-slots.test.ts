@@ -53,7 +53,7 @@ test('every field of a forwarded read round-trips through a slot', () => {
     read: '\0\xff',
     number: 1,
     clusterVersion: 2,
-    catalogVersion: 3,
+    snapshot: { id: 'a', step: 'read', database: 'b', name: 'c', fingerprint: 'd' },
     sequence: 4,
     nowMs: 5,
     clockOffsetMs: 6,

@@ -18,7 +18,7 @@ import type { TemplateValue } from '../collections/filter/syntax/parse-syntax.ts
 import { pooledArray } from '../collections/pooled-array.ts'
 import { EncodedRows, rowsBytes, writeRows } from '../collections/rows-codec.ts'
 import type { Read } from '../server/collections/view-host/view-host.ts'
-import type { RowChoice, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+import type { RowChoice, SnapshotUse, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 
 /** The number of slots. Unused slots cost no memory, because only the pages that reads have used are resident. */
 const SLOT_COUNT = 64
@@ -30,7 +30,7 @@ const [EXECUTED, ANSWERED] = [-1, -2]
 
 /** The frequent property names, which take one byte each. Any other is spelt out. */
 const NAMES =
-  `batches bounds by bytes changes choice claimed client clockOffsetMs compared conclusion count draft dynamicKeys effects encoded expansion expected
+  `after batches bounds by bytes changes choice claimed client clockOffsetMs compared conclusion count draft dynamicKeys effects encoded expansion expected
 expression examined field fields filter firstKey goal groupBy hashes increments insertedRows isAborted isBrief isDescending isNullFirst keepsPartitions keys kind
 limit members metric name narrowed nextFieldId nowMs offset onConflict onTakenKey operations orderBy partition partitions path program queries queryCount
 result resultBytesMax returned revisions rows rowsExamined schemaRevision selection shards slowScans staleMembers statements values watches`.split(
@@ -51,7 +51,7 @@ type EncodedForwarded = [
   read: ByteString,
   number: number,
   clusterVersion: number,
-  catalogVersion: number,
+  snapshot: SnapshotUse | undefined,
   sequence: number,
   nowMs: number,
   clockOffsetMs: number,
@@ -158,14 +158,14 @@ export class ReadSlots {
 
 function listOf(shard: ByteString, request: ViewRequest, sinceSeconds: number): Encoded | EncodedForwarded {
   if (request.kind === 'forwarded') {
-    const { read, number, clusterVersion, catalogVersion, sequence, nowMs, resultBytesMax, client, isBrief } =
+    const { read, number, clusterVersion, snapshot, sequence, nowMs, resultBytesMax, client, isBrief } =
       request
     return [
       request.shard,
       read,
       number,
       clusterVersion,
-      catalogVersion,
+      snapshot,
       sequence,
       nowMs,
       request.clockOffsetMs,
@@ -186,7 +186,7 @@ function forwardedOf(list: EncodedForwarded): ViewRequest {
     read: list[1],
     number: list[2],
     clusterVersion: list[3],
-    catalogVersion: list[4],
+    snapshot: list[4],
     sequence: list[5],
     nowMs: list[6],
     clockOffsetMs: list[7],

@@ -1,11 +1,14 @@
 /** A view answers a read as the gateway would (docs/internals/design/collections/transactions.md#forwarded-reads). */
+
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
-import { READ_PLANNER } from '../../../src/api/operations/reads/plan-forwarded.ts'
+import { READ_PLANNER } from '../../../src/api/operations/reads/plan-read.ts'
+import { KEY_BYTES_MAX } from '../../../src/collections/scalar-index/key-encoding.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
 import { KnownFilters } from '../../../src/server/collections/view-host/known-filters.ts'
 import { ViewHost } from '../../../src/server/collections/view-host/view-host.ts'
+import { createSimRandom } from '../../world/random.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const schema = { tenant: 'string', text: 'string' } as const
@@ -32,10 +35,14 @@ async function shortReads(db: Database): Promise<(() => Promise<unknown>)[]> {
   const sharded = await db.collections.create('sharded', { schema, shardBy: 'tenant' })
   await Promise.all([plain.insert(ROWS), sharded.insert(ROWS)])
   const where = { tenant: 'a' }
+  const { next } = await plain.page({ where, limit: 1 })
   return [
     () => plain.get([1, 0, 9], { signal: new AbortController().signal }),
     () => plain.query({ filter: 'id < 3', orderBy: { text: 'desc' }, offset: 1, limit: 1, fields: ['text'] }),
     () => plain.count(),
+    () => plain.page({ where, orderBy: { text: 'desc' }, limit: 1 }),
+    () => plain.page({ where, after: next }),
+    () => db.transaction(async (tx) => [await tx.table(plain).aggregate({ where, max: 'text' }), tx.attempt]),
     () => sharded.get([{ tenant: 'other', id: 2 }]),
     () => sharded.query({ where }),
     () => db.transaction(async (tx) => [await tx.collection(plain).getBy(where), tx.attempt]),
@@ -58,6 +65,33 @@ for (const nodes of [1, 3])
         assert.deepEqual(forwarded.result, declined.result)
       }
     }))
+
+test('the views answer a read after the writes of its transaction, and a read of a snapshot', (t) =>
+  runConnected({ seed: 'transactions', nodes: 1 }, async ({ connect, wait }) => {
+    const db = await connect()
+    await shortReads(db)
+    await wait(2_000)
+    const [watch, where, added] = [watchViews(t), { tenant: 'a' }, { id: 7, tenant: 'a', text: 'new' }]
+    const answered = (...result: unknown[]) => ({ result, served: ['forwarded answered'] })
+    for (const [name, key] of [
+      ['plain', 0],
+      ['sharded', { id: 0, ...where }],
+    ] as const)
+      await db.transaction(
+        async (snapshot) => {
+          const before = snapshot.table(name)
+          await before.count({ where })
+          await db.transaction(async (tx) => {
+            await tx.table(name).insert([added])
+            await tx.table(name).delete([key])
+            assert.deepEqual(await watch(() => tx.table(name).query({ where })), answered(ROWS[1], added))
+          })
+          assert.deepEqual(await watch(() => before.query({ where })), answered(ROWS[0], ROWS[1]))
+          assert.deepEqual(await watch(() => before.get([key])), answered(ROWS[0]))
+        },
+        { readOnly: true },
+      )
+  }))
 
 test('a large read and a read of several shards run once, and an undefined condition is refused', (t) =>
   runConnected({ seed: 'once', nodes: 1 }, async ({ connect, wait }) => {
@@ -113,4 +147,59 @@ test('a lookup by a unique field is compiled once, and follows writes and schema
     await users.dropIndex('name')
     await users.insert([{ id: 10, name: 'b' }])
     assert.equal((await users.query({ where: { name: 'b' } })).length, 2)
+  }))
+
+test('a prepared query returns the rows that a scan returns, also from a snapshot', ({ mock }) =>
+  runConnected({ seed: 'equalities', nodes: 1 }, async ({ connect, wait }) => {
+    const db = await connect()
+    const random = createSimRandom(1)
+    const below = (end: number): number => Math.floor(random.next() * end)
+    const fields = { team: 'integer', role: 'string', rank: 'integer?', name: 'string' } as const
+    const indexed = await db.tables.create('indexed', {
+      schema: fields,
+      indexes: ['role', ['team', 'rank'], ['role', 'team', 'name']],
+    })
+    const scanned = await db.tables.create('scanned', { schema: fields })
+    // Team 0 has nulls, team 1 has many ties, and some names differ only beyond the length of an index key.
+    const write = async (count: number): Promise<void> => {
+      const rows = Array.from(new Set(Array.from({ length: count }, () => below(4_000))), (id) => {
+        const team = below(20)
+        const rank = team === 0 && id % 9 === 0 ? null : below(team === 1 ? 5 : 1e6) - 2
+        return {
+          id,
+          team,
+          rank,
+          role: `é${below(3)}`,
+          name: `${'x'.repeat(below(2) * KEY_BYTES_MAX)}${below(50)}`,
+        }
+      })
+      await Promise.all([indexed.upsert(rows), scanned.upsert(rows)])
+    }
+    await write(3_500)
+    await wait(1_000)
+    const orders = [
+      {},
+      { rank: 'asc' },
+      { rank: 'desc' },
+      { name: 'desc' },
+      { rank: 'desc', id: 'desc' },
+    ] as const
+    for (let round = 0; round < 4; round++)
+      await db.transaction(
+        async (tx) => {
+          for (let step = 0; step < 30; step++) {
+            const [team, role] = [below(4), `é${below(4)}`]
+            const where = random.pick([{ team }, { team, role }, { role }, { rank: 1, team }])
+            const query = { where, orderBy: random.pick(orders), limit: random.pick([1, 7, 300]), fields: [] }
+            assert.deepEqual(await indexed.query(query), await scanned.query(query), JSON.stringify(query))
+            assert.deepEqual(await tx.table(indexed).query(query), await tx.table(scanned).query(query))
+            if (step === 20) await write(300)
+          }
+        },
+        { readOnly: true },
+      )
+    const compiles = mock.method(KnownFilters.prototype, 'compile').mock
+    await indexed.query({ where: { team: 3 }, orderBy: { rank: 'desc' }, limit: 20 })
+    await indexed.query({ where: { team: 3, role: 'é1' } })
+    assert.equal(compiles.callCount(), 0)
   }))

@@ -28,7 +28,15 @@ export type Executor = (
 ) => Promise<unknown>
 
 /** The operations that return the results of their reads unchanged. */
-const RETURNS_READS: ReadonlySet<string> = new Set(['get', 'query', 'count', 'preview', 'readBatch'])
+const RETURNS_READS: ReadonlySet<string> = new Set([
+  'get',
+  'query',
+  'page',
+  'count',
+  'preview',
+  'readAt',
+  'readBatch',
+])
 
 export function createExecutor(caller: Caller): Executor {
   const { node, toStoreUrl, principal, origin } = caller

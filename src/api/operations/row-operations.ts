@@ -1,16 +1,12 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
-import { sliceRows } from '../../collections/gather-rows.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { shardKeyOf } from '../../collections/sharding.ts'
-import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
-import { type Action, type Call, requireVersion } from '../../server/collections/service/call.ts'
-import { queryRows, requireCursors, withSeed } from '../../server/collections/service/query-rows.ts'
-import { planAggregate, runRead } from '../../server/collections/statements/read-statements.ts'
+import type { Action, Call } from '../../server/collections/service/call.ts'
+import { queryRows } from '../../server/collections/service/query-rows.ts'
 import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
-import { checkOptions, invalidArgument } from '../arguments.ts'
+import { checkOptions } from '../arguments.ts'
 import { packRows, type ResultRows } from '../packed-rows.ts'
 import type { OrderBy, RowPage } from '../schema-types.ts'
 import type { GroupCount } from '../where-types.ts'
@@ -19,21 +15,13 @@ import {
   type AggregateResult,
   aggregate,
   checkAggregateOptions,
-  prepareAggregate,
 } from './reads/aggregate.ts'
-import { forwardRead } from './reads/forward-read.ts'
 import { countBy, type GroupOptions } from './reads/grouped-counts.ts'
 import { cursorAt } from './reads/query-cursor.ts'
-import { byIds, countOption, FILTER_OPTIONS } from './reads/read-options.ts'
+import { byIds, FILTER_OPTIONS } from './reads/read-options.ts'
 import { type Cursor, type Page, readBucketPage, readPage } from './reads/row-pages.ts'
-import {
-  type DrawSeed,
-  type OrderedQuery,
-  planQuery,
-  type ReadArguments,
-  type RowRead,
-  rowReadOf,
-} from './reads/row-reads.ts'
+import { checkReadOptions, type OrderedQuery, planQuery, type ReadArguments } from './reads/row-reads.ts'
+import { runRead } from './reads/run-read.ts'
 import type { ReadClient, ServiceClient } from './service-client.ts'
 
 type ResultPage = { readonly rows: ResultRows; readonly next: RowPage<Row>['next'] }
@@ -58,24 +46,21 @@ export type RowOperations = {
   countBy(name: string, field: string, options: GroupOptions): Promise<GroupCount[]>
 }
 
-const DEFAULT_PAGE_ROWS = 100
-
 export function rowOperations(caller: Omit<ReadClient, 'targetOf'>): RowOperations {
   const run = <Result>(name: string, ...args: ReadArguments): Promise<Result> => {
-    const read = rowReadOf(args)
-    const planHere: Action<Collection, Result> = async (call, collection) =>
-      read.output(collection, await runRead(call, collection, read.planner(call, collection))) as Result
-    const forward: typeof planHere = (call, collection) => forwardRead(call, collection, args, planHere)
-    return caller.read('Query', name, caller.forwardsReads ? forward : planHere, args[1])
+    checkReadOptions(args)
+    return caller.read(
+      'Query',
+      name,
+      (call, collection) => runRead(call, collection, args, caller.forwardsReads),
+      args[1],
+    )
   }
   return {
     get: (name, ids, options, mayPack) => run(name, 'get', ids, options, mayPack),
     query: (name, options, mayPack) => run(name, 'query', options, undefined, mayPack),
     count: async (name, options) => run(name, 'count', options, undefined, false),
-    page(name, options) {
-      checkOptions('page()', options, [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'])
-      return caller.read('Query', name, (call, collection) => runPage(call, collection, options), options)
-    },
+    page: (name, options) => run(name, 'page', options, undefined, true),
     scan(name, options, cursor, mayPack) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
       const read: Action<Collection, Page<ResultRows>> = (call, collection) =>
@@ -122,19 +107,6 @@ async function runQuery(
   return plan.output === null ? [{ 'count(*)': rows.count }] : packRows(rows, plan.output, mayPack)
 }
 
-async function runPage(call: Call, collection: Collection, options: OrderedQuery): Promise<ResultPage> {
-  requireCursors(call)
-  const limit = countOption('limit', options.limit, 1) ?? DEFAULT_PAGE_ROWS
-  const plan = planQuery(collection, { ...options, limit })
-  if (plan.output === null) throw invalidArgument('page() cannot count rows; use count()')
-  // One more row shows whether another page follows.
-  const rows = await queryRows(call, collection, { ...plan, limit: limit + 1 })
-  return {
-    rows: packRows(sliceRows(rows, 0, Math.min(limit, rows.count)), plan.output, true),
-    next: rows.count > limit ? cursorAt(collection, plan.orderBy, rows, limit - 1) : null,
-  }
-}
-
 /** The cursor of a page that ends with this row, or null if the row does not exist. */
 export function cursorOfRow(
   caller: Pick<ServiceClient, 'read'>,
@@ -148,19 +120,4 @@ export function cursorOfRow(
     const rows = await queryRows(call, collection, plan)
     return rows.count === 0 ? null : cursorAt(collection, plan.orderBy, rows, 0)
   })
-}
-
-export function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): Pick<RowRequest, keyof RowRead> {
-  checkAggregateOptions(options)
-  let prepared: ReturnType<typeof prepareAggregate>
-  return {
-    planner(call, collection) {
-      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
-      prepared = prepareAggregate(call, collection, options)
-      const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
-      return planAggregate(call, collection, filter, prepared.aggregation)
-    },
-    output: (_, { groups = [] }) => prepared.resultOf(groups),
-    compared: () => undefined,
-  }
 }

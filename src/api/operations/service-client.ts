@@ -27,7 +27,7 @@ import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
 import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
 import { BATCHED_READS_MAX, invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
-import { FORWARDED_BYTES_MAX } from './reads/forward-read.ts'
+import { FORWARDED_BYTES_MAX } from './reads/run-read.ts'
 import type { RequestWindow } from './request-window.ts'
 import { expectedValues } from './row-keys.ts'
 import { sizeOf } from './value-size.ts'
@@ -42,7 +42,7 @@ const LOAD_ATTEMPTS_MAX = 30
 export type ReadClient = Pick<ServiceClient, 'read' | 'targetOf'> & { readonly forwardsReads?: boolean }
 
 export class ServiceClient {
-  /** Whether the views may plan this operation's reads and encode their results (forward-read.ts). */
+  /** Whether the views may plan this operation's reads and encode their results (run-read.ts). */
   readonly forwardsReads: boolean
   readonly #service: CallDispatcher
   readonly #context: AuthenticatedContext

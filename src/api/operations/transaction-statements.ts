@@ -1,18 +1,19 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
 import { isCount } from '../../base/json/json-shape.ts'
-import type { ReadGuard } from '../../server/collections/commits/read-guards.ts'
 import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { MayPack } from '../packed-rows.ts'
 import { isVersion7Digest, STAGED_ROWS_MAX } from '../staged-writes.ts'
-import { type DrawSeed, type ReadArguments, rowReadOf } from './reads/row-reads.ts'
-import { aggregateRead } from './row-operations.ts'
+import type { Observed } from './preview-plan.ts'
+import { checkReadOptions, type ReadArguments, rowReadOf } from './reads/row-reads.ts'
 import type { ReadClient } from './service-client.ts'
 import { version7Digest } from './version-7-digests.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
 
 const READS = ['get', 'query', 'count', 'aggregate'] as const
+
+export type { Observed }
 
 export type Statement =
   | RowChange
@@ -22,14 +23,6 @@ export type Statement =
       operation: (typeof READS)[number],
       args: readonly unknown[],
     ]
-
-/** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
-export type Observed = {
-  readonly digest: string
-  readonly firstKey?: number
-  readonly seed?: number
-  readonly guard?: ReadGuard | undefined
-}
 
 /** The random choices of a preview, which its commit repeats. */
 export type Drawn = { firstKey?: number; seed?: number }
@@ -44,14 +37,11 @@ export function statementRequest(
   if (!isCount(use.firstKey ?? 0) || !isCount(drawn.seed ?? 0))
     throw invalidArgument('a generated key or a seed is a positive integer')
   if (statement?.[0] !== 'Query') return requestOf(caller, statement, use)
-  const [method, name, operation, args] = statement
-  if (!READS.includes(operation) || !Array.isArray(args))
-    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
-  const drawSeed: DrawSeed = ({ random }) => (drawn.seed ??= random.u32())
-  const { planner, output, compared } =
-    operation === 'aggregate'
-      ? aggregateRead(args[0], drawSeed)
-      : rowReadOf(readArgumentsOf(operation, args), drawSeed)
+  const [method, name] = statement
+  const { planner, output, compared } = rowReadOf(
+    readArgumentsOf(statement),
+    ({ random }) => (drawn.seed ??= random.u32()),
+  )
   const { db_name, collection_name } = caller.targetOf(method, name)
   return {
     db_name,
@@ -66,11 +56,16 @@ export function statementRequest(
   }
 }
 
-/** Converts the `args` of a transaction's read for the planner. */
-export function readArgumentsOf(operation: ReadArguments[0], args: readonly unknown[]): ReadArguments {
-  return operation === 'get'
-    ? [operation, args[0], args[1], args[2] === true && 'formerNames']
-    : [operation, args[0], undefined, args[1] as MayPack]
+/** Checks the form of a transaction's read, and converts it for the planner. */
+export function readArgumentsOf([, , operation, args]: Exclude<Statement, RowChange>): ReadArguments {
+  if (!READS.includes(operation) || !Array.isArray(args))
+    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
+  const read: ReadArguments =
+    operation === 'get'
+      ? [operation, args[0], args[1], args[2] === true && 'formerNames']
+      : [operation, args[0], undefined, args[1] as MayPack]
+  checkReadOptions(read)
+  return read
 }
 
 /** A write that the client has answered without a preview is `'staged'`: each of its rows or IDs must change exactly one row. */

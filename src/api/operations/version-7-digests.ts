@@ -3,14 +3,14 @@
 import { sha256Hex } from '../../base/checksum.ts'
 import type { StatementOutcome } from '../../collections/executor/digest.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
-import type { PlannedStatement } from '../../server/collections/commits/resolve-statements.ts'
+import type { ShapedStatement } from '../../server/collections/statements/row-plan.ts'
 import { isPlainObject } from '../arguments.ts'
 import { type ResultRows, unpackRows } from '../packed-rows.ts'
 import { withEncoding } from '../wire/value-codec.ts'
 
 /** It covers the result as the client receives it. */
 export function version7Digest(
-  { request, collection, plan }: PlannedStatement,
+  { request, collection, plan }: ShapedStatement,
   outcome: StatementOutcome,
 ): string {
   const { id, schema } = collection

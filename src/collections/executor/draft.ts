@@ -110,6 +110,7 @@ export class Draft {
     if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.query(query)
     const { table } = this
     const { fields, limit, orderBy = [] } = query
+    assert(query.after === undefined, 'a transaction that can write reads no pages')
     const compiled = this.#watchFilter(query.filter)
     const stored = yield* this.#queryUnwritten(query, compiled)
     const own = this.#ownMatches(compiled)

@@ -33,6 +33,8 @@ export type RowQuery = {
   readonly fields: readonly number[]
   readonly limit: number
   readonly orderBy?: readonly OrderKey[] | undefined
+  /** The position of a page's cursor. A draft does not apply it to its own rows, so only a read without any may set it. */
+  readonly after?: readonly string[] | undefined
   /** A hint that usually no row matches. */
   readonly isProbe?: true
 }

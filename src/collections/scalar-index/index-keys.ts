@@ -74,6 +74,10 @@ export class IndexKeys {
     return this.#offsets === null ? entry * NUMBER_BYTES : (this.#offsets[entry] as number)
   }
 
+  isNull(entry: number): boolean {
+    return !hasValue(this.#validity, entry)
+  }
+
   /** A null has the length -1, so that it sorts before the empty key. */
   endOf(entry: number): number {
     const start = this.startOf(entry)

@@ -78,13 +78,21 @@ export class SegmentIndex {
     return count - aliveCount - this.#purgedRows > count / 8 || this.skippedEntries > this.#sortedEntries / 2
   }
 
-  /** As `find`, for one range of the first column and in one step. Null if `catchUp` has work to do first. */
-  findNow({ low, high }: KeyRange): Uint32Array[] | null {
+  /** As `find`, in one step. Null if a column has several values, or if `catchUp` has work to do first. */
+  findNow(box: readonly (readonly KeyRange[])[]): Uint32Array[] | null {
     if (this.#sortedRows < this.#segment.count || this.#isPurgeDue) return null
     const parts: Uint32Array[] = []
     for (const run of [this.#main, this.#recent]) {
-      const from = bisect(run, 0, run.length, (entry) => isBelow(this.keys, entry, low))
-      const to = gallop(run, from, (entry) => isBelow(this.keys, entry, high), run.length)
+      let from = 0
+      let to = run.length
+      for (let column = 0; column < box.length && from < to; column++) {
+        const ranges = box[column] as readonly KeyRange[]
+        if (ranges.length !== 1) return null
+        const { low, high } = ranges[0] as KeyRange
+        const keys = this.columns[column] as IndexKeys
+        from = bisect(run, from, to, (entry) => isBelow(keys, entry, low))
+        to = gallop(run, from, (entry) => isBelow(keys, entry, high), to)
+      }
       if (to > from) parts.push(run.subarray(from, to))
     }
     return parts

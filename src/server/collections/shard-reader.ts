@@ -112,14 +112,18 @@ export class ShardReader {
     targets: readonly ProgramTarget[],
     signal?: CancelSignal,
   ): Promise<ViewReply | null> {
-    const { feeds, views, collectionNameOf } = this.#sources
+    const { feeds, views, readSnapshots, collectionNameOf } = this.#sources
     const isReady = ({ shard, table, sequence }: ProgramTarget): boolean => {
       const feed = feeds.feedOf(shard)
       return feed?.definition.table === table && feed.hasReached(sequence ?? 1) && !feed.isIndexing
     }
     if (this.#isStopped || !targets.every(isReady)) return null
-    const reply = await views.ask('', request, 0, signal)
-    if (reply.kind === 'executed')
+    const reply = await (request.kind === 'forwarded' && request.snapshot !== undefined
+      ? readSnapshots.serve(request.shard, request.snapshot, (_, nowMs) =>
+          views.ask(request.shard, { ...request, nowMs }, 0, signal),
+        )
+      : views.ask('', request, 0, signal))
+    if (reply?.kind === 'executed')
       for (const { shard, plan } of reply.slowScans) this.#slowScans.record(collectionNameOf(shard), plan)
     return targets.every(isReady) ? reply : null
   }

@@ -131,8 +131,9 @@ export type ForwardedRequest = {
   /** The position of `shard` in its collection. */
   readonly number: number
   readonly clusterVersion: number
-  /** The catalog that resolved the read's name, and its read index. The guard of a preview records both. */
-  readonly catalogVersion: number
+  /** Set in a read-only transaction. */
+  readonly snapshot?: SnapshotUse
+  /** The read index, which the guard of a preview records. */
   readonly sequence: number
   readonly nowMs: number
   readonly clockOffsetMs: number

@@ -80,7 +80,11 @@ export async function aggregate(
   )
 }
 
-export function prepareAggregate(call: Call, collection: Collection, options: AggregateQuery): Prepared {
+export function prepareAggregate(
+  call: Pick<Call, 'clusterVersion'>,
+  collection: Collection,
+  options: AggregateQuery,
+): Prepared {
   const { schema, properties } = collection
   const zone = timeZoneOf(properties)
   const keys = keysOf(schema, options, zone)

@@ -96,7 +96,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           },
           input,
         )
-      const operations = rowOperations({ read })
+      const operations = rowOperations({ read, forwardsReads: caller.forwardsReads })
       if (typeof operation !== 'string' || !Object.hasOwn(operations, operation) || !Array.isArray(args))
         throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
       return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
@@ -159,7 +159,7 @@ function snapshotReader(
 ): Call['reader'] {
   const { reader, router } = call
   const first = firstShard(call, token)
-  const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
+  const requireGroup = (shard: ByteString): void => {
     if (token.expectsGroups !== true)
       call.crossSlotCalls.observe([
         { collection: token.name, shard: first },
@@ -169,6 +169,9 @@ function snapshotReader(
       throw storageError('crossGroup', {
         message: `a read-only transaction reads one group, but ${token.name} and ${collection.name} span several`,
       })
+  }
+  const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
+    requireGroup(shard)
     const reply = await reader.ask(
       shard,
       { ...withoutKeyLookup(collection, request), snapshot },
@@ -184,7 +187,11 @@ function snapshotReader(
     ask,
     askAt: ask,
     nextSequence: async () => 1,
-    run: async () => null,
+    async run(request, targets, signal) {
+      if (request.kind !== 'forwarded') return null
+      requireGroup(request.shard)
+      return reader.run({ ...request, snapshot }, targets, signal)
+    },
     countDeleted: async () => null,
   }
 }

@@ -1,11 +1,16 @@
 /**
- * Plans the library's `get`, `query` and `count`. A transaction's commit must reproduce the results that its callback saw, so
- * single calls, previews and commits all use this planner, on the gateway and beside the views.
+ * A transaction's commit must reproduce the results that its callback saw. Single calls, previews and commits therefore
+ * all interpret the options of a read here, on the gateway and beside the views.
+ *
+ * The fields and the order of a read are resolved once for each version of its table.
  */
 
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Compared } from '../../../collections/executor/program.ts'
 import { idsOfFields } from '../../../collections/executor/table.ts'
+import { sliceRows } from '../../../collections/gather-rows.ts'
 import { parseOrderBy } from '../../../collections/request/order-by.ts'
 import type { OutputFields } from '../../../collections/request/output-fields.ts'
 import { resolveQueryOutput } from '../../../collections/request/output-fields.ts'
@@ -13,17 +18,23 @@ import { timeZoneOf } from '../../../collections/request/property-values.ts'
 import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { idFieldOf } from '../../../collections/sharding.ts'
-import type { RowRequest } from '../../../server/collections/commits/resolve-statements.ts'
-import { withSeed } from '../../../server/collections/service/query-rows.ts'
+import { toRows } from '../../../collections/values/row-block.ts'
+import { requireVersion } from '../../../server/collections/service/call.ts'
+import { requireCursors, withSeed } from '../../../server/collections/service/query-rows.ts'
 import { PlanCache } from '../../../server/collections/statements/plan-cache.ts'
-import type { PlanContext, ReadStatement } from '../../../server/collections/statements/read-statements.ts'
-import { planLookup, planRowQuery } from '../../../server/collections/statements/read-statements.ts'
+import {
+  planAggregate,
+  planLookup,
+  planRowQuery,
+} from '../../../server/collections/statements/read-statements.ts'
+import type { PlanContext, PurePlan, ResultShape } from '../../../server/collections/statements/row-plan.ts'
 import type { Filter, QueryOptions, RowKey } from '../../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
-import { type MayPack, packBlock } from '../../packed-rows.ts'
+import { type MayPack, packBlock, packRows } from '../../packed-rows.ts'
 import type { OrderBy } from '../../schema-types.ts'
 import { storedIds, visibleOutput } from '../row-keys.ts'
-import { parseCursor } from './query-cursor.ts'
+import { type AggregateQuery, checkAggregateOptions, prepareAggregate } from './aggregate.ts'
+import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
   countOption,
   FILTER_OPTIONS,
@@ -45,6 +56,14 @@ export const ORDERED_QUERY_OPTIONS: readonly ((typeof QUERY_OPTIONS)[number] | '
   'orderBy',
 ]
 
+const OPTIONS = {
+  get: ['fields'],
+  query: ORDERED_QUERY_OPTIONS,
+  page: [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'],
+  count: FILTER_OPTIONS,
+}
+const DEFAULT_PAGE_ROWS = 100
+const NEW_SEED: DrawSeed = ({ random }) => random.u32()
 const INVALID_ORDER = "orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }"
 
 type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
@@ -52,26 +71,46 @@ type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
 const projections = new PlanCache<Projection>()
 
 /** A read whose option names have been checked. */
-export type RowRead = { readonly [Name in 'output' | 'compared']: NonNullable<RowRequest[Name]> } & {
-  readonly planner: (call: PlanContext, collection: Collection) => ReadStatement
+type RowRead = { readonly [Name in 'output' | 'compared']: NonNullable<ResultShape[Name]> } & {
+  readonly planner: (call: PlanContext, collection: Collection) => PurePlan
 }
 /** Returns the seed of a random sample. */
-export type DrawSeed = (call: PlanContext) => number
-/** `selection` has the keys of a `get`, or the options of a `query` or `count`. Only a `get` has separate `options`. */
+type DrawSeed = (call: PlanContext) => number
+/** `selection` has the keys of a `get`, or the options of any other read. Only a `get` has separate `options`. */
 export type ReadArguments = readonly [
-  operation: 'get' | 'query' | 'count',
+  operation: 'get' | 'query' | 'page' | 'count' | 'aggregate',
   selection: unknown,
   options: unknown,
   mayPack: MayPack,
 ]
 
+/** Rejects unknown options. It needs no table, so a caller can report them before it resolves the name. */
+export function checkReadOptions([operation, selection, options = {}]: readonly [
+  ...ReadArguments,
+  ...unknown[],
+]): void {
+  if (operation === 'aggregate') checkAggregateOptions(selection as AggregateQuery)
+  else
+    checkOptions(`${operation}()`, (operation === 'get' ? options : selection) as object, OPTIONS[operation])
+}
+
+/** The arguments must have passed `checkReadOptions`. */
 export function rowReadOf(
-  [operation, selection, options, mayPack]: readonly [...ReadArguments, unknown?],
-  drawSeed?: DrawSeed,
+  [operation, selection, options, mayPack]: readonly [...ReadArguments, ...unknown[]],
+  drawSeed: DrawSeed = NEW_SEED,
 ): RowRead {
-  if (operation === 'get') return lookupRead(selection as RowKey[], options as QueryOptions, mayPack)
-  if (operation === 'count') return countRead(selection as Filter, drawSeed)
-  return queryRead(selection as OrderedQuery, mayPack, drawSeed)
+  switch (operation) {
+    case 'get':
+      return lookupRead(selection as RowKey[], options as QueryOptions, mayPack)
+    case 'query':
+      return queryRead(selection as OrderedQuery, mayPack, drawSeed)
+    case 'page':
+      return pageRead(selection as OrderedQuery)
+    case 'count':
+      return countRead(selection as Filter, drawSeed)
+    case 'aggregate':
+      return aggregateRead(selection as AggregateQuery, drawSeed)
+  }
 }
 
 function lookupRead(
@@ -79,34 +118,74 @@ function lookupRead(
   options: Pick<QueryOptions, 'fields'> = {},
   mayPack?: MayPack,
 ): RowRead {
-  checkOptions('get()', options, ['fields'])
   return readOf(options, mayPack, (_call, collection, { output }) => {
     const { schema } = collection
     return planLookup(collection, namedRows(schema, storedIds(schema, ids)), output)
   })
 }
 
-function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack?: MayPack, drawSeed?: DrawSeed): RowRead {
-  checkOptions('query()', options, ORDERED_QUERY_OPTIONS)
+function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawSeed: DrawSeed): RowRead {
   return readOf(options, mayPack, (call, collection, projection) => {
     const request = planQuery(collection, options, projection)
-    const filter = withSeed(drawSeed ? { u32: () => drawSeed(call) } : call.random, request.filter)
+    const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
     return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter })
   })
 }
 
-function countRead(options: Filter, drawSeed?: DrawSeed): RowRead {
-  checkOptions('count()', options, FILTER_OPTIONS)
+function countRead(options: Filter, drawSeed: DrawSeed): RowRead {
   return {
     ...queryRead({ fields: ['count(*)'], ...options }, false, drawSeed),
     output: (_, { count }) => count,
   }
 }
 
+function pageRead(options: OrderedQuery): RowRead {
+  let planned: Pick<QueryRequest, 'orderBy'> & { readonly output: OutputFields; readonly limit: number }
+  return {
+    planner(call, collection) {
+      requireCursors(call)
+      const limit = countOption('limit', options.limit, 1) ?? DEFAULT_PAGE_ROWS
+      const request = planQuery(collection, { ...options, limit })
+      const { output, orderBy, filter } = request
+      if (output === null) throw invalidArgument('page() cannot count rows; use count()')
+      planned = { output, orderBy, limit }
+      // One more row shows whether another page follows.
+      return planRowQuery(call, collection, {
+        ...request,
+        filter: withSeed(call.random, filter),
+        limit: limit + 1,
+      })
+    },
+    output(collection, result) {
+      const { output, orderBy, limit } = planned
+      const rows = toRows(collection.schema, result.rows ?? assert.fail('a page has no columns'))
+      return {
+        rows: packRows(sliceRows(rows, 0, Math.min(limit, rows.count)), output, true),
+        next: rows.count > limit ? cursorAt(collection, orderBy, rows, limit - 1) : null,
+      }
+    },
+    compared: () => assert.fail('a transaction that can write reads no pages'),
+  }
+}
+
+function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): RowRead {
+  let prepared: ReturnType<typeof prepareAggregate>
+  return {
+    planner(call, collection) {
+      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
+      prepared = prepareAggregate(call, collection, options)
+      const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
+      return planAggregate(call, collection, filter, prepared.aggregation)
+    },
+    output: (_, { groups = [] }) => prepared.resultOf(groups),
+    compared: () => undefined,
+  }
+}
+
 function readOf(
   options: OrderedQuery,
   mayPack: MayPack,
-  plan: (call: PlanContext, collection: Collection, projection: Projection) => ReadStatement,
+  plan: (call: PlanContext, collection: Collection, projection: Projection) => PurePlan,
 ): RowRead {
   let planned: Collection | undefined
   let projection: Projection

@@ -5,11 +5,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { StatementOutcome } from '../../../collections/executor/digest.ts'
 import { type Comparison, hasExpectedResult } from '../../../collections/executor/execute.ts'
 import type {
-  Compared,
   Conclusion,
   Program,
   ProgramStatement,
@@ -17,6 +15,7 @@ import type {
   ShardOutput,
 } from '../../../collections/executor/program.ts'
 import type { RejectionFields } from '../../../collections/executor/rejection.ts'
+import { comparedIn } from '../statements/row-plan.ts'
 import { runStatements, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../statements/shard-attempt.ts'
 import { type CommitMode, isGroup, isTransaction } from './commit-request.ts'
@@ -146,18 +145,6 @@ export class CommitPlan {
       .map((one) => one.request.output?.(one.collection, one.plan.summarize(byStatement.get(one) ?? [])))
     return results.length > 0 ? { results } : {}
   }
-}
-
-/**
- * The part of a statement's rows that its digest covers. With several shards it skips no rows, because the offset
- * applies only after their rows are merged.
- */
-export function comparedIn(
-  { request, shards }: PlannedStatement,
-  collection: Collection,
-): Compared | undefined {
-  const compared = request.compared?.(collection)
-  return compared === undefined || shards.length === 1 ? compared : { ...compared, offset: 0 }
 }
 
 function membersOf(mode: CommitMode): readonly { readonly isAborted: boolean }[] {

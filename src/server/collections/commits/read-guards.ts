@@ -23,7 +23,7 @@ const GUARDED_ROWS_MAX = 2_048
 
 /** For a read that has seen no row of its transaction. Undefined if no guard can cover it. */
 export function guardOf(
-  { call, collection, sequence }: PlannedShard,
+  { call, collection, sequence }: Pick<PlannedShard, 'call' | 'collection'> & Pick<ShardAttempt, 'sequence'>,
   { watches, narrowed }: ShardOutput,
   catalogVersion: number,
 ): ReadGuard | undefined {

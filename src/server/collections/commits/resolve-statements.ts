@@ -10,12 +10,11 @@ import {
   collectionNamed,
 } from '../../../collections/catalog/collections.ts'
 import type { StatementOutcome } from '../../../collections/executor/digest.ts'
-import type { Compared } from '../../../collections/executor/program.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
 import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planStatement } from '../statements/replanning.ts'
-import type { Planner, RowPlan, StatementResult } from '../statements/row-plan.ts'
+import type { Planner, ResultShape, RowPlan } from '../statements/row-plan.ts'
 import type { Route } from '../statements/shard-routing.ts'
 import { type Fenced, fenceCollections, fenceFormerTargets, formerTargets } from './former-targets.ts'
 
@@ -32,24 +31,21 @@ export type Expectation =
       readonly guard: unknown
     }
 
-export type RowRequest = OfCollection & {
-  /** The method whose privilege the statement needs. */
-  readonly method: string
-  /** The result reveals stored rows, so the statement also needs the privilege of `Query`. */
-  readonly revealsRows?: boolean
-  /**
-   * Plans the statement. If it is absent, the statement changes no rows, but its collection is still resolved and
-   * authorized.
-   */
-  readonly planner?: Planner | undefined
-  /** The result as plain data. An atomic commit returns it. */
-  readonly output?: ((collection: Collection, result: StatementResult) => unknown) | undefined
-  /** The part of the result's rows that `output` reveals. */
-  readonly compared?: ((collection: Collection) => Compared | undefined) | undefined
-  readonly expectation?: Expectation | undefined
-  /** The position of its transaction in a group. */
-  readonly member?: number | undefined
-}
+export type RowRequest = OfCollection &
+  ResultShape & {
+    /** The method whose privilege the statement needs. */
+    readonly method: string
+    /** The result reveals stored rows, so the statement also needs the privilege of `Query`. */
+    readonly revealsRows?: boolean
+    /**
+     * Plans the statement. If it is absent, the statement changes no rows, but its collection is still resolved and
+     * authorized.
+     */
+    readonly planner?: Planner | undefined
+    readonly expectation?: Expectation | undefined
+    /** The position of its transaction in a group. */
+    readonly member?: number | undefined
+  }
 
 export type PlannedStatement = Route & {
   readonly request: RowRequest

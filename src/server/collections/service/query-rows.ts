@@ -40,7 +40,7 @@ export async function queryRows(
 }
 
 /** A node of an earlier release would ignore the cursor, and return the first page again. */
-export function requireCursors(call: Call): void {
+export function requireCursors(call: Pick<Call, 'clusterVersion'>): void {
   requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'paging with a cursor')
 }
 

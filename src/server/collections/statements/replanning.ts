@@ -52,7 +52,11 @@ export function taggedContent(
 }
 
 /** Null if the request is invalid for the collection. */
-export function planIfValid(call: Call, collection: Collection, planner: Planner): RowPlan | null {
+export function planIfValid<Context, Plan>(
+  call: Context,
+  collection: Collection,
+  planner: (call: Context, collection: Collection) => Plan,
+): Plan | null {
   try {
     return planner(call, collection)
   } catch (error) {
@@ -65,7 +69,11 @@ export function planIfValid(call: Call, collection: Collection, planner: Planner
  * Plans the statement. If only a schema change has made it invalid, the plan sends a rejection to the shard instead of
  * throwing. An earlier attempt may have been applied before the change, and the shard then returns that result.
  */
-function planOrReject(call: Call, collection: Collection, planner: Planner): RowPlan {
+export function planOrReject<Context, Plan extends Pick<RowPlan, 'operationIn' | 'sharedFirstKey'>>(
+  call: Context,
+  collection: Collection,
+  planner: (call: Context, collection: Collection) => Plan,
+): Plan {
   try {
     return planner(call, collection)
   } catch (error) {

@@ -5,7 +5,15 @@
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Effect, RowOperation } from '../../../collections/executor/program.ts'
+import type { Comparison } from '../../../collections/executor/execute.ts'
+import type {
+  Compared,
+  Effect,
+  Execution,
+  Program,
+  ProgramStatement,
+  RowOperation,
+} from '../../../collections/executor/program.ts'
 import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
 import type { AggregateGroup } from '../../../collections/view/group-table.ts'
 import type { OrderKey } from '../../../collections/view/row-order.ts'
@@ -13,7 +21,7 @@ import type { RequestContent } from '../commits/request-tags.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import { mergeRows } from '../merge-replies.ts'
 import type { Call } from '../service/call.ts'
-import type { ShardAttempt } from './shard-attempt.ts'
+import type { PlannedShard, ShardAttempt } from './shard-attempt.ts'
 import type { Route } from './shard-routing.ts'
 
 export type StatementResult = {
@@ -67,6 +75,57 @@ export type RowPlan = Route & {
 
 /** Validates a request against a collection. It has no side effect, and throws only for an invalid request. */
 export type Planner = (call: Call, collection: Collection) => RowPlan
+
+/** What the planning of a read uses of its call. The views' thread can supply it too. */
+export type PlanContext = Pick<Call, 'clusterVersion'> & { readonly random: Pick<Call['random'], 'u32'> }
+/** A plan that never waits and needs no part of the node, so a view can build it. Every read has such a plan. */
+export type PurePlan = Omit<RowPlan, 'operationIn'> & { operationIn(shard: PlannedShard): RowOperation }
+
+/** How a client sees the result of a statement. */
+export type ResultShape = {
+  /** The result as plain data. An atomic commit returns it. */
+  readonly output?: ((collection: Collection, result: StatementResult) => unknown) | undefined
+  /** The part of the result's rows that `output` reveals. */
+  readonly compared?: ((collection: Collection) => Compared | undefined) | undefined
+}
+export type ShapedStatement = {
+  readonly collection: Collection
+  readonly request: ResultShape
+  readonly plan: RowPlan
+}
+
+/** A read of the library that is ready to run, beside the views or on the gateway. */
+export type PlannedRead = {
+  readonly shards: readonly number[]
+  /** The read's operation in each shard. `program` ends with them, after any earlier writes of a transaction. */
+  readonly operations: readonly RowOperation[]
+  readonly program: Program
+  /** If this is set, pass it to `runStatements`. */
+  readonly compare: Comparison | undefined
+  /** Builds the client's reply. `sequence` is the read index of the first shard. */
+  resultOf(execution: Execution, sequence: number | null): unknown
+}
+
+/** A program of one member with these statements. */
+export function programOf(
+  goal: Program['goal'],
+  watches: Program['watches'],
+  statements: readonly ProgramStatement[],
+): Program {
+  return { goal, watches, members: [{ statements, isAborted: false }] }
+}
+
+/**
+ * The part of a statement's rows that its digest covers. With several shards it skips no rows, because the offset
+ * applies only after their rows are merged.
+ */
+export function comparedIn(
+  { request, plan: { shards } }: ShapedStatement,
+  collection: Collection,
+): Compared | undefined {
+  const compared = request.compared?.(collection)
+  return compared === undefined || shards.length === 1 ? compared : { ...compared, offset: 0 }
+}
 
 /** The sum of the counts, and the first `limit` rows of all shards. */
 export function mergeEffects(

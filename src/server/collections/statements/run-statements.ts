@@ -8,7 +8,6 @@ import { type Comparison, executeProgram } from '../../../collections/executor/e
 import {
   type Execution,
   type Program,
-  type ProgramStatement,
   type RowOperation,
   readsRows,
 } from '../../../collections/executor/program.ts'
@@ -100,15 +99,6 @@ export function withDecodedRows(reply: Extract<ViewReply, { readonly kind: 'exec
       if (bytes) effect.rows = toBlock(new EncodedRows(bytes))
     }
   return reply
-}
-
-/** A program of one member with these statements. */
-export function programOf(
-  goal: Program['goal'],
-  watches: Program['watches'],
-  statements: readonly ProgramStatement[],
-): Program {
-  return { goal, watches, members: [{ statements, isAborted: false }] }
 }
 
 /** The attempts of one program, in the order of their first use. */

@@ -15,7 +15,7 @@ import type { ShardWrite } from '../write-batcher.ts'
 import { readAfterRound } from './leader-reads.ts'
 
 /** The part of an attempt that the planning of a read uses. */
-export type PlannedShard = Pick<ShardAttempt, 'collection' | 'number' | 'draft' | 'sequence'> & {
+export type PlannedShard = Pick<ShardAttempt, 'collection' | 'number' | 'draft'> & {
   readonly call: Pick<Call, 'clusterVersion'>
 }
 

@@ -92,7 +92,11 @@ export function insertRows(source: RowSource, options: InsertOptions = {}): Plan
     const { schema, properties, shardCount } = collection
     const { partitionName = '', onConflict = 'replace' } = options
     const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
-    const rows = encode(source, schema, { autoId, isPartial: false, timeZone: timeZoneOf(properties) })
+    const rows = encodeGivenRows(source, schema, {
+      autoId,
+      isPartial: false,
+      timeZone: timeZoneOf(properties),
+    })
     const partition = writtenPartition(collection, partitionName)
     const parameters = onConflict === 'replace' ? ['Insert', partition] : ['Insert', partition, onConflict]
     const insertion = { collection, rows, partition, options, parameters }
@@ -107,7 +111,11 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
   const { partitionName = '', isPartial = false, operationsOn, returned } = options
   return (call, collection) => {
     const { schema, properties, partitions, hasPartitionKey, shardCount } = collection
-    const rows = encode(source, schema, { autoId: 'required', isPartial, timeZone: timeZoneOf(properties) })
+    const rows = encodeGivenRows(source, schema, {
+      autoId: 'required',
+      isPartial,
+      timeZone: timeZoneOf(properties),
+    })
     const arrays = [...(operationsOn?.(schema, toRows(schema, rows)) ?? NO_OPERATIONS)]
     if (arrays.length > 0) requireVersion3(call, 'an upsert with field_ops')
     const partition = writtenPartition(collection, partitionName)
@@ -135,7 +143,8 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
   }
 }
 
-function encode(source: RowSource, schema: Schema, rules: WriteRules): RowBlock {
+/** Validates the caller's rows, and adds the composite keys of a sharded table. */
+export function encodeGivenRows(source: RowSource, schema: Schema, rules: WriteRules): RowBlock {
   return withCompositeKeys(schema, toBlock(source(declaredSchema(schema), rules)))
 }
 

@@ -1,47 +1,84 @@
 /**
- * Compiling and planning a filter costs more than looking up one row by a unique field, which is how `getBy()` is mostly used.
- * So once the planner has chosen a unique index for the filter `field == {value}`, later reads with that text use the index
- * directly. A plan belongs to one version of a table, which has at most one for each unique constraint.
+ * Compiling and planning a filter costs more than reading a few rows from an index. A `where` of plain values, such as
+ * `{ chat, author }`, has the same text for all values: `chat == {$0} and author == {$1}`. So once such a filter has
+ * compiled, this module remembers its fields, and later reads go straight to the index that starts with them.
+ *
+ * A prepared filter belongs to one version of a table. It holds no index, because a view may evict those.
  */
 import assert from 'node:assert/strict'
 import { utf8ToBytes } from '../../../base/bytes.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import type { Table } from '../../../collections/executor/table.ts'
-import { rangesOfValue } from '../../../collections/scalar-index/key-ranges.ts'
+import { type KeyRange, rangesOfValue } from '../../../collections/scalar-index/key-ranges.ts'
 import type { ScalarIndex } from '../../../collections/scalar-index/scalar-index.ts'
 import { DataType } from '../../../collections/schema.ts'
-import type { UniqueLookup } from '../../../collections/view/unique-lookup.ts'
+import { type EqualityLookup, isSortedBy } from '../../../collections/view/equality-lookup.ts'
+import type { OrderKey } from '../../../collections/view/row-order.ts'
 
-/** The name that a `where` gives to its first value. */
-const TEMPLATE = '$0'
+const FILTERS_PER_TABLE_MAX = 64
+/** The names that a `where` gives to its values. A filter with more values is not prepared. */
+const TEMPLATES = ['$0', '$1', '$2', '$3']
+const EQUALITIES = /^\w+ == \{\$0\}(?: and \w+ == \{\$\d\}){0,3}$/
 
-/** The ID of the index for each filter text. A reference to the index would keep it in memory after its eviction. */
-const indexIds = new WeakMap<Table, Map<string, string>>()
+/** For each filter text, the ID of the field that each value is compared with. */
+const prepared = new WeakMap<Table, Map<string, readonly number[]>>()
 
-/** Call when the planner has chosen `index` for a filter. */
-export function prepareLookup(table: Table, { expression }: RowFilter, index: ScalarIndex): void {
+/** Call after the filter has compiled. It has no effect unless the filter consists of equalities on distinct fields. */
+export function prepareLookup(table: Table, { expression }: RowFilter): void {
   assert(table.expiryField === null, 'a filter with an expiry condition is no plain lookup')
-  const { name, defaultValue, backfill } = index.leading.field
-  // An equality with a default also matches the rows that store no value, so its plan depends on the value.
-  if (expression !== `${name} == {${TEMPLATE}}` || defaultValue !== null || backfill !== undefined) return
-  indexIds.set(table, (indexIds.get(table) ?? new Map<string, string>()).set(expression, index.id))
+  if (!EQUALITIES.test(expression)) return
+  const known = prepared.get(table) ?? new Map<string, readonly number[]>()
+  if (known.has(expression)) return
+  const ids: number[] = []
+  for (const equality of expression.split(' and ')) {
+    const field = table.schema.fields.find(({ name }) => equality === `${name} == {${TEMPLATES[ids.length]}}`)
+    // The planner finds a primary key in its hash table, which needs no ordered index.
+    if (field === undefined || field.isPrimaryKey || ids.includes(field.id)) return
+    // An equality with a default also matches the rows that store no value, so its plan depends on the value.
+    if (field.defaultValue !== null || field.backfill !== undefined) return
+    ids.push(field.id)
+  }
+  if (known.size === FILTERS_PER_TABLE_MAX) known.clear()
+  prepared.set(table, known.set(expression, ids))
 }
 
-/** Null unless the filter was prepared, and its value is a string or an integer that the index holds exactly. */
+/** Null unless the filter was prepared, an index starts with its fields, and that index holds each value exactly. */
 export function preparedLookup(
   table: Table,
   { expression, values, partitions }: RowFilter,
+  order: readonly OrderKey[],
   indexes: readonly ScalarIndex[],
-): UniqueLookup | null {
-  const id = indexIds.get(table)?.get(expression)
-  if (id === undefined || partitions !== null || values[0]?.[0] !== TEMPLATE) return null
-  const index = indexes.find((one) => one.id === id)
-  const type = index?.leading.field.type
-  const value = values[0][1]
-  let key: string | bigint | undefined
-  if (type === DataType.varChar && typeof value === 'string') key = utf8ToBytes(value)
-  if (type === DataType.int64 && Number.isSafeInteger(value)) key = BigInt(value as number)
-  if (index === undefined || key === undefined) return null
-  const { ranges, isExact } = rangesOfValue(key, index.leading.keyType)
-  return isExact ? { index, ranges } : null
+): EqualityLookup | null {
+  const ids = partitions === null ? prepared.get(table)?.get(expression) : undefined
+  const index = ids && indexFor(ids, order[0] as OrderKey, indexes)
+  if (ids === undefined || index === undefined) return null
+  const box: (readonly KeyRange[])[] = []
+  for (const { field, keyType } of index.columns) {
+    if (box.length === ids.length) break
+    const at = ids.indexOf(field.id)
+    const value = values[at]?.[0] === TEMPLATES[at] ? values[at]?.[1] : undefined
+    let key: string | bigint | undefined
+    if (field.type === DataType.varChar && typeof value === 'string') key = utf8ToBytes(value)
+    if (field.type === DataType.int64 && Number.isSafeInteger(value)) key = BigInt(value as number)
+    const found = key === undefined ? null : rangesOfValue(key, keyType)
+    if (found?.isExact !== true) return null
+    box.push(found.ranges)
+  }
+  return { index, box }
+}
+
+/** Returns an index whose first columns are the fields `ids`. It prefers one that continues with the ordering key. */
+function indexFor(
+  ids: readonly number[],
+  key: OrderKey,
+  indexes: readonly ScalarIndex[],
+): ScalarIndex | undefined {
+  let unordered: ScalarIndex | undefined
+  for (const index of indexes) {
+    if (!ids.every((id) => index.columns.some(({ field }, at) => field.id === id && at < ids.length)))
+      continue
+    if (isSortedBy(index, ids.length, key)) return index
+    unordered ??= index
+  }
+  return unordered
 }

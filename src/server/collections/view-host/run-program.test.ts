@@ -1,4 +1,5 @@
 /** The guards of the statement executor, on one view and without a node. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { serialize } from 'node:v8'
@@ -22,7 +23,7 @@ import { finish, type Task } from '../../../collections/task.ts'
 import type { Cell } from '../../../collections/values/cells.ts'
 import { keysInBlock, type RowBlock, toRows } from '../../../collections/values/row-block.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
-import { programOf } from '../statements/run-statements.ts'
+import { programOf } from '../statements/row-plan.ts'
 import type { ViewReply } from '../view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })

@@ -354,7 +354,9 @@ export class ViewHost {
       return request.isBrief ? withinSteps(task, BRIEF_STEPS_MAX, DECLINED) : task
     }
     return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
-      this.#read(read, undefined, pinned),
+      request.kind === 'forwarded'
+        ? runForwarded(request, this.planner, this.#shards, read.checkCancelled, pinned)
+        : this.#read(read, undefined, pinned),
     )
   }
 

@@ -1,72 +1,77 @@
 /**
- * The gateway's side of a forwarded read (docs/internals/design/collections/transactions.md#forwarded-reads).
+ * Runs the library's `get`, `query`, `page` and `count`, whether they arrive alone, in a batch or in a transaction
+ * (docs/internals/design/collections/transactions.md#forwarded-reads).
  *
- * For a short read, converting a plan and its rows between threads costs more than finding the rows. So the gateway only authorizes
- * the read, chooses its shard and obtains the read index. The view plans it, runs it and encodes the result for the client.
+ * For a short read, converting a plan and its rows between threads costs more than finding the rows. So the gateway only
+ * authorizes the read, chooses its shard and obtains the read index. It then forwards the arguments to the view, which
+ * plans the read, runs it and encodes the result for the client. If no single view on this node can answer, the gateway
+ * runs the same plan (plan-read.ts) and fetches the rows from the views that have them.
  *
- * Failure model: if the view is not ready or the read is invalid, the gateway plans the read itself, and so reports every error
- * in one place. A long or large read is completed by the view, because a second attempt could see a later write of the caller.
+ * Failure model: a view declines an invalid read, so the gateway reports every error. A view never declines a single read
+ * for its length or size, because a second attempt could see a later write of the caller.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import { type Execution, type RowOperation, soleEffect } from '../../../collections/executor/program.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { bucketOf, shardKeyOf } from '../../../collections/sharding.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
 import { type Call, readSignal } from '../../../server/collections/service/call.ts'
 import { takesSample } from '../../../server/collections/service/query-rows.ts'
-import { withDecodedRows } from '../../../server/collections/statements/run-statements.ts'
+import { programOf } from '../../../server/collections/statements/row-plan.ts'
+import { runStatements, withDecodedRows } from '../../../server/collections/statements/run-statements.ts'
+import { ShardAttempt } from '../../../server/collections/statements/shard-attempt.ts'
 import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
 import type { Filter } from '../../value-types.ts'
 import { EncodedValue, encodeIfPortable } from '../../wire/value-codec.ts'
 import { expectedValues } from '../row-keys.ts'
-import { type ForwardedRead, planForwarded } from './plan-forwarded.ts'
+import { planForwarded, planRead, type Read } from './plan-read.ts'
 
 /** A view cannot pause while it plans, so the gateway plans a read with larger arguments. */
 export const FORWARDED_BYTES_MAX: number = 16 * 1024
 
-/**
- * Runs an authorized read. `planHere` runs it instead if it cannot be forwarded. The result may be an `EncodedValue`, so only a
- * transport may use it.
- */
-export async function forwardRead<Result>(
+/** Runs an authorized read. With `acceptsEncoded`, the result may be an `EncodedValue`, which only a transport can use. */
+export async function runRead<Result>(
   call: Call,
   collection: Collection,
-  read: ForwardedRead,
-  planHere: (call: Call, collection: Collection) => Promise<Result>,
+  read: Read,
+  acceptsEncoded = false,
 ): Promise<Result> {
   const { reader, tracked, earlySequences } = call
   const clusterVersion = call.clusterVersion()
-  const number = clusterVersion < FEATURE_VERSIONS.executor ? null : shardToForwardTo(collection, read[1])
+  const number =
+    acceptsEncoded && clusterVersion >= FEATURE_VERSIONS.executor
+      ? shardToForwardTo(collection, read[1])
+      : null
   const encoded = number === null ? null : encodeIfPortable(read)
   if (number === null || encoded === null || encoded.length > FORWARDED_BYTES_MAX)
-    return planHere(call, collection)
+    return runOnGateway(call, collection, read)
   const table = tableOf(collection)
   const shard = table.shards[number] as ByteString
   const feed = call.feeds.feedOf(shard)
-  if (feed === null) return planHere(call, collection)
-  const catalogVersion = call.catalog.known.version
+  if (feed === null) return runOnGateway(call, collection, read)
   const request = {
     kind: 'forwarded',
     read: encoded,
     shard,
     number,
     clusterVersion,
-    catalogVersion,
     sequence: 0,
     nowMs: 0,
     clockOffsetMs: 0,
     resultBytesMax: Number.MAX_SAFE_INTEGER as number,
   } satisfies ForwardedRequest
-  tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operation)
+  tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operations[0])
   const sequence =
     feed.currentSequence ?? (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
   request.sequence = sequence
   request.nowMs = call.clock.wallMs()
   request.clockOffsetMs = clockOffsetOf(call.clock)
   const reply = await reader.run(request, [{ shard, table, sequence }], readSignal(call))
-  if (reply?.kind !== 'answered' && reply?.kind !== 'executed') return planHere(call, collection)
+  if (reply?.kind !== 'answered' && reply?.kind !== 'executed') return runOnGateway(call, collection, read)
   // A later read of this call may go to another replica, and must not see an older state.
   earlySequences.discard()
   if (reply.kind === 'answered') {
@@ -77,7 +82,38 @@ export async function forwardRead<Result>(
   const planned = planForwarded(request, collection) ?? assert.fail('the view has planned an invalid read')
   tracked?.onProgram([], planned.program)
   tracked?.onExecuted([{ collection, number }], reply)
-  return planned.resultOf(withDecodedRows(reply)) as Result
+  return planned.resultOf(withDecodedRows(reply), sequence) as Result
+}
+
+async function runOnGateway<Result>(call: Call, collection: Collection, read: Read): Promise<Result> {
+  const planned = planRead(call, collection, read)
+  const attempts = planned.shards.map((number, draft) => new ShardAttempt(call, collection, number, draft))
+  const isPreview = read[4] !== undefined
+  try {
+    const execution = await (isPreview
+      ? runStatements(attempts, planned.program, planned.compare)
+      : runInParallel(attempts, planned.operations))
+    return planned.resultOf(execution, attempts[0]?.sequence ?? null) as Result
+  } finally {
+    call.earlySequences.discard()
+  }
+}
+
+/** Runs each shard's operation as a program of its own. They all start at once, and their views may be on different nodes. */
+async function runInParallel(
+  attempts: readonly ShardAttempt[],
+  operations: readonly RowOperation[],
+): Promise<Execution> {
+  const executions = await Promise.all(
+    operations.map((operation) =>
+      runStatements(
+        [attempts[operation.draft] as ShardAttempt],
+        programOf('read', 'constraints', [{ operations: [{ ...operation, draft: 0 }] }]),
+      ),
+    ),
+  )
+  const effects = [executions.map(({ conclusion }) => soleEffect(conclusion))]
+  return { conclusion: { kind: 'done', effects, staleMembers: [] }, shards: [] }
 }
 
 /**

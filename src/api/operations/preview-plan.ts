@@ -1,0 +1,193 @@
+/**
+ * The node keeps no state for a running transaction, yet a statement must see the transaction's earlier writes, and the
+ * commit must be able to check its result (docs/internals/design/collections/transactions.md#previews).
+ *
+ * A preview is therefore a program that first repeats the earlier writes in a draft and then runs the statement. Its
+ * reply has a digest of the result. This module builds both. It uses no part of the node, so it also runs beside the
+ * views.
+ */
+
+import assert from 'node:assert/strict'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
+import { digestOf } from '../../collections/executor/digest.ts'
+import { type Comparison, hasExpectedResult } from '../../collections/executor/execute.ts'
+import type { Effect, Execution, Program, RowOperation } from '../../collections/executor/program.ts'
+import { Rejection } from '../../collections/executor/rejection.ts'
+import { tableOf } from '../../collections/executor/table.ts'
+import { timeZoneOf } from '../../collections/request/property-values.ts'
+import { DataType, type Field } from '../../collections/schema.ts'
+import type { Watches } from '../../collections/shard/watches.ts'
+import { crossShardError } from '../../collections/shard-rule.ts'
+import { hasCompositeKey, type ShardValues, shardKeyOf } from '../../collections/sharding.ts'
+import { guardOf, type ReadGuard } from '../../server/collections/commits/read-guards.ts'
+import { planOrReject } from '../../server/collections/statements/replanning.ts'
+import {
+  comparedIn,
+  type PlanContext,
+  type PurePlan,
+  programOf,
+  type ShapedStatement,
+  type StatementResult,
+} from '../../server/collections/statements/row-plan.ts'
+import { resolveSelection } from '../../server/collections/statements/select-rows.ts'
+import { blockOfKeys, routeRows, rowsInShard } from '../../server/collections/statements/shard-routing.ts'
+import { encodeGivenRows, writtenPartition } from '../../server/collections/statements/write-rows.ts'
+import { invalidArgument, isPlainObject } from '../arguments.ts'
+import type { ErrorFields } from '../holdfast-error.ts'
+import type { Id, Row } from '../value-types.ts'
+import { fieldsOf } from './error-fields.ts'
+import { selectionOf } from './reads/read-options.ts'
+import { rowSource, withoutDropped } from './row-encoding.ts'
+import { version7Digest } from './version-7-digests.ts'
+
+/** The rows that a transaction has written to a table, and the IDs that it has deleted. `isPartial` means that there are more. */
+export type EarlierWrites = readonly [rows: readonly Row[], deleted: readonly Id[], isPartial: boolean]
+
+/** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
+export type Observed = {
+  digest: string
+  firstKey?: number
+  seed?: number
+  guard?: ReadGuard | undefined
+}
+
+/** The reply to a preview. That of a write has further fields (previews.ts). */
+export type PreviewReply = {
+  collection: number
+  observed: Observed
+  result?: unknown
+  /** An error that depends on the stored rows. It replaces `result`. */
+  error?: ErrorFields
+  /** The shard key values that the statement can reach. The client and the node each check that a transaction has only one. */
+  shardValues?: ShardValues
+  /** The watches of a partial preview, per shard. The result is valid unless an omitted write matches them. */
+  watches?: readonly Watches[]
+}
+
+export type PreviewPlan = {
+  /** Builds the program from the statement's operations, which must follow the order of its shards. */
+  programOf(operations: readonly RowOperation[]): Program
+  /** If this is set, pass it to `runStatements`. */
+  readonly compare: Comparison | undefined
+  /** `sequence` is the read index of the first shard. `summary` is absent if the statement has failed. */
+  conclude(execution: Execution, sequence: number | null): { reply: PreviewReply; summary?: StatementResult }
+}
+
+type EarlierPlan = Pick<PurePlan, 'shards' | 'operationIn'>
+
+/**
+ * A read passes the `catalogVersion` in which its name resolves to its collection. It may then get a guard, which lets
+ * the commit skip it (read-guards.ts).
+ */
+export function planPreview(
+  call: PlanContext,
+  statement: ShapedStatement,
+  writes: EarlierWrites,
+  catalogVersion: number | null = null,
+): PreviewPlan {
+  const { collection, request, plan } = statement
+  const { shards, shardValues } = plan
+  const isPartial = writes[2]
+  const isSharded = shardKeyOf(collection.schema) !== null
+  const error = isSharded ? crossShardError([{ collection, shardValues }], { byBucket: true }) : null
+  if (error !== null) throw error
+  const earlier = earlierOperations(call, statement, writes)
+  const version = call.clusterVersion()
+  const isOlder = version < FEATURE_VERSIONS.executor
+  // A read that has seen the transaction's own rows gets no guard: they may derive from stored rows that it does not watch.
+  const mayGuard =
+    catalogVersion !== null &&
+    earlier.length === 0 &&
+    shards.length === 1 &&
+    version >= FEATURE_VERSIONS.stagedWrites
+  return {
+    programOf: (operations) =>
+      programOf('read', isPartial ? 'all' : mayGuard ? 'ifCostly' : 'constraints', [
+        { operations: earlier },
+        { operations },
+      ]),
+    // An older digest covers the bytes of a view's reply, so its statement must run on the gateway, as it will in the commit.
+    compare: isOlder ? hasExpectedResult : undefined,
+    conclude({ conclusion, shards: outputs }, sequence) {
+      assert(conclusion.kind !== 'keyTaken', 'the caller must generate another key')
+      const outcome =
+        conclusion.kind === 'done'
+          ? (conclusion.effects[1] as Effect[])
+          : Rejection.from(conclusion.rejection)
+      const compared = outcome instanceof Rejection ? undefined : comparedIn(statement, collection)
+      const digest = isOlder
+        ? version7Digest(statement, outcome)
+        : digestOf(tableOf(collection), compared, outcome)
+      const reply: PreviewReply = { collection: collection.id, observed: { digest } }
+      if (isSharded) reply.shardValues = shardValues
+      if (isPartial) reply.watches = outputs.map(({ watches }) => watches)
+      if (mayGuard && outputs[0] !== undefined)
+        reply.observed.guard = guardOf({ call, collection, sequence }, outputs[0], catalogVersion)
+      if (outcome instanceof Rejection) return { reply: { error: fieldsOf(outcome), ...reply } }
+      const summary = plan.summarize(outcome)
+      reply.result = request.output?.(collection, summary)
+      return { reply, summary }
+    },
+  }
+}
+
+/** Repeats the earlier writes in the shards of the statement. Those in other shards cannot affect it. */
+function earlierOperations(
+  call: PlanContext,
+  { collection, plan }: ShapedStatement,
+  [rows, deleted]: EarlierWrites,
+): RowOperation[] {
+  const plans: EarlierPlan[] = []
+  if (rows.length > 0) {
+    if (!rows.every(isPlainObject)) throw invalidArgument('rows must be an array of objects')
+    const kept = withoutDropped(collection.schema, rows)
+    plans.push(planOrReject(call, collection, (_, version) => planWritten(version, kept)))
+  }
+  if (deleted.length > 0) plans.push(planDeleted(collection, deleted, plan.shardValues))
+  const operations: RowOperation[] = []
+  for (const one of plans)
+    for (const [draft, number] of plan.shards.entries())
+      if (one.shards.includes(number)) operations.push(one.operationIn({ call, collection, number, draft }))
+  return operations
+}
+
+function planWritten(collection: Collection, given: readonly Row[]): EarlierPlan {
+  const rules = { autoId: 'required', isPartial: false, timeZone: timeZoneOf(collection.properties) } as const
+  const rows = encodeGivenRows(rowSource(given, undefined), collection.schema, rules)
+  const route = routeRows(collection, rows)
+  return {
+    shards: route.shards,
+    operationIn: ({ draft, number }) => ({
+      kind: 'put',
+      draft,
+      rows: rowsInShard(route, rows, number),
+      positions: undefined,
+      partition: writtenPartition(collection, ''),
+      onConflict: 'replace',
+      returned: undefined,
+      firstKey: undefined,
+      onTakenKey: undefined,
+    }),
+  }
+}
+
+/** The client lists deleted rows by ID. In a sharded table, their shard key has the value that the statement names. */
+function planDeleted(collection: Collection, ids: readonly Id[], shardValues: ShardValues): EarlierPlan {
+  const { schema } = collection
+  const withShardKey = (value: string): Row[] => {
+    const { name, type } = shardKeyOf(schema) as Field
+    return ids.map((id) => ({ id, [name]: type === DataType.int64 ? BigInt(value) : value }))
+  }
+  const named = hasCompositeKey(schema) ? (shardValues ?? []).slice(0, 1).flatMap(withShardKey) : ids
+  const { keys, route } = resolveSelection(collection, selectionOf('delete()', schema, named))
+  const rows = blockOfKeys(collection, keys)
+  return {
+    shards: route.shards,
+    operationIn: ({ draft, number }) => ({
+      kind: 'tombstones',
+      draft,
+      rows: rowsInShard(route, rows, number),
+    }),
+  }
+}

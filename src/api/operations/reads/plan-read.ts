@@ -1,0 +1,95 @@
+/**
+ * A read must give the same result whether a view or the gateway runs it (run-read.ts). Both therefore call `planRead`,
+ * which turns the client's arguments into a program for the executor, and the program's output into the client's reply.
+ *
+ * The views are in a lower layer, so the runtime passes this planner to them as `READ_PLANNER`. A forwarded read carries
+ * no table name, and can reach only the shard that the gateway has authorized for this call.
+ */
+import assert from 'node:assert/strict'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { RowOperation } from '../../../collections/executor/program.ts'
+import { planOrReject } from '../../../server/collections/statements/replanning.ts'
+import {
+  type PlanContext,
+  type PlannedRead,
+  type PurePlan,
+  programOf,
+} from '../../../server/collections/statements/row-plan.ts'
+import type { ReadPlanner } from '../../../server/collections/view-host/run-program.ts'
+import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
+import { decodeByteString, encodeIfPortable } from '../../wire/value-codec.ts'
+import { type EarlierWrites, planPreview } from '../preview-plan.ts'
+import { type ReadArguments, rowReadOf } from './row-reads.ts'
+
+/** A read with `earlier` is a preview in a transaction. `planPreview` explains `catalogVersion`. */
+export type Read = readonly [...ReadArguments, earlier?: EarlierWrites, catalogVersion?: number | null]
+
+export const READ_PLANNER: ReadPlanner = { plan: planForwarded, encode: encodeIfPortable }
+
+const NO_RANDOM = { u32: (): never => assert.fail('a random sample is not forwarded') }
+
+/** Throws if the read is invalid. It has no side effect, except that it draws the seed of a random sample. */
+export function planRead(call: PlanContext, collection: Collection, read: Read): PlannedRead {
+  if (read[4] !== undefined) return planInTransaction(call, collection, read, read[4])
+  const { planner, output } = rowReadOf(read)
+  const plan = planner(call, collection)
+  // Even a read that can match nothing runs on one shard, which checks its filter.
+  const shards = plan.shards.length === 0 ? [0] : plan.shards
+  const operations = operationsOf(call, collection, plan, shards)
+  return {
+    shards,
+    operations,
+    program: programOf('read', 'constraints', [{ operations }]),
+    compare: undefined,
+    resultOf({ conclusion }) {
+      assert(conclusion.kind === 'done', 'only a statement of a transaction can be rejected')
+      return output(collection, plan.summarize(conclusion.effects[0] ?? []))
+    },
+  }
+}
+
+function planInTransaction(
+  call: PlanContext,
+  collection: Collection,
+  read: Read,
+  earlier: EarlierWrites,
+): PlannedRead {
+  let seed: number | undefined
+  const request = rowReadOf(read, ({ random }) => (seed ??= random.u32()))
+  const plan = planOrReject(call, collection, request.planner)
+  const preview = planPreview(call, { collection, request, plan }, earlier, read[5])
+  const operations = operationsOf(call, collection, plan, plan.shards)
+  return {
+    shards: plan.shards,
+    operations,
+    program: preview.programOf(operations),
+    compare: preview.compare,
+    resultOf(execution, sequence) {
+      const { reply } = preview.conclude(execution, sequence)
+      // The commit must draw the same sample.
+      if (seed !== undefined) reply.observed.seed = seed
+      return reply
+    },
+  }
+}
+
+function operationsOf(
+  call: PlanContext,
+  collection: Collection,
+  plan: PurePlan,
+  shards: readonly number[],
+): RowOperation[] {
+  return shards.map((number, draft) => plan.operationIn({ call, collection, number, draft }))
+}
+
+/** Returns null if the read is invalid, or does not read exactly the shard of the request. */
+export function planForwarded(request: ForwardedRequest, collection: Collection): PlannedRead | null {
+  const call = { clusterVersion: () => request.clusterVersion, random: NO_RANDOM }
+  try {
+    const planned = planRead(call, collection, decodeByteString(request.read) as Read)
+    return planned.shards.length === 1 && planned.shards[0] === request.number ? planned : null
+  } catch {
+    // The gateway plans the read again, and reports the error.
+    return null
+  }
+}

@@ -1,0 +1,233 @@
+/**
+ * The executor reads rows through a `RowStore`. This one reads them straight from a view's columns and indexes. It
+ * charges the rows that it gathers to the program's memory allowance, and throws `NeedsMemory` beyond that.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { expiredBefore } from '../../../collections/catalog/row-life.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
+import type { RowFilter, RowQuery, RowStore } from '../../../collections/executor/program.ts'
+import { blockOfCells, isExpired, RowVersion, versionsOf } from '../../../collections/executor/row-version.ts'
+import type { Table } from '../../../collections/executor/table.ts'
+import { withoutExpired } from '../../../collections/filter/expired-rows.ts'
+import type { Filter } from '../../../collections/filter/plan.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
+import type { Field } from '../../../collections/schema.ts'
+import type { Task } from '../../../collections/task.ts'
+import type { Key } from '../../../collections/values/cells.ts'
+import { CELL_ROWS_MAX, type RowBlock, slotOfField, toBlock } from '../../../collections/values/row-block.ts'
+import { readEqual, uniqueLookupOf } from '../../../collections/view/equality-lookup.ts'
+import { NO_ROW } from '../../../collections/view/key-index.ts'
+import { queryPlaces } from '../../../collections/view/query.ts'
+import { ReadTrace } from '../../../collections/view/read-plan.ts'
+import { gatherResult, NeedsMemory } from '../../../collections/view/result-size.ts'
+import { withKeyOrder } from '../../../collections/view/row-order.ts'
+import { rowOf, segmentOf } from '../../../collections/view/row-places.ts'
+import type { Segment } from '../../../collections/view/segment.ts'
+import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
+import type { SlowScan } from '../view-messages.ts'
+import type { Hosted } from './answer-request.ts'
+import { preparedLookup, prepareLookup } from './prepared-lookups.ts'
+
+/** The commit repeats a read that has examined fewer rows. */
+const COSTLY_ROWS = 512
+
+/** What the stores of one program share. */
+export type Run = {
+  readonly nowMs: number
+  readonly logicalMs: number
+  readonly bytesMax: number
+  /** The memory of the rows that were gathered or written. */
+  bytes: number
+  readonly slowScans: SlowScan[]
+  /** The snapshot of a read-only transaction. A program that reads one has a single shard. */
+  readonly pinned: PinnedChoice['pinned']
+  readonly checkCancelled: () => void
+}
+
+export class ViewStore implements RowStore {
+  readonly table: Table
+  readonly nowMs: number
+  isCostly = false
+  rowsExamined = 0
+  readonly #hosted: Hosted
+  readonly #run: Run
+  readonly #sinceSeconds: number
+
+  constructor(hosted: Hosted, table: Table, run: Run) {
+    this.table = table
+    this.nowMs = run.nowMs
+    this.#hosted = hosted
+    this.#run = run
+    this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.logicalMs)
+  }
+
+  /** Rows can be ahead of this node's catalog. Rewriting such a row would erase its newer fields. */
+  isCurrentIn(views: ReadonlyMap<ByteString, Hosted>): boolean {
+    const { shard, view, definition } = this.#hosted
+    if (views.get(shard) !== this.#hosted || definition.table !== this.table) return false
+    const { revision = 0 } = this.table.schema
+    return (
+      (view.schema.revision ?? 0) === revision &&
+      view.lastRevision <= revision &&
+      view.lastFieldId < this.table.nextFieldId
+    )
+  }
+
+  *get(keys: readonly Key[], wanted: readonly number[]): Task<RowVersion[]> {
+    const { table } = this
+    const { view } = this.#hosted
+    if (this.#run.pinned !== undefined) {
+      // A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index.
+      const filter: RowFilter = {
+        expression: `${table.key.name} in {ids}`,
+        values: [['ids', keys]],
+        partitions: null,
+      }
+      return versionsOf(yield* this.query({ filter, fields: wanted, limit: Math.max(1, keys.length) }))
+    }
+    const fields = table.expiryField === null ? wanted : [...wanted, table.expiryField.id]
+    const places: number[] = []
+    const present: Key[] = []
+    for (const key of keys) {
+      const place = view.placeOfKey(key, this.#sinceSeconds)
+      if (place === NO_ROW) continue
+      places.push(place)
+      present.push(key)
+    }
+    if (places.length === 0) return []
+    this.rowsExamined += places.length
+    this.isCostly ||= places.length >= COSTLY_ROWS
+    const inPlace =
+      places.length > CELL_ROWS_MAX ? null : columnsInMemory(view.segments, table, places, fields)
+    const block =
+      inPlace ??
+      this.#charged(
+        gatherResult(view.segments, this.#fieldsOf(fields), new Uint32Array(places), this.#spareBytes),
+      )
+    const rows: RowVersion[] = []
+    for (let at = 0; at < places.length; at++) {
+      const place = places[at] as number
+      const partition = (view.segments[segmentOf(place)] as Segment).partitionOf(rowOf(place))
+      const row = new RowVersion(block, inPlace === null ? at : rowOf(place), partition, present[at])
+      if (!isExpired(row, table, this.nowMs)) rows.push(row)
+    }
+    return rows
+  }
+
+  *query(query: RowQuery, compiled?: Filter): Task<RowBlock> {
+    const trace = new ReadTrace()
+    const { table } = this
+    const { view } = this.#hosted
+    const { filter, limit, after, orderBy = [] } = query
+    const order = withKeyOrder(orderBy, table.key.id)
+    const mayLookUp =
+      limit > 0 && after === undefined && this.#sinceSeconds === 0 && table.expiryField === null
+    let choice: PinnedChoice | undefined
+    let lookup = mayLookUp ? preparedLookup(table, filter, order, view.scalarIndexes) : null
+    if (lookup === null && mayLookUp) {
+      choice = this.#choiceOf(filter, trace, compiled)
+      prepareLookup(table, filter)
+      lookup = uniqueLookupOf(choice, table.unique, view.scalarIndexes, query.isProbe)
+    }
+    const wanted = { order, limit, trace, pinned: this.#run.pinned }
+    const found =
+      lookup &&
+      (yield* readEqual(view, lookup, wanted, (segments, places) => this.#rowsAt(segments, places, query)))
+    const rows =
+      found ??
+      (yield* view.read(choice ?? this.#choiceOf(filter, trace, compiled), (read) =>
+        this.#queryIn(read, query),
+      ))
+    this.#record(trace, rows.count)
+    return rows
+  }
+
+  *#queryIn(read: ShardRead, query: RowQuery): Task<RowBlock> {
+    return this.#rowsAt(read.segments, yield* queryPlaces(read, query), query)
+  }
+
+  /** A lookup of one row builds no columns. */
+  #rowsAt(segments: readonly Segment[], places: Uint32Array, { fields }: RowQuery): RowBlock {
+    const { table } = this
+    const first = places[0]
+    if (first === undefined) return blockOfCells(table, [], fields)
+    const inPlace = places.length === 1 ? columnsInMemory(segments, table, [first], fields) : null
+    return inPlace === null
+      ? this.#charged(gatherResult(segments, this.#fieldsOf(fields), places, this.#spareBytes))
+      : blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
+  }
+
+  *count(filter: RowFilter): Task<number> {
+    const trace = new ReadTrace()
+    const count = yield* this.#hosted.view.count(this.#choiceOf(filter, trace))
+    this.#record(trace)
+    return count
+  }
+
+  // oxlint-disable-next-line require-yield -- the gateway has obtained the memory in advance
+  *admit(bytes: number): Task<void> {
+    if (bytes > this.#spareBytes) throw new NeedsMemory(bytes)
+    this.#run.bytes += bytes
+  }
+
+  get #spareBytes(): number {
+    return this.#run.bytesMax - this.#run.bytes
+  }
+
+  #charged(rows: Rows): RowBlock {
+    this.#run.bytes += rowsBytes(rows)
+    return toBlock(rows)
+  }
+
+  #fieldsOf(ids: readonly number[]): Field[] {
+    return this.table.schema.fields.filter(({ id }) => ids.includes(id))
+  }
+
+  #choiceOf(
+    { expression, values, partitions }: RowFilter,
+    trace: ReadTrace,
+    compiled?: Filter,
+  ): PinnedChoice {
+    const { schema, expiryField } = this.table
+    // Segments cache their results for the filters without values that `filters` returns.
+    const reused = values.length > 0 ? compiled : undefined
+    const filter =
+      expression === '' ? null : (reused ?? this.#hosted.filters.compile(expression, schema, new Map(values)))
+    return {
+      filter:
+        expiryField === null ? filter : withoutExpired(filter, { field: expiryField.id, nowMs: this.nowMs }),
+      partitions: partitions && new Set(partitions),
+      sinceSeconds: this.#sinceSeconds,
+      resultBytesMax: this.#spareBytes,
+      checkCancelled: this.#run.checkCancelled,
+      trace,
+      pinned: this.#run.pinned,
+    }
+  }
+
+  #record(trace: ReadTrace, rowsReturned?: number): void {
+    this.rowsExamined += trace.rowsExamined
+    this.isCostly ||= trace.rowsExamined >= COSTLY_ROWS
+    const plan = trace.slowPlan(rowsReturned)
+    if (plan !== null) this.#run.slowScans.push({ shard: this.#hosted.shard, plan })
+  }
+}
+
+/** Null unless one segment has all the rows, and all the fields in memory. */
+function columnsInMemory(
+  segments: readonly Segment[],
+  { vectorFields }: Table,
+  places: readonly number[],
+  fields: readonly number[],
+): RowBlock | null {
+  const number = segmentOf(places[0] as number)
+  if (segments.length > 1 && places.some((place) => segmentOf(place) !== number)) return null
+  const segment = segments[number] as Segment
+  const values: Column[] = []
+  for (const id of fields) {
+    if (segment.longBytesOf(id) > 0 || vectorFields.includes(id)) return null
+    values[slotOfField(id)] = segment.columnOf(id)
+  }
+  return { count: segment.count, values }
+}
