@@ -77,6 +77,14 @@ export type {
   ScheduleOptions,
   WorkOptions,
 } from './api/queue-types.ts'
+export type {
+  DeclaresRelations,
+  RelatedReads,
+  RelatedTable,
+  RelatedWhere,
+  Relations,
+  With,
+} from './api/relation-types.ts'
 export type { RuleOptions, Validator } from './api/rule-types.ts'
 export type {
   ExplainOptions,

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the stores and queues that bench/application and bench/queues compare Holdfast with. None of them is a
+# Installs the stores and queues that the application benchmarks compare Holdfast with. None of them is a
 # dependency of Holdfast. Needs Linux and micromamba.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -13,6 +13,7 @@ cat > package.json <<JSON
   "private": true,
   "dependencies": {
     "bullmq": "6.9.0",
+    "drizzle-orm": "0.45.4",
     "graphile-worker": "0.18.0",
     "ioredis": "6.0.0",
     "pg": "8.23.1",

@@ -12,12 +12,11 @@ import {
   type Queue,
   type QueueWorker,
   type RowOf,
-  type ShardedCollection,
   type Transaction,
 } from 'holdfast'
 import { splitChunks } from './chunks.ts'
 import { highlight, type Span } from './highlight.ts'
-import { CHUNKS, countWords, DOCUMENTS, migrationsOf, ORIGINALS } from './schema.ts'
+import { countWords, type DOCUMENTS, migrationsOf, type Tables, tablesOf } from './schema.ts'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
@@ -48,9 +47,9 @@ export class InvalidInput extends Error {}
 export class KnowledgeBase {
   readonly jobs: Queue<Step>
   readonly #db: Database
-  readonly #documents: ShardedCollection<typeof DOCUMENTS>
-  readonly #chunks: ShardedCollection<typeof CHUNKS>
-  readonly #originals: ShardedCollection<typeof ORIGINALS>
+  readonly #documents: Tables['documents']
+  readonly #chunks: Tables['chunks']
+  readonly #originals: Tables['originals']
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
@@ -61,9 +60,10 @@ export class KnowledgeBase {
   constructor(db: Database, models: Models) {
     this.jobs = db.queues.get<Step>('{rag}:embed')
     this.#db = db
-    this.#documents = db.tables.get('rag_documents', DOCUMENTS)
-    this.#chunks = db.tables.get('rag_chunks', CHUNKS)
-    this.#originals = db.tables.get('rag_originals', ORIGINALS)
+    const { documents, chunks, originals } = tablesOf(db)
+    this.#documents = documents
+    this.#chunks = chunks
+    this.#originals = originals
     this.#models = models
   }
 
@@ -97,12 +97,9 @@ export class KnowledgeBase {
     return this.#documents.query({ where: { owner }, orderBy: { name: 'asc' } })
   }
 
-  original(owner: string, name: string): Promise<string | null> {
-    return this.#db.transaction(async (tx) => {
-      const keys = await tx.table(this.#documents).query({ where: { owner, name }, fields: ['id'] })
-      const [original] = await tx.table(this.#originals).get(keys)
-      return original?.text ?? null
-    })
+  async original(owner: string, name: string): Promise<string | null> {
+    const document = await this.#documents.getBy({ owner, name }, { with: { original: true } })
+    return document?.original?.text ?? null
   }
 
   /** Finds candidates by meaning and by keyword, and returns those that answer the question best. */

@@ -26,6 +26,19 @@ export const CHUNKS = { ...CHUNKS_V1, ...BY_OWNER } as const
 /** An original has a row of its own, because every job rewrites the row of its document. */
 export const ORIGINALS = { ...BY_OWNER, schema: { owner: 'string', text: 'string' } } as const
 
+export type Tables = ReturnType<typeof tablesOf>
+
+export function tablesOf(db: Database) {
+  const tables = {
+    documents: db.tables.get('rag_documents', DOCUMENTS),
+    chunks: db.tables.get('rag_chunks', CHUNKS),
+    originals: db.tables.get('rag_originals', ORIGINALS),
+  }
+  return db.tables.relate(tables, {
+    documents: { original: { one: 'originals', from: ['owner', 'id'], to: ['owner', 'id'] } },
+  })
+}
+
 /** The key that holds an original until the third migration. */
 const originalKey = (document: string): string => `{rag}:original:${document}`
 export const countWords = (text: string): number => text.match(/[\p{L}\p{N}]\S*/gu)?.length ?? 0

@@ -15,6 +15,7 @@ import type { Collection } from './collection-types.ts'
 import type { Keys } from './key-types.ts'
 import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
+import type { DeclaresRelations } from './relation-types.ts'
 import type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-types.ts'
 import type {
   IfDates,
@@ -197,7 +198,7 @@ type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 type WithShardKey = { readonly shardBy: NonNullable<unknown> }
 
 /** Creates, lists, changes and drops the tables of a database. */
-export interface Collections extends SchemaChanges {
+export interface Collections extends SchemaChanges, Added<DeclaresRelations> {
   /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
   create<const O extends TypedOptions>(
     name: string,

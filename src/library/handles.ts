@@ -14,6 +14,7 @@ import { awaitedByStep } from './migrations/running-step.ts'
 import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
 import { ReadBatches } from './read-batches.ts'
+import { createRelate } from './relations/relate.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import { createCollections } from './tables/collections.ts'
@@ -49,7 +50,7 @@ export function createDatabase(
   const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
   const keys = createKeys(transport)
   const transact = createTransactions(transport, keys, reads, gate)
-  const tables = createCollections(transport)
+  const tables = { ...createCollections(transport), relate: createRelate(transport, transact) }
   const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(

@@ -14,9 +14,9 @@ import {
   storageError,
   toStorageError,
 } from '../../base/errors/errors.ts'
+import { CallSlots } from '../../env/call-slots.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
-import { CallSlots } from './call-slots.ts'
 import {
   type BreakerSettings,
   type BreakerStateKind,
@@ -136,7 +136,7 @@ export class EndpointGuard {
     this.#endpoint = endpoint
     this.#world = world
     this.#settings = settings
-    this.#slots = new CallSlots(settings.callsMax, settings.waitingMax)
+    this.#slots = new CallSlots('object store', settings.callsMax, settings.waitingMax)
     this.#breaker = new CircuitBreaker(
       settings.breaker,
       (state) => world.onEvent({ kind: 'breaker', endpoint, state, cause: this.#lastFailure }),

@@ -39,6 +39,13 @@ export function declaredFields(collection: string | object): Declaration {
   return (key !== undefined && key.description === name ? declarations.get(key) : undefined) ?? UNTYPED
 }
 
+/** Sets what `declaredFields` returns for `handle`. */
+export function withDeclaration(handle: Collection, declaration: Declaration): Collection {
+  const key = Symbol(handle.name)
+  declarations.set(key, declaration)
+  return Object.assign(handle, { [DECLARATION]: key })
+}
+
 export function createCollections(thread: HandleTransport): Collections {
   const get = (name: string, options?: { readonly schema?: unknown }): Collection => {
     const declared = declarationOf(options, thread.policy)
@@ -46,10 +53,7 @@ export function createCollections(thread: HandleTransport): Collections {
       declared === UNTYPED
         ? declared
         : { follower: new SchemaFollower(thread, name, declared.fields), ...declared }
-    const handle = traced('collection', createCollection(thread, name, fields), name)
-    const key = Symbol(name)
-    declarations.set(key, fields)
-    return Object.assign(handle, { [DECLARATION]: key })
+    return withDeclaration(traced('collection', createCollection(thread, name, fields), name), fields)
   }
   const create = async (
     name: string,

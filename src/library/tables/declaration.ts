@@ -4,18 +4,33 @@ import { invalidArgument } from '../../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../../api/field-types.ts'
 import { FieldRules, type HandleOptions, hasRules } from '../field-rules.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
+import type { Transport } from '../transport.ts'
 import type { SchemaFollower } from './schema-follower.ts'
 
 export type Declaration = {
   readonly fields: readonly SchemaField[]
+  /** The names of `fields`, and `id`, `vector` and `text` if the table has them. */
+  readonly names: readonly string[]
+  readonly shardBy?: string | undefined
   /** The only fields that a strict handle reads and writes, including `id`, `vector` and `text`. Null for any other handle. */
   readonly strictFields: readonly string[] | null
   /** Null unless the handle generates or validates a field. */
   readonly rules: FieldRules | null
   readonly follower?: SchemaFollower
+  /** Set by `relate()`. Adds the handle's relations to its table in a transaction. */
+  readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
 }
 
-export const UNTYPED: Declaration = { fields: [], strictFields: null, rules: null }
+/** Lets a call that consists of several reads run inside a transaction. */
+export type ReadScope = {
+  readonly kind: 'snapshot' | 'transaction'
+  /** Runs the reads with no write of the transaction between them. */
+  readonly run: <Result>(reads: (caller: Pick<Transport, 'call'>) => Promise<Result>) => Promise<Result>
+  /** Makes the call as one call on `tx`. */
+  readonly track: (call: () => Promise<unknown>) => Promise<unknown>
+}
+
+export const UNTYPED: Declaration = { fields: [], names: [], strictFields: null, rules: null }
 
 export function declarationOf(options: HandleOptions | undefined, { isStrict }: HandlePolicy): Declaration {
   if (options?.schema === undefined) {
@@ -28,7 +43,7 @@ export function declarationOf(options: HandleOptions | undefined, { isStrict }: 
   if (options.dimension !== undefined) names.push('vector')
   if (options.analyzer !== undefined) names.push('text')
   const rules = hasRules(options) ? new FieldRules(options, fields, names) : null
-  return { fields, strictFields: isStrict ? names : null, rules }
+  return { fields, names, shardBy: options.shardBy, strictFields: isStrict ? names : null, rules }
 }
 
 /** Separates the rules of a handle from the options that the node receives. */

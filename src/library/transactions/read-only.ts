@@ -43,8 +43,18 @@ export async function runReadOnly(
       ? reader.call(operation, name, ...(args as [never]))
       : reader.call('readAt', opened, operation, name, args)
   }
-  const table = (handle: string): unknown =>
-    createCollection({ ...transport, call: call as CallOperation }, nameOf(handle), declaredFields(handle))
+  const table = (handle: string): unknown => {
+    const caller = { policy: transport.policy, call: call as CallOperation }
+    const [name, declaration] = [nameOf(handle), declaredFields(handle)]
+    const plain = createCollection(caller, name, declaration)
+    return (
+      declaration.withRelations?.(plain, {
+        kind: 'snapshot',
+        run: (reads) => reads(caller),
+        track: (read) => read(),
+      }) ?? plain
+    )
+  }
   const tx = {
     attempt: 1,
     table,

@@ -21,6 +21,7 @@ for (const page of [
   'indexes.md',
   'migrations.md',
   'transactions.md',
+  'relations.md',
   'reports.md',
   'sharded-tables.md',
   'queues.md',

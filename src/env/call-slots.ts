@@ -1,17 +1,19 @@
 /** A semaphore that limits concurrent calls, with a bounded queue of cancellable waiters. */
 import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 
 type Waiter = { readonly admit: () => void }
 
 export class CallSlots {
+  readonly #name: string
   readonly #callsMax: number
   readonly #waitingMax: number
   readonly #waiting = new Set<Waiter>()
   #calls = 0
 
-  constructor(callsMax: number, waitingMax: number) {
+  constructor(name: string, callsMax: number, waitingMax: number) {
     assert(callsMax >= 1 && waitingMax >= 0)
+    this.#name = name
     this.#callsMax = callsMax
     this.#waitingMax = waitingMax
   }
@@ -20,7 +22,7 @@ export class CallSlots {
    * Runs `call` once a slot is free. Rejects with `overloaded` if the queue is full, or with the signal's
    * reason if it is aborted while waiting.
    */
-  async run<Result>(call: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
+  async run<Result>(call: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
     await this.#take(signal)
     try {
       return await call()
@@ -29,29 +31,29 @@ export class CallSlots {
     }
   }
 
-  async #take(signal: AbortSignal): Promise<void> {
-    signal.throwIfAborted()
+  async #take(signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted()
     if (this.#calls < this.#callsMax) {
       this.#calls++
       return
     }
     if (this.#waiting.size >= this.#waitingMax) {
       throw storageError('overloaded', {
-        message: `the object store queue is full (${this.#waitingMax} calls); the request was not sent`,
+        message: `the ${this.#name} queue is full (${this.#waitingMax} calls); the request was not sent`,
       })
     }
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const waiter: Waiter = { admit: resolve }
     const leave = (): void => {
       // A waiter that is no longer queued was just admitted, and holds the slot.
-      if (this.#waiting.delete(waiter)) reject(signal.reason as Error)
+      if (this.#waiting.delete(waiter)) reject(signal?.reason as Error)
     }
-    signal.addEventListener('abort', leave, { once: true })
+    signal?.addEventListener('abort', leave, { once: true })
     this.#waiting.add(waiter)
     try {
       await promise
     } finally {
-      signal.removeEventListener('abort', leave)
+      signal?.removeEventListener('abort', leave)
     }
   }
 

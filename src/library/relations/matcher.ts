@@ -1,0 +1,322 @@
+/**
+ * Evaluates conditions on related rows with the reads of single tables. Either table may have millions of rows, so the handle
+ * never holds all keys of one. It uses two methods:
+ *
+ * - Probing reads a batch of candidates in the requested order, and asks the related table about their keys. It ends early if
+ *   many rows match.
+ * - Rewriting reads the keys of all related rows that match, and replaces the test by a list of them. It works if few do.
+ *
+ * A read probes one small batch. If that is not enough, it rewrites the tests that it can, and probes for the others.
+ */
+
+import type { Collection, Row } from '../../api/api.ts'
+import { isPlainObject } from '../../api/arguments.ts'
+import type { OrderBy, PageOptions } from '../../api/schema-types.ts'
+import type { Matching, Where } from '../../api/where-types.ts'
+import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
+import type { Condition, Test } from './parse-options.ts'
+import type { Relation, Table } from './relation-graph.ts'
+
+/** Where the reads of one call go: to a snapshot, to a transaction that can write, or each to the latest rows. */
+export type Source = {
+  readonly kind: 'snapshot' | 'transaction' | 'latest'
+  readonly open: (table: Table) => Collection
+}
+
+export type Range = {
+  readonly orderBy?: OrderBy | undefined
+  readonly after?: PageOptions['after']
+  readonly offset?: number | undefined
+  readonly limit?: number | undefined
+}
+
+/** The candidates of a probe: the rows of `table` that the node finds for `condition`, with the fields that its tests need. */
+type Scope = {
+  readonly table: Table
+  readonly condition: Condition
+  readonly key: readonly string[]
+  readonly fields: readonly string[]
+}
+type Batch = { readonly rows: Row[]; readonly isLast: boolean }
+
+/** The most rows in a batch of candidates, and the most keys in one read of a related table. */
+export const BATCH_ROWS_MAX = 4_096
+const BATCH_ROWS_MIN = 64
+/** The first batch of a read without a limit. It spares a read with few candidates the rewrite. */
+const UNLIMITED_PROBE_ROWS = 256
+/** A test is rewritten if fewer related rows than this match it. */
+const REWRITTEN_ROWS_MAX = 16_384
+
+export function and(condition: Condition, where: readonly Where[]): Condition {
+  return { ...condition, where: [...condition.where, ...where] }
+}
+
+/** The options for the part of `condition` that the node evaluates. */
+export function matching({ where, expression }: Condition): Matching {
+  const merged = Object.fromEntries(where.flatMap(Object.entries))
+  // One object keeps the positions in the node's errors as the application wrote them. Each conjunct has one entry.
+  return { ...expression, where: Object.keys(merged).length === where.length ? merged : { and: where } }
+}
+
+/** Serves one call of the application. */
+export class Matcher {
+  readonly #source: Source
+  readonly #readers = new Map<Table, Collection>()
+  readonly #keyFields = new Map<Table, string[]>()
+  /** The latest rewrite of each test. A nested test would otherwise be rewritten for every batch of the outer table. */
+  readonly #rewrites = new Map<Test, { readonly fixed: string; readonly where: Promise<Where[] | null> }>()
+
+  constructor(source: Source) {
+    this.#source = source
+  }
+
+  reader(table: Table): Collection {
+    const reader = this.#readers.get(table) ?? this.#source.open(table)
+    this.#readers.set(table, reader)
+    return reader
+  }
+
+  async query(table: Table, condition: Condition, range: Range, fields?: readonly string[]): Promise<Row[]> {
+    const { options } = await this.resolve(table, condition, range)
+    return this.reader(table).query({ ...range, ...options, fields } as Matching)
+  }
+
+  /**
+   * Returns the options with which the node finds the rows of `range` by itself. `isTruncated` is true if they list the
+   * keys of only `range.limit` rows, and more may match.
+   */
+  async resolve(
+    table: Table,
+    given: Condition,
+    range: Range,
+  ): Promise<{ readonly options: Matching & Range; readonly isTruncated: boolean }> {
+    const { offset = 0, limit = Number.POSITIVE_INFINITY } = range
+    const plan = await this.#plan(table, given, range, offset + limit)
+    if (!('scope' in plan)) return { options: matching(plan), isTruncated: false }
+    const found: Row[] = []
+    let skipped = 0
+    for await (const { rows } of plan.batches) {
+      for (const row of rows) if (skipped++ >= offset && found.length < limit) found.push(row)
+      if (found.length === limit) break
+    }
+    const { key } = plan.scope
+    const options = matching(and(given, whereKeyIn(key, keysOf(found, key))))
+    return { options: offset > 0 ? { ...options, offset: 0 } : options, isTruncated: found.length === limit }
+  }
+
+  async count(table: Table, condition: Condition): Promise<number> {
+    const plan = await this.#plan(table, condition)
+    if (!('scope' in plan)) return this.reader(table).count(matching(plan))
+    let count = 0
+    for await (const { rows } of plan.batches) count += rows.length
+    return count
+  }
+
+  /**
+   * Counts the related rows that match `condition`, by the text of their key. With `needsOnlyOne`, a count may be too low, but
+   * is positive if a row exists.
+   */
+  async countRelated(
+    relation: Relation,
+    condition: Condition,
+    keys: readonly JoinKey[],
+    needsOnlyOne = false,
+  ): Promise<Map<string | null, number>> {
+    const { target, to } = relation
+    const counts = new Map<string | null, number>()
+    if (keys.length === 0) return counts
+    const add = (row: Row, count: number): void => {
+      const text = textIn(row, to)
+      counts.set(text, (counts.get(text) ?? 0) + count)
+    }
+    const plan = await this.#plan(
+      target,
+      and(condition, whereKeyIn(to, keys)),
+      {},
+      Number.POSITIVE_INFINITY,
+      to,
+    )
+    if (!('scope' in plan)) {
+      for (const { group, count } of await this.reader(target).aggregate({ ...matching(plan), groupBy: to }))
+        add(group, count)
+      return counts
+    }
+    for await (const { rows, isLast } of plan.batches) {
+      for (const row of rows) add(row, 1)
+      if (!needsOnlyOne || isLast || 2 * counts.size < keys.length) continue
+      // Start again with the remaining keys, so as not to read every child of the parents that have matched.
+      const remaining = keys.filter((key) => !counts.has(textOf(key)))
+      return new Map([...counts, ...(await this.countRelated(relation, condition, remaining, true))])
+    }
+    return counts
+  }
+
+  /** Returns an equivalent condition without tests, or else batches with at least the first `wanted` matching rows. */
+  async #plan(
+    table: Table,
+    given: Condition,
+    range: Range = {},
+    wanted = Number.POSITIVE_INFINITY,
+    fields: readonly string[] = [],
+  ): Promise<Condition | { readonly scope: Scope; readonly batches: AsyncIterable<Batch> | Batch[] }> {
+    if (given.tests.length === 0) return given
+    const scope = await this.#scopeOf(table, given, fields)
+    const size = Number.isFinite(wanted)
+      ? Math.min(BATCH_ROWS_MAX, BATCH_ROWS_MIN + 2 * wanted)
+      : UNLIMITED_PROBE_ROWS
+    const first = (await this.#probe(scope, range, size).next()).value as Batch
+    if (first.isLast || first.rows.length >= wanted) return { scope, batches: [first] }
+    // At the rate of the first batch, one more may be enough. That costs less than a rewrite that finds too many rows.
+    const isDense = wanted * size <= first.rows.length * BATCH_ROWS_MAX
+    if (isDense) {
+      const next = (
+        await this.#probe(scope, range, Math.ceil((2 * wanted * size) / first.rows.length)).next()
+      ).value as Batch
+      if (next.isLast || next.rows.length >= wanted) return { scope, batches: [next] }
+    }
+    const condition = await this.#rewrite(given, given.where)
+    if (condition.tests.length === 0) return condition
+    return { scope, batches: this.#probe({ ...scope, condition }, range, BATCH_ROWS_MAX) }
+  }
+
+  async #scopeOf(table: Table, condition: Condition, fields: readonly string[]): Promise<Scope> {
+    // A snapshot or transaction covers one tenant, in which an ID is unique. Across tenants, the key includes the shard key. A
+    // handle need not declare that field, but every read returns it.
+    if (this.#source.kind === 'latest' && !this.#keyFields.has(table)) {
+      const [row] = await this.reader(table).query({ fields: ['id'], limit: 1 })
+      if (row !== undefined) this.#keyFields.set(table, Object.keys(row))
+    }
+    const key = this.#keyFields.get(table) ?? ['id']
+    return { table, condition, key, fields: [...new Set([...key, ...fields, ...fieldsOf(condition)])] }
+  }
+
+  /** Yields the rows that pass the tests, from each `limit` candidates. */
+  async *#probe(scope: Scope, { orderBy, after }: Range, limit: number): AsyncGenerator<Batch> {
+    const { table, condition, fields } = scope
+    const reader = this.reader(table)
+    const options = { ...matching(condition), ...(orderBy && { orderBy }), fields, limit }
+    let position: object | null = after === undefined ? {} : { after }
+    for (let offset = limit; position !== null; offset += limit) {
+      let rows: Row[]
+      if (this.#source.kind === 'transaction') {
+        // A transaction has no page(), so it continues after the last ID or at an offset.
+        rows = await reader.query({ ...options, ...position })
+        const rest = { id: { gt: rows.at(-1)?.['id'] } } as Where
+        position = rows.length < limit ? null : orderBy ? { offset } : matching(and(condition, [rest]))
+      } else {
+        const page: { rows: Row[]; next: string | null } = await reader.page({ ...options, ...position })
+        rows = page.rows
+        position = page.next === null ? null : { after: page.next }
+      }
+      yield {
+        rows: await this.#filter(scope, rows, { where: [], tests: condition.tests }),
+        isLast: position === null,
+      }
+    }
+  }
+
+  async #filter(scope: Scope, candidates: Row[], { where, tests }: Condition): Promise<Row[]> {
+    const { table, condition, key } = scope
+    let rows = candidates
+    if (where.length > 0 && rows.length > 0) {
+      const among = and(condition, [...where, ...whereKeyIn(key, keysOf(rows, key))])
+      const found = await this.reader(table).query({ ...matching(among), fields: key })
+      const texts = new Set(found.map((row) => textIn(row, key)))
+      rows = rows.filter((row) => texts.has(textIn(row, key)))
+    }
+    for (const test of tests) rows = await this.#passing(scope, rows, test)
+    return rows
+  }
+
+  async #passing(scope: Scope, rows: Row[], test: Test): Promise<Row[]> {
+    if (test.kind === 'not') return without(rows, await this.#filter(scope, rows, test.condition))
+    if (test.kind === 'or') {
+      let failing = rows
+      for (const branch of test.branches)
+        failing = without(failing, await this.#filter(scope, failing, branch))
+      return without(rows, failing)
+    }
+    const { relation, condition } = test
+    const counts = await this.countRelated(relation, condition, keysOf(rows, relation.from), true)
+    return rows.filter((row) => counts.has(textIn(row, relation.from)))
+  }
+
+  /** Moves the tests that can be rewritten into `where`. Every candidate satisfies `known`. */
+  async #rewrite(condition: Condition, known: readonly Where[]): Promise<Condition> {
+    const where = [...condition.where]
+    const tests: Test[] = []
+    for (const test of condition.tests) {
+      if (test.kind === 'exists') {
+        const rewritten = await this.#rewriteExists(test, known)
+        if (rewritten === null) tests.push(test)
+        else where.push(...rewritten)
+        continue
+      }
+      const parts: Condition[] = []
+      for (const part of partsOf(test)) parts.push(await this.#rewrite(part, known))
+      const or = parts.map((part) => ({ and: part.where }))
+      if (parts.some((part) => part.tests.length > 0)) tests.push(test)
+      else where.push(test.kind === 'or' ? { or } : { not: { or } })
+    }
+    return { ...condition, where, tests }
+  }
+
+  /** If all candidates have one value in a field of the key, such as their tenant, only related rows with that value matter. */
+  #rewriteExists(test: Test & { readonly kind: 'exists' }, known: readonly Where[]): Promise<Where[] | null> {
+    const { relation, condition } = test
+    const values = relation.from.map((field) => fixedValue(known, field))
+    const fixed = JSON.stringify(values.map((value) => textOf([value])))
+    const earlier = this.#rewrites.get(test)
+    if (earlier?.fixed === fixed) return earlier.where
+    const equalities = relation.to.flatMap<Where>((field, at) =>
+      values[at] === null ? [] : ({ [field]: values[at] } as Where),
+    )
+    const where = this.#listKeys(relation, and(condition, equalities)).catch((error: unknown) => {
+      // The call names its tenant in a form that `fixedValue` does not recognize. Probing takes the tenant from the candidates.
+      if ((error as Row | null)?.['code'] === 'crossShard') return null
+      throw error
+    })
+    this.#rewrites.set(test, { fixed, where })
+    return where
+  }
+
+  async #listKeys({ target, from, to }: Relation, given: Condition): Promise<Where[] | null> {
+    const scope = await this.#scopeOf(target, await this.#rewrite(given, given.where), to)
+    const { condition, fields } = scope
+    const rows = await this.reader(target).query({
+      ...matching(condition),
+      fields,
+      limit: REWRITTEN_ROWS_MAX,
+    })
+    if (rows.length === REWRITTEN_ROWS_MAX) return null
+    return whereKeyIn(
+      from,
+      keysOf(await this.#filter(scope, rows, { where: [], tests: condition.tests }), to),
+    )
+  }
+}
+
+function partsOf(test: Test): readonly Condition[] {
+  return test.kind === 'or' ? test.branches : [test.condition]
+}
+
+/** The fields of a candidate that the tests read. */
+function fieldsOf({ tests }: Condition): string[] {
+  return tests.flatMap((test) =>
+    test.kind === 'exists' ? test.relation.from : partsOf(test).flatMap(fieldsOf),
+  )
+}
+
+/** The value that one of the conjuncts requires `field` to equal, or null. */
+function fixedValue(conjuncts: readonly Where[], field: string): unknown {
+  for (const [name, given] of conjuncts.flatMap<[string, unknown]>(Object.entries)) {
+    const value = isPlainObject(given) ? (given['ignoreCase'] ? undefined : given['eq']) : given
+    if (name === field && value !== undefined) return value
+  }
+  return null
+}
+
+function without(rows: readonly Row[], removed: readonly Row[]): Row[] {
+  const set = new Set(removed)
+  return rows.filter((row) => !set.has(row))
+}

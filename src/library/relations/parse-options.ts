@@ -1,0 +1,170 @@
+/**
+ * The node knows no relations, so the handle separates the parts of `where` and `with` that name them from the parts that the
+ * node evaluates. It validates the former here, before the first read. `what` is always the position of a value, for errors.
+ */
+
+import type { Filter, Row } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { OrderBy } from '../../api/schema-types.ts'
+import type { Where } from '../../api/where-types.ts'
+import { entriesOf, type Relation, type Table } from './relation-graph.ts'
+
+/** A conjunction. The node evaluates `where` and `expression`, and the handle evaluates `tests`. */
+export type Condition = {
+  readonly where: readonly Where[]
+  readonly tests: readonly Test[]
+  readonly expression?: Filter
+}
+
+export type Test =
+  | { readonly kind: 'exists'; readonly relation: Relation; readonly condition: Condition }
+  | { readonly kind: 'not'; readonly condition: Condition }
+  | { readonly kind: 'or'; readonly branches: readonly Condition[] }
+
+/** The fields, related rows and counts that a read returns for each row. */
+export type Output = {
+  readonly fields: readonly string[] | undefined
+  readonly attachments: readonly Attachment[]
+  readonly counts: readonly Attachment[] | null
+}
+
+export type Attachment = {
+  readonly relation: Relation
+  readonly condition: Condition
+  readonly output: Output
+  readonly orderBy: OrderBy
+  /** For each parent. */
+  readonly limit: number | undefined
+}
+
+/** The largest `limit` that the node accepts. */
+export const LIMIT_MAX = 16_384
+const DEPTH_MAX = 64
+const COUNT_OPTIONS = ['where', 'filter', 'values']
+const ONE_OPTIONS = ['fields', 'with']
+const MANY_OPTIONS = [...COUNT_OPTIONS, ...ONE_OPTIONS, 'orderBy', 'limit']
+
+/** Whether `where` names a relation. The node refuses a `where` that is malformed or too deep. */
+export function namesRelation(table: Table, where: unknown, depth = 0): boolean {
+  if (!isPlainObject(where) || depth > DEPTH_MAX) return false
+  for (const name in where) {
+    if (table.relations.has(name)) return true
+    const isLogical = name === 'and' || name === 'or' || name === 'not'
+    if (isLogical && [where[name]].flat().some((part) => namesRelation(table, part, depth + 1))) return true
+  }
+  return false
+}
+
+/** Parses the options `where`, `filter` and `values`. */
+export function parseCondition(table: Table, options: Row, what = ''): Condition {
+  const { filter, values } = options
+  const condition = parseWhere(table, 'where' in options ? options['where'] : {}, `${what}where`)
+  return filter === undefined ? condition : { ...condition, expression: { filter, values } as Filter }
+}
+
+function parseWhere(table: Table, given: unknown, parent: string): Condition {
+  const where: Where[] = []
+  const tests: Test[] = []
+  for (const [name, value] of entriesOf(given, parent)) {
+    const what = `${parent}.${name}`
+    const relation = table.relations.get(name)
+    if (relation !== undefined) tests.push(...parseOperators(relation, value, what))
+    else if (name !== 'and' && !namesRelation(table, { [name]: value }))
+      where.push({ [name]: value } as Where)
+    else if (name === 'not') tests.push({ kind: 'not', condition: parseWhere(table, value, what) })
+    else if (!Array.isArray(value)) throw invalidArgument(`${what} must be an array`)
+    else if (name === 'or')
+      tests.push({
+        kind: 'or',
+        branches: Array.from(value, (part, at) => parseNonEmpty(table, part, `${what}[${at}]`)),
+      })
+    else
+      for (const [at, part] of value.entries()) {
+        const condition = parseWhere(table, part, `${what}[${at}]`)
+        where.push(...condition.where)
+        tests.push(...condition.tests)
+      }
+  }
+  return { where, tests }
+}
+
+/** An empty condition would match every row, which is more likely an accident than the intent. */
+function parseNonEmpty(table: Table, given: unknown, what: string): Condition {
+  const condition = parseWhere(table, given, what)
+  if (condition.where.length + condition.tests.length === 0) throw invalidArgument(`${what} has no condition`)
+  return condition
+}
+
+/** Expresses each operator as the existence of a related row, or as its negation. */
+function parseOperators(relation: Relation, operators: unknown, parent: string): Test[] {
+  const { isMany, target } = relation
+  checkOptions(parent, operators, isMany ? ['some', 'none', 'every'] : ['is', 'isNot'])
+  const exists = (condition: Condition): Test => ({ kind: 'exists', relation, condition })
+  const none = (condition: Condition): Test => ({
+    kind: 'not',
+    condition: { where: [], tests: [exists(condition)] },
+  })
+  const tests = entriesOf(operators, parent).map(([operator, value]) => {
+    const what = `${parent}.${operator}`
+    if (!isMany && value === null) return (operator === 'is' ? none : exists)({ where: [], tests: [] })
+    if (operator !== 'every')
+      return (operator === 'some' || operator === 'is' ? exists : none)(parseWhere(target, value, what))
+    const condition = parseNonEmpty(target, value, what)
+    return none(
+      condition.tests.length === 0
+        ? { where: [{ not: value as Where }], tests: [] }
+        : { where: [], tests: [{ kind: 'not', condition }] },
+    )
+  })
+  if (tests.length === 0) throw invalidArgument(`${parent} has no condition`)
+  return tests
+}
+
+/** Parses the options `fields` and `with`. */
+export function parseOutput(table: Table, { fields, with: given = {} }: Row, what = ''): Output {
+  if (fields !== undefined && !Array.isArray(fields))
+    throw invalidArgument(`${what}fields must be an array of names`)
+  const { _count: counted, ...attached } = Object.fromEntries(entriesOf(given, `${what}with`))
+  return {
+    fields,
+    attachments: parseAttachments(table, attached, `${what}with`),
+    counts:
+      counted === undefined ? null : parseAttachments(table, counted, `${what}with._count`, COUNT_OPTIONS),
+  }
+}
+
+function parseAttachments(table: Table, given: unknown, parent: string, known?: string[]): Attachment[] {
+  return entriesOf(given, parent).flatMap(([name, value]) => {
+    const relation = table.relations.get(name)
+    if (relation === undefined)
+      throw invalidArgument(
+        `${parent} has '${name}', which is not a relation; '${table.handle.name}' has ${[...table.relations.keys()].join(', ') || 'none'}`,
+      )
+    if (value === false || value === undefined) return []
+    const what = `${parent}.${name}`
+    const options = (value === true ? {} : value) as Row
+    checkOptions(what, options, known ?? (relation.isMany ? MANY_OPTIONS : ONE_OPTIONS))
+    return {
+      relation,
+      condition: parseCondition(relation.target, options, `${what}.`),
+      output: parseOutput(relation.target, options, `${what}.`),
+      orderBy: Object.fromEntries(
+        entriesOf(options['orderBy'] ?? {}, `${what}.orderBy`).filter(([, order]) => order !== undefined),
+      ) as OrderBy,
+      limit: parseLimit(options['limit'], `${what}.limit`),
+    }
+  })
+}
+
+/** As in any query, -1 means no limit. */
+export function parseLimit(value: unknown, what = 'limit'): number | undefined {
+  return Number(value) === -1 ? undefined : parseInteger(value, what, 1, LIMIT_MAX)
+}
+
+/** Accepts a numeric string too, as the node does. */
+export function parseInteger(value: unknown, what: string, min: number, max: number): number | undefined {
+  if (value === undefined || value === '') return undefined
+  const number = typeof value === 'object' || typeof value === 'boolean' ? Number.NaN : Number(value)
+  if (Number.isInteger(number) && number >= min && number <= max) return number
+  throw invalidArgument(`${what} must be an integer from ${min} to ${max}`)
+}

@@ -1,0 +1,86 @@
+/**
+ * Implements `db.tables.relate()`. A read with relations takes several calls to the node, and a transaction may commit between
+ * them. It therefore runs in a read-only transaction, unless the caller has a transaction already.
+ *
+ * Failure model: if the snapshot is lost, the read starts again. If no snapshot can cover its tables, because they span tenants
+ * or groups, it starts again without one, and each call sees the latest rows.
+ */
+
+import type { Collection, Database, Row } from '../../api/api.ts'
+import type { DeclaresRelations } from '../../api/relation-types.ts'
+import { CallSlots } from '../../env/call-slots.ts'
+import { abortable, unlessAborted } from '../abortable.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { createCollection, withDeclaration } from '../tables/collections.ts'
+import type { ReadScope } from '../tables/declaration.ts'
+import { trace } from '../tracing.ts'
+import type { Transport } from '../transport.ts'
+import { Matcher, type Source } from './matcher.ts'
+import { type Runner, withRelatedReads } from './related-reads.ts'
+import { linkTables } from './relation-graph.ts'
+
+/** A node holds a limited number of snapshots, so further reads of one `Database` wait. */
+const SNAPSHOTS_MAX = 64
+const ATTEMPTS_MAX = 3
+
+export function createRelate(
+  transport: HandleTransport,
+  transact: Database['transaction'],
+): DeclaresRelations['relate'] {
+  const { policy } = transport
+  // With `maxWaitMs`, the handle's gate limits the transactions, and also bounds their wait.
+  const slots = new CallSlots(
+    'snapshot',
+    policy.maxWaitMs === undefined ? SNAPSHOTS_MAX : Number.POSITIVE_INFINITY,
+    Number.POSITIVE_INFINITY,
+  )
+
+  const matcherOn = (
+    kind: Source['kind'],
+    caller: Pick<Transport, 'call'>,
+    signal: AbortSignal | undefined,
+  ): Matcher => {
+    const { call } = abortable(caller, { signal })
+    return new Matcher({
+      kind,
+      open: ({ handle, declaration }) => createCollection({ call, policy }, handle.name, declaration),
+    })
+  }
+
+  const runAlone: Runner['run'] = async (reads, signal) => {
+    const inSnapshot = (): ReturnType<typeof reads> =>
+      transact(
+        (tx) =>
+          reads(new Matcher({ kind: 'snapshot', open: ({ handle }) => tx.table(handle) as Collection })),
+        { readOnly: true, signal },
+      )
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await unlessAborted(signal, (derived) => slots.run(inSnapshot, derived))
+      } catch (error) {
+        const code = (error as Row | null)?.['code']
+        if (code === 'crossShard' || code === 'crossGroup')
+          return reads(matcherOn('latest', transport, signal))
+        if (code !== 'transactionExpired' || attempt === ATTEMPTS_MAX) throw error
+      }
+    }
+  }
+
+  const runnerIn = (scope: ReadScope): Runner => ({
+    run: (reads, signal) => scope.run((caller) => reads(matcherOn(scope.kind, caller, signal))),
+    observe: (_method, call) => scope.track(call),
+  })
+
+  return (handles, relations) => {
+    const related = Array.from(linkTables(handles, relations), ([key, table]) => {
+      const { handle, declaration } = table
+      const observe: Runner['observe'] = (method, call) => trace(`collection.${method}`, handle.name, call)
+      const extended = withDeclaration(withRelatedReads(table, handle, { run: runAlone, observe }), {
+        ...declaration,
+        withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
+      })
+      return [key, extended]
+    })
+    return Object.fromEntries(related) as never
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * The read methods of a handle with relations. A call that uses no relation goes straight to the original handle. Any other
+ * takes several reads, which `run` sends to one snapshot or transaction.
+ */
+
+import type { Hit, Row } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { PageOptions, RowPage } from '../../api/schema-types.ts'
+import { signalOf, withoutSignal } from '../abortable.ts'
+import { copyOf } from '../copy-values.ts'
+import { toPlainData } from '../tables/row-inputs.ts'
+import { equalTo } from '../tables/strict-conditions.ts'
+import { attach, fieldsToRead } from './attach.ts'
+import { keysOf, textIn, whereKeyIn } from './join-keys.ts'
+import { and, type Matcher, type Range } from './matcher.ts'
+import {
+  LIMIT_MAX,
+  namesRelation,
+  parseCondition,
+  parseInteger,
+  parseLimit,
+  parseOutput,
+} from './parse-options.ts'
+import type { Table } from './relation-graph.ts'
+
+/** Runs the reads of one call. It may run them again if their snapshot is lost. */
+type Run = <Result>(reads: (matcher: Matcher) => Promise<Result>) => Promise<Result>
+export type Runner = {
+  readonly run: <Result>(
+    reads: (matcher: Matcher) => Promise<Result>,
+    signal: AbortSignal | undefined,
+  ) => Promise<Result>
+  /** Wraps a whole call, including the validation of its options. */
+  readonly observe: (method: string, call: () => Promise<unknown>) => Promise<unknown>
+}
+
+/** `subject` is the argument before the options, if the method has one. */
+type Call = {
+  readonly table: Table
+  readonly subject: unknown
+  readonly options: Row
+  readonly run: Run
+  readonly signal: AbortSignal | undefined
+}
+type PlainRead = (...args: unknown[]) => Promise<unknown>
+type Method = {
+  readonly hasSubject?: true
+  readonly known?: string[]
+  readonly read: (call: Call, plain: PlainRead) => Promise<unknown>
+}
+
+const DEFAULT_PAGE_ROWS = 100
+const SEARCHES_MAX = 3
+const MATCHING = ['where', 'filter', 'values', 'signal']
+const OUTPUT = ['fields', 'with']
+
+const METHODS: Readonly<Record<string, Method>> = {
+  get: { hasSubject: true, known: [...OUTPUT, 'signal'], read: get },
+  getBy: {
+    hasSubject: true,
+    known: [...OUTPUT, 'signal'],
+    read: (call) => first(call, { where: equalTo(call.subject) }),
+  },
+  first: { known: [...MATCHING, ...OUTPUT, 'orderBy', 'offset'], read: (call) => first(call) },
+  query: { known: [...MATCHING, ...OUTPUT, 'orderBy', 'offset', 'limit'], read: query },
+  page: { known: [...MATCHING, ...OUTPUT, 'orderBy', 'after', 'limit'], read: page },
+  count: { known: MATCHING, read: count },
+  search: { hasSubject: true, read: search },
+  hybridSearch: { hasSubject: true, read: search },
+}
+
+/** Returns a copy of `handle` whose reads accept the relations of `table`. */
+export function withRelatedReads<Handle extends object>(
+  table: Table,
+  handle: Handle,
+  runner: Runner,
+): Handle {
+  const methods = { ...handle } as Record<string, PlainRead>
+  for (const [name, { hasSubject, known, read }] of Object.entries(METHODS)) {
+    const plain = methods[name]
+    if (plain === undefined) continue
+    methods[name] = (...args) => {
+      const given = args[hasSubject ? 1 : 0]
+      if (!isPlainObject(given) || !('with' in given || namesRelation(table, given['where'])))
+        return plain(...args)
+      return runner.observe(name, async () => {
+        if (known !== undefined) checkOptions(`${name}()`, given, known)
+        const signal = signalOf(given)
+        // The caller may change its arguments before the later reads use them.
+        const [subject, options] = copyOf(
+          toPlainData([hasSubject && args[0], withoutSignal(given)], 'IDs and filter values'),
+        ) as [unknown, Row]
+        const call = { table, subject, options, signal, run: ((reads) => runner.run(reads, signal)) as Run }
+        return read(call, plain)
+      })
+    }
+  }
+  return methods as Handle
+}
+
+function get({ table, subject, options, run }: Call): Promise<Row[]> {
+  const output = parseOutput(table, options)
+  const fields = fieldsToRead(output)
+  return run(async (matcher) =>
+    attach(matcher, table, await matcher.reader(table).get(subject as [], fields && { fields }), output),
+  )
+}
+
+async function first(call: Call, condition?: Row): Promise<Row | null> {
+  return (await query({ ...call, options: { ...call.options, ...condition, limit: 1 } }))[0] ?? null
+}
+
+function query({ table, options, run }: Call): Promise<Row[]> {
+  const [condition, output] = [parseCondition(table, options), parseOutput(table, options)]
+  const range = {
+    orderBy: (options as Range).orderBy,
+    offset: parseInteger(options['offset'], 'offset', 0, Number.MAX_SAFE_INTEGER),
+    limit: parseLimit(options['limit']),
+  }
+  return run(async (matcher) =>
+    attach(matcher, table, await matcher.query(table, condition, range, fieldsToRead(output)), output),
+  )
+}
+
+function page({ table, options, run }: Call): Promise<RowPage<Row>> {
+  const [condition, output] = [parseCondition(table, options), parseOutput(table, options)]
+  const { orderBy, after } = options as Range
+  const limit = parseInteger(options['limit'], 'limit', 1, LIMIT_MAX) ?? DEFAULT_PAGE_ROWS
+  const wanted = { orderBy, after, limit, fields: fieldsToRead(output) } as PageOptions
+  return run(async (matcher) => {
+    // The node returns a cursor only if it finds a row beyond the page. Without a snapshot, the listed rows may be deleted
+    // meanwhile, which must not end the paging early.
+    for (let spare = 1; ; spare *= 8) {
+      const resolved = await matcher.resolve(table, condition, { orderBy, after, limit: limit + spare })
+      const { rows, next } = await matcher
+        .reader(table)
+        .page({ ...resolved.options, ...wanted } as PageOptions)
+      if (next !== null || !resolved.isTruncated)
+        return { rows: await attach(matcher, table, rows, output), next }
+    }
+  })
+}
+
+function count({ table, options, run }: Call): Promise<number> {
+  const condition = parseCondition(table, options)
+  return run((matcher) => matcher.count(table, condition))
+}
+
+/**
+ * A snapshot cannot search. The search therefore finds only the keys, and the snapshot supplies the rows. If a hit has been
+ * deleted or no longer matches, the search runs again, and its last attempt omits such hits.
+ */
+async function search({ table, subject, options, run, signal }: Call, plain: PlainRead): Promise<Hit[]> {
+  const [condition, output] = [parseCondition(table, options), parseOutput(table, options)]
+  if (condition.tests.length > 0)
+    throw invalidArgument(
+      'the where of a search cannot test a relation; query the related table, and pass its keys to `in`',
+    )
+  const { with: _with, ...rest } = options
+  for (let attempt = 1; ; attempt++) {
+    const hits = (await plain(subject, { ...rest, fields: ['id'], signal })) as Hit[]
+    if (hits[0] === undefined) return hits
+    // On a sharded table, the rows also have the shard key.
+    const key = Object.keys(hits[0].row)
+    const among = and(
+      condition,
+      whereKeyIn(
+        key,
+        keysOf(
+          hits.map(({ row }) => row),
+          key,
+        ),
+      ),
+    )
+    const found = await run(async (matcher) => {
+      const rows = await matcher.query(table, among, {}, fieldsToRead(output))
+      const byKey = new Map(rows.map((row) => [textIn(row, key), row]))
+      await attach(matcher, table, rows, output)
+      return byKey
+    })
+    if (found.size < hits.length && attempt < SEARCHES_MAX) continue
+    return hits.flatMap((hit) => {
+      const row = found.get(textIn(hit.row, key))
+      return row === undefined ? [] : { ...hit, row }
+    })
+  }
+}

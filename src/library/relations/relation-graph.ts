@@ -1,0 +1,106 @@
+/**
+ * Validates the arguments of `db.tables.relate()`, and links the tables into a graph. A relation names its target by key, so
+ * self references and cycles need no declaration order.
+ */
+
+import type { Collection } from '../../api/api.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { declaredFields } from '../tables/collections.ts'
+import { type Declaration, UNTYPED } from '../tables/declaration.ts'
+
+export type Table = {
+  readonly handle: Collection
+  readonly declaration: Declaration
+  readonly relations: Map<string, Relation>
+}
+
+/** Relates a row to the rows of `target` whose fields `to` equal its fields `from`. */
+export type Relation = {
+  readonly name: string
+  readonly target: Table
+  readonly isMany: boolean
+  readonly from: readonly string[]
+  readonly to: readonly string[]
+}
+
+const RESERVED_NAMES = ['and', 'or', 'not', '_count', '__proto__']
+/** The field types that can be keys. Types of one kind compare with each other. */
+const KINDS: Readonly<Record<string, string>> = {
+  string: 'string',
+  integer: 'number',
+  bigint: 'number',
+  number: 'number',
+  boolean: 'boolean',
+  date: 'date',
+}
+
+export function linkTables(handles: unknown, relations: unknown): Map<string, Table> {
+  const tables = new Map<string, Table>()
+  for (const [key, handle] of entriesOf(handles, 'the first argument of relate()')) {
+    const declaration = isPlainObject(handle) ? declaredFields(handle) : UNTYPED
+    if (declaration === UNTYPED)
+      throw invalidArgument(
+        `relate() needs a handle with a schema for '${key}', as from db.tables.get(name, { schema })`,
+      )
+    if (declaration.withRelations !== undefined)
+      throw invalidArgument(`'${key}' has relations already; pass the original handle to relate()`)
+    tables.set(key, { handle: handle as Collection, declaration, relations: new Map() })
+  }
+  const tableAt = (key: unknown, what: string): Table => {
+    const table = tables.get(key as string)
+    if (table !== undefined) return table
+    throw invalidArgument(`${what} must be the key of a table: ${[...tables.keys()].join(', ')}`)
+  }
+  for (const [key, declared] of entriesOf(relations, 'the second argument of relate()')) {
+    const table = tableAt(key, `'${key}'`)
+    for (const [name, options] of entriesOf(declared, `the relations of '${key}'`)) {
+      const what = `relation ${key}.${name}`
+      checkOptions(what, options, ['one', 'many', 'from', 'to'])
+      const { one, many, from = 'id', to = 'id' } = options as Record<string, string | undefined>
+      if ((one === undefined) === (many === undefined))
+        throw invalidArgument(`${what} needs either one or many`)
+      const target = tableAt(one ?? many, `the target of ${what}`)
+      const relation = { name, target, isMany: one === undefined, from: [from].flat(), to: [to].flat() }
+      checkRelation(table, relation, what)
+      table.relations.set(name, relation)
+    }
+  }
+  return tables
+}
+
+export function entriesOf(value: unknown, what: string): [string, unknown][] {
+  if (!isPlainObject(value)) throw invalidArgument(`${what} must be an object`)
+  return Object.entries(value)
+}
+
+function checkRelation(table: Table, { name, target, isMany, from, to }: Relation, what: string): void {
+  if (RESERVED_NAMES.includes(name) || table.declaration.names.includes(name))
+    throw invalidArgument(`${what} has the name of a field or an operator; choose another name`)
+  if (from.length === 0 || from.length !== to.length)
+    throw invalidArgument(`${what} needs the same number of fields in from and to, and at least one`)
+  for (const [at, field] of from.entries()) {
+    const [own, other] = [kindOf(table, field, what), kindOf(target, to[at] as string, what)]
+    if (own !== null && other !== null && own !== other)
+      throw invalidArgument(`${what} compares the ${own} '${field}' with the ${other} '${to[at]}'`)
+  }
+  // Two tenants can use the same ID, so a reference by ID alone would attach the rows of another tenant.
+  const [parent, key] = isMany ? [table, from] : [target, to]
+  const { shardBy = 'id' } = parent.declaration
+  if (shardBy !== 'id' && !key.includes(shardBy))
+    throw invalidArgument(
+      `${what} must include the shard key of '${parent.handle.name}', as in ${isMany ? 'from' : 'to'}: ['${shardBy}', '${key[0]}']`,
+    )
+}
+
+/** Null for `id`, whose type a handle need not declare. The node refuses a key of the wrong type. */
+function kindOf({ handle, declaration }: Table, name: string, what: string): string | null {
+  if (!declaration.names.includes(name))
+    throw invalidArgument(`${what} names '${name}', which is not a field of '${handle.name}'`)
+  if (name === 'id') return null
+  const type =
+    declaration.fields.find((field) => field.name === name)?.declared ??
+    (name === 'text' ? 'string' : 'vector')
+  const kind = KINDS[type.replace('?', '')]
+  if (kind === undefined) throw invalidArgument(`${what} cannot use the ${type} field '${name}' as a key`)
+  return kind
+}
