@@ -3,13 +3,21 @@
  * trips, so one read takes the keys of many rows, and all reads of one level of `with` run concurrently.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { Row } from '../../api/api.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
 import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { and, BATCH_ROWS_MAX, type Matcher } from './matcher.ts'
 import { type Attachment, LIMIT_MAX, type Output } from './parse-options.ts'
 import type { Table } from './relation-graph.ts'
 
-/** A read of its own costs about as much as this many rows, so a shared read may return as many surplus rows for each parent. */
+/** The related rows of one key, up to the limit. `count` is their number without the limit, or null if that is unknown. */
+type Group = { readonly rows: Row[]; readonly count: number | null }
+type Groups = Map<string | null, Group>
+type GroupRead = { readonly attachment: Attachment; readonly groups: Promise<Groups> }
+
+const NO_ROWS: Group = { rows: [], count: 0 }
+/** A shared read may return this many rows beyond the limit for each parent, because a row costs much less than a read. */
 const SURPLUS_ROWS = 16
 const SHARED_READS_MAX = 2
 
@@ -38,9 +46,10 @@ export async function attach(
   keys?: readonly string[],
 ): Promise<Row[]> {
   const { fields, attachments, counts } = output
+  const reads = attachments.map((attachment) => startRead(matcher, rows, attachment))
   const columns = await allEnded<unknown[]>([
-    ...attachments.map((attachment) => relatedRows(matcher, rows, attachment)),
-    ...(counts ?? []).map((count) => relatedCounts(matcher, rows, count)),
+    ...reads.map((read) => relatedRows(matcher, rows, read)),
+    ...(counts ?? []).map((count) => relatedCounts(matcher, rows, count, reads)),
   ])
   const isReturned = (field: string): boolean =>
     field === 'id' || field === table.declaration.shardBy || fields?.includes(field) === true
@@ -59,32 +68,55 @@ export async function attach(
   return rows
 }
 
+/** If the call also attaches the counted rows, the node counts only those of the parents whose children it has not all returned. */
 async function relatedCounts(
   matcher: Matcher,
   rows: readonly Row[],
   { relation, condition }: Attachment,
+  reads: readonly GroupRead[],
 ): Promise<number[]> {
-  const counts = await inBatches(keysOf(rows, relation.from), BATCH_ROWS_MAX, (keys) =>
+  const same = reads.find(
+    ({ attachment }) =>
+      attachment.relation === relation && isDeepStrictEqual(attachment.condition, condition),
+  )
+  const groups = await same?.groups
+  const known = (text: string | null): number | null =>
+    groups === undefined ? null : (groups.get(text) ?? NO_ROWS).count
+  const unknown = keysOf(rows, relation.from).filter((key) => known(textOf(key)) === null)
+  const counts = await inBatches(unknown, BATCH_ROWS_MAX, (keys) =>
     matcher.countRelated(relation, condition, keys),
   )
-  return rows.map((row) => counts.get(textIn(row, relation.from)) ?? 0)
+  return rows.map((row) => textIn(row, relation.from)).map((text) => known(text) ?? counts.get(text) ?? 0)
 }
 
 async function relatedRows(
   matcher: Matcher,
   rows: readonly Row[],
-  attachment: Attachment,
+  read: GroupRead,
 ): Promise<(Row[] | Row | null)[]> {
-  const { relation, output, limit } = attachment
-  const { target, from, to, isMany } = relation
+  const { target, from, to, isMany } = read.attachment.relation
+  const groups = await read.groups
+  await attach(
+    matcher,
+    target,
+    [...groups.values()].flatMap((group) => group.rows),
+    read.attachment.output,
+    to,
+  )
+  return rows.map((row) => {
+    const related = groups.get(textIn(row, from))?.rows ?? []
+    return isMany ? related : (related[0] ?? null)
+  })
+}
+
+function startRead(matcher: Matcher, rows: readonly Row[], attachment: Attachment): GroupRead {
+  const { relation, limit } = attachment
   const size =
     limit === undefined ? BATCH_ROWS_MAX : Math.max(1, Math.floor(LIMIT_MAX / (limit + SURPLUS_ROWS)))
-  const groups = await inBatches(keysOf(rows, from), size, (keys) => readGroups(matcher, attachment, keys))
-  await attach(matcher, target, [...groups.values()].flat(), output, to)
-  return rows.map((row) => {
-    const group = groups.get(textIn(row, from)) ?? []
-    return isMany ? group : (group[0] ?? null)
-  })
+  return {
+    attachment,
+    groups: inBatches(keysOf(rows, relation.from), size, (keys) => readGroups(matcher, attachment, keys)),
+  }
 }
 
 /**
@@ -96,27 +128,42 @@ async function readGroups(
   matcher: Matcher,
   attachment: Attachment,
   keys: readonly JoinKey[],
-): Promise<Map<string | null, Row[]>> {
+): Promise<Groups> {
   const { relation, condition, output, orderBy, limit } = attachment
   const { target, to } = relation
   const fields = fieldsToRead(output, to)
   const read = (some: readonly JoinKey[], range = { orderBy, limit }): Promise<Row[]> =>
     matcher.query(target, and(condition, whereKeyIn(to, some)), range, fields)
   const byKey = (rows: Row[]): Map<string | null, Row[]> => Map.groupBy(rows, (row) => textIn(row, to))
-  if (limit === undefined) return byKey(await read(keys))
+  if (limit === undefined)
+    return new Map(
+      Array.from(byKey(await read(keys)), ([text, rows]) => [text, { rows, count: rows.length }]),
+    )
 
-  const groups = new Map<string | null, Row[]>()
+  const groups: Groups = new Map()
   const byParent = { ...Object.fromEntries(to.map((field) => [field, 'asc' as const])), ...orderBy }
   let pending = keys
   for (let round = 0; round < SHARED_READS_MAX && pending.length > 1; round++) {
     const total = pending.length * (limit + SURPLUS_ROWS)
-    const rows = await read(pending, { orderBy: byParent, limit: total })
+    const rows = await read(pending, { orderBy: byParent, limit: total }).catch((error: unknown) => {
+      // With long values, the surplus rows can exceed a size limit that the requested rows do not.
+      if (
+        error instanceof HoldfastError &&
+        (error.code === 'memoryExhausted' || error.message.includes('result size limit'))
+      )
+        return null
+      throw error
+    })
+    if (rows === null) break
     const truncated = rows.length < total ? null : textIn(rows.at(-1) as Row, to)
     for (const [text, group] of byKey(rows))
-      if (text !== truncated || group.length >= limit) groups.set(text, group.slice(0, limit))
+      if (text !== truncated || group.length >= limit)
+        groups.set(text, { rows: group.slice(0, limit), count: text === truncated ? null : group.length })
     pending = truncated === null ? [] : pending.filter((key) => !groups.has(textOf(key)))
   }
-  await allEnded(pending.map(async (key) => groups.set(textOf(key), await read([key]))))
+  await allEnded(
+    pending.map(async (key) => groups.set(textOf(key), { rows: await read([key]), count: null })),
+  )
   return groups
 }
 

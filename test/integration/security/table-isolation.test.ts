@@ -153,6 +153,33 @@ test('a user without a grant on a table', async (t) => {
     await assert.rejects(report, { code: 'permissionDenied' })
   })
 
+  await t.test('cannot read it through a relation, while a user with Query on both tables can', async () => {
+    await root.tables.get('mine').insert(ROWS)
+    const grants = ['mine', 'filled'].map((name): GrantSpec => ['Query', 'default', name])
+    for (const [user, expected] of [
+      [url, 'permissionDenied'],
+      [urlOf(await addUser(node, 'reader', grants)), 2],
+    ] as const) {
+      await using db = await connect(user)
+      const tables = { mine: db.tables.get('mine', OPTIONS), filled: db.tables.get('filled', OPTIONS) }
+      const { mine } = db.tables.relate(tables, { mine: { twins: { many: 'filled' } } })
+      for (const options of [
+        { with: { twins: true } },
+        { with: { _count: { twins: true } } },
+        { where: { twins: { some: {} } } },
+      ]) {
+        const read = mine.query({ limit: 9, ...(options as object) })
+        assert.equal(
+          await read.then(
+            ({ length }) => length,
+            ({ code }: HoldfastError) => code,
+          ),
+          expected,
+        )
+      }
+    }
+  })
+
   await t.test('cannot turn its expiry off through the Milvus port', async (inner) => {
     await root.collections.setExpiry('filled', 'until')
     await addUser(node, 'creator', [['CreateCollection', 'default', '*']])

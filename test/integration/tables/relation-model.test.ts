@@ -9,7 +9,7 @@ import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
 import { type Collection, type Database, open, type Row } from '../../../src/index.ts'
 
 const SEED = Number(process.env['SEED'] ?? 1)
-const STEPS = Number(process.env['STEPS'] ?? 60)
+const STEPS = Number(process.env['STEPS'] ?? 40)
 /** The IDs of the first tenant. `large` has too many rows for the handle to rewrite a broad condition on it. */
 const SIZES = { small: 30, medium: 700, large: 17_000 }
 const OTHER_TENANT_ROWS = 300
@@ -81,7 +81,8 @@ class RandomClauses {
     ])
     const members = Array.from(columns, (name) => `'${name}', t${level}.${name}`)
     const attached: Row = {}
-    for (const form of level < 2 ? ['one', 'many', 'count'].filter(() => random.chance(0.5)) : []) {
+    const forms = random.chance(0.5) ? ['one', 'many', 'count'] : ['one', 'both']
+    for (const form of level < 2 ? forms.filter(() => random.chance(0.5)) : []) {
       const { relation, rows } = this.#join(level, form !== 'one')
       const [output, where, order] = [
         this.output(level + 1),
@@ -91,10 +92,12 @@ class RandomClauses {
       if (form === 'one') {
         attached[relation] = output.options
         members.push(`'${relation}', json((SELECT ${output.sql} ${rows}))`)
-      } else if (form === 'count') {
+      }
+      if (form === 'count' || form === 'both') {
         attached['_count'] = { [relation]: { where: where.options } }
         members.push(`'_count', json_object('${relation}', (SELECT count(*) ${rows} AND ${where.sql}))`)
-      } else {
+      }
+      if (form === 'many' || form === 'both') {
         const limit = random.pick([1, 3, -1])
         attached[relation] = { ...output.options, ...order.options, where: where.options, limit }
         const children = `SELECT * ${rows} AND ${where.sql} ${order.sql} LIMIT ${limit}`

@@ -1,0 +1,133 @@
+/** Relations at the limits of the reads beneath them, and with events between those reads. */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { connect, HoldfastError } from '../../../src/index.ts'
+import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
+import { readEndpointsJson, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+
+type Call = (...call: unknown[]) => Promise<unknown>
+
+const range = (length: number): number[] => Array.from({ length }, (_, id) => id)
+
+/** `calls.before` runs before each call to the node. The last post has more children than one read can return. */
+async function start(t: TestContext) {
+  const calls: { before: ((call: unknown[]) => unknown) | null } = { before: null }
+  const prototype = RemoteTransport.prototype as unknown as { call: Call }
+  const send = prototype.call
+  t.after(() => void (prototype.call = send))
+  prototype.call = async function (...call) {
+    await calls.before?.(call)
+    return send.apply(this, call)
+  }
+  const directory = await temporaryDirectory(t)
+  await startNodeProcess(t, directory)
+  const { host, port } = (await readEndpointsJson(directory)).redis
+  const db = await connect(`holdfast://${host}:${port}`)
+  const children = { comments: { many: 'comments', to: 'postId' } } as const
+  const tables = db.tables.relate(
+    {
+      posts: await db.tables.create('posts', { schema: {} }),
+      sharded: await db.tables.create('sharded', { shardBy: 'id', schema: {} }),
+      comments: await db.tables.create('comments', { schema: { postId: 'integer' }, indexes: ['postId'] }),
+    },
+    { posts: children, sharded: children },
+  )
+  await tables.posts.insert(range(801).map((id) => ({ id })))
+  await tables.sharded.insert(range(9).map((id) => ({ id })))
+  await tables.comments.insert(range(20_000).map((id) => ({ id, postId: Math.min(800, id >> 2) })))
+  return { db, calls, ...tables }
+}
+
+test('relations through connect()', async (t) => {
+  const { calls, posts, sharded, comments, db: opened } = await start(t)
+  await using db = opened
+  t.afterEach(() => void (calls.before = null))
+  const beforeFirst = (isWanted: (call: unknown[]) => boolean, action: () => Promise<unknown>): void => {
+    calls.before = async (call) => {
+      if (!isWanted(call)) return
+      calls.before = null
+      await action()
+    }
+  }
+
+  await t.test('800 parents take as many reads as two, and a plain call takes one', async () => {
+    const sent: unknown[] = []
+    calls.before = ([operation]) => operation === 'closeRead' || sent.push(operation)
+    await posts.get([1])
+    assert.deepEqual(sent.splice(0), ['get'])
+    for (const limit of [2, 800]) {
+      await posts.query({ limit, with: { comments: { limit: 3 }, _count: { comments: true } } })
+      assert.deepEqual(sent.splice(0), ['openRead', 'readAt', 'readAt'])
+    }
+  })
+
+  await t.test('a parent has more children than the largest limit', async () => {
+    for (const limit of [1, 16_384, -1]) {
+      const rows = await posts.get([0, 800], { with: { comments: { limit }, _count: { comments: true } } })
+      const expected = [4, 16_800].map((count) => [limit < 0 ? count : Math.min(limit, count), count])
+      assert.deepEqual(
+        rows.map((row) => [row.comments.length, row._count.comments]),
+        expected,
+      )
+    }
+  })
+
+  await t.test('a burst of calls holds a limited number of snapshots', async () => {
+    let [open, most] = [0, 0]
+    calls.before = ([operation]) => {
+      if (operation === 'openRead') most = Math.max(most, ++open)
+      if (operation === 'closeRead') open -= 1
+    }
+    await Promise.all(range(200).map((id) => posts.get([id], { with: { comments: true } })))
+    assert(most > 1 && most <= 64, String(most))
+  })
+
+  await t.test('a call that loses its snapshot starts again', async () => {
+    beforeFirst(
+      (call) => call.includes(comments.name),
+      () => db.tables.create(comments.name, { schema: { postId: 'integer', added: 'string?' } }),
+    )
+    assert.equal((await posts.first({ with: { comments: true } }))?.comments.length, 4)
+    assert.equal(calls.before, null)
+  })
+
+  await t.test('without a snapshot, a concurrent delete does not end the paging', async () => {
+    beforeFirst(
+      (call) => call[0] === 'aggregate',
+      () => sharded.delete([2]),
+    )
+    const { rows, next } = await sharded.page({ where: { comments: { some: {} } }, limit: 2 })
+    assert.deepEqual([rows, next !== null, calls.before], [[{ id: 0 }, { id: 1 }], true, null])
+  })
+
+  await t.test('surplus rows that exceed the memory budget do not fail the call', async () => {
+    const refusal = new HoldfastError({ code: 'memoryExhausted', message: 'the result is too large' })
+    beforeFirst(
+      (call) => call.includes(comments.name),
+      () => Promise.reject(refusal),
+    )
+    const rows = await posts.get([0, 1], { with: { comments: { limit: 1, fields: [] } } })
+    assert.deepEqual(
+      rows.flatMap((row) => row.comments),
+      [{ id: 0 }, { id: 4 }],
+    )
+  })
+
+  await t.test('a reference to a sharded table must include its shard key', () => {
+    const tasks = db.tables.get('tasks', {
+      shardBy: 'tenant',
+      schema: { tenant: 'string', parentId: 'integer' },
+    })
+    assert.throws(
+      () => db.tables.relate({ tasks }, { tasks: { parent: { one: 'tasks', from: 'parentId' } } }),
+      /to: \['tenant', 'id'\]/,
+    )
+    const related = db.tables.relate(
+      { tasks },
+      { tasks: { parent: { one: 'tasks', from: ['tenant', 'parentId'], to: ['tenant', 'id'] } } },
+    ).tasks
+    // The types of keys and results include the shard key.
+    const read = () => related.get([{ tenant: 'a', id: 1 }], { with: { parent: { fields: [] } } })
+    read satisfies () => Promise<{ parent: { tenant: string; id: number } | null }[]>
+  })
+})
