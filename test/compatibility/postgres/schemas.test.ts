@@ -6,6 +6,7 @@ import { mock, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'pg'
 import { postgresServer } from '../../../bench/application/servers.ts'
+import { checkRelations, FOREIGN_KEYS } from '../../integration/cli/foreign-keys.ts'
 import { type CliNode, importTables, startCliNode } from '../../integration/cli-node.ts'
 
 type Setup = { readonly node: CliNode; readonly sql: Client; readonly url: string }
@@ -13,6 +14,21 @@ type Setup = { readonly node: CliNode; readonly sql: Client; readonly url: strin
 const CERTIFICATES = join(import.meta.dirname, '../../support/certificates/client-tls')
 
 const CASES: Record<string, (setup: Setup) => Promise<void>> = {
+  async 'foreign keys become relations'({ node, sql, url }) {
+    await sql.query(FOREIGN_KEYS)
+    await checkRelations(node, 'postgres', url)
+  },
+
+  async 'a foreign key to a partitioned table of another schema becomes one relation'({ node, sql, url }) {
+    await sql.query(`
+      CREATE SCHEMA sales; CREATE TABLE sales.deals (id int PRIMARY KEY) PARTITION BY RANGE (id);
+      CREATE TABLE sales.rest PARTITION OF sales.deals DEFAULT; CREATE TABLE notes (deal_id int REFERENCES sales.deals)`)
+    const { out, err } = await node.run(['import', 'postgres', url, '--dry-run'])
+    await sql.query('DROP SCHEMA sales CASCADE')
+    assert(out.includes("notes: { deal: { one: 'sales_deals', from: 'deal_id' } }"), out)
+    assert.doesNotMatch(err, /no relation/)
+  },
+
   async 'distinct IDs stay the IDs, and repeated ones lose no row'({ node, sql, url }) {
     await sql.query(`
       CREATE TABLE events (id bigserial, at timestamptz DEFAULT now(), n int, PRIMARY KEY (id, at));

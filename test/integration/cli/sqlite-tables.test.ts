@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { increment, open } from '../../../src/index.ts'
 import { type CliNode, importTables, startCliNode } from '../cli-node.ts'
 import { runHoldfast, temporaryDirectory } from '../holdfast-process.ts'
+import { checkRelations, checkTypes, FOREIGN_KEYS } from './foreign-keys.ts'
 
 function createFile({ directory }: CliNode, name: string, sql: string): string {
   using file = new DatabaseSync(join(directory, name))
@@ -21,6 +22,12 @@ async function succeed({ run }: CliNode, ...words: string[]): Promise<string> {
 }
 
 const CASES: Record<string, (node: CliNode) => Promise<void>> = {
+  async 'foreign keys become relations that compile and run'(node) {
+    const dangling = 'CREATE TABLE dangling (a INT REFERENCES absent, b INT REFERENCES users (absent))'
+    const path = createFile(node, 'keys.db', `${FOREIGN_KEYS}; ${dangling}`)
+    await checkTypes(await checkRelations(node, 'sqlite', path))
+  },
+
   async 'a column gets the type that holds its values, whatever it declares'(node) {
     const path = createFile(
       node,

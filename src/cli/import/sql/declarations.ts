@@ -14,7 +14,10 @@ export class Generated {
 }
 
 /** The handles are properties, because a table may have the name of a reserved word. */
-export function showDeclarations(plans: readonly { collection: string; options: object | null }[]): string {
+export function showDeclarations(
+  plans: readonly { collection: string; options: object | null }[],
+  relations: ReadonlyMap<string, ReadonlyMap<string, object>>,
+): string {
   const lines = plans.flatMap(({ collection, options }) => {
     if (options === null) return []
     const used = Object.entries(options).filter(
@@ -23,7 +26,13 @@ export function showDeclarations(plans: readonly { collection: string; options: 
     return `    ${propertyName(collection)}: await db.tables.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
   })
   if (lines.length === 0) return ''
-  return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  return {\n${lines.join('')}  }\n}\n`
+  const tables = `{\n${lines.join('')}  }`
+  const declared = Object.fromEntries(Array.from(relations, ([name, own]) => [name, Object.fromEntries(own)]))
+  const body =
+    relations.size === 0
+      ? `return ${tables}`
+      : `const tables = ${tables}\n  return db.tables.relate(tables, ${literal(declared, '  ')})`
+  return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  ${body}\n}\n`
 }
 
 function propertyName(name: string): string {

@@ -22,6 +22,7 @@ import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } f
 import { locateRefusal } from '../write-batches.ts'
 import { showDeclarations } from './declarations.ts'
 import { type Note, summarize } from './notes.ts'
+import { planRelations } from './plan-relations.ts'
 import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
 import {
   BAD_ROW_HINT,
@@ -50,6 +51,8 @@ export function importDatabase(
     const database = await openDatabase()
     try {
       const plans = await planTables(database, flags, reporter)
+      const related = planRelations(plans)
+      for (const text of related.notes) reporter.warn(showText(text))
       const notes = databaseNotes(database, flags)
       for (const { text } of notes) reporter.warn(showText(text))
       const [connection, snapshot] = [await connect(), randomUUID()]
@@ -76,7 +79,7 @@ export function importDatabase(
         ),
       ])
       if (summary !== null) reporter.warn(summary)
-      return showDeclarations(plans)
+      return showDeclarations(plans, related.relations)
     } finally {
       await database.close()
     }

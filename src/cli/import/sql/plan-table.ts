@@ -45,6 +45,8 @@ export type TablePlan = {
   readonly definition: Definition
   /** If no read yields the primary key, the rows are numbered from 1. */
   readonly reads: readonly ColumnRead[]
+  /** Empty for an exported collection. */
+  readonly columns: readonly Named[]
   readonly rowCount: number
   /** Generated IDs start above it. */
   readonly keyMax: number
@@ -55,7 +57,8 @@ export type TablePlan = {
 
 export type PlanOptions = NamingOptions & { readonly type: ReadonlyMap<string, string> }
 
-type Named = Mapped & { readonly field: string }
+/** A column and the field that it becomes. */
+export type Named = Mapped & { readonly field: string }
 
 export async function planTable(
   database: SqlDatabase,
@@ -84,7 +87,15 @@ export async function planTable(
   const key = await planKey(database, table, chosen, renamed, notes)
   const columns = nameFields(key.column, chosen.mapped, renamed, notes)
   const declared = await declareTable(database, table, collection, { columns, ...key }, notes)
-  return { table, collection, notes, rowCount: chosen.rowCount, keyMax: key.keyMax ?? 0, ...declared }
+  return {
+    table,
+    collection,
+    columns,
+    notes,
+    rowCount: chosen.rowCount,
+    keyMax: key.keyMax ?? 0,
+    ...declared,
+  }
 }
 
 async function declareTable(
@@ -155,7 +166,17 @@ async function planExported(
   const [rowCount = 0, keyMax = 0] = await database.aggregate(
     `SELECT count(*), max(${key}) FILTER (WHERE ${key} BETWEEN 0 AND ${AUTO_ID_MIN_LIMIT - 1}) FROM ${table.from}`,
   )
-  return { table, collection, definition, reads, rowCount, keyMax, notes: table.notes, options: null }
+  return {
+    table,
+    collection,
+    definition,
+    reads,
+    columns: [],
+    rowCount,
+    keyMax,
+    notes: table.notes,
+    options: null,
+  }
 }
 
 /** The library calls the primary key `id` and the vector `vector`, so other columns cannot keep those names. */

@@ -2,7 +2,7 @@
 import { invalidInput } from '../source.ts'
 import type { Note } from './notes.ts'
 import { type PostgresType, postgresMappings, postgresText } from './postgres-types.ts'
-import { quoteName, type SqlColumn, type SqlIndex, type SqlTable } from './sql-database.ts'
+import { type ForeignKey, quoteName, type SqlColumn, type SqlIndex, type SqlTable } from './sql-database.ts'
 import { isUtcClock, omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>
@@ -94,6 +94,14 @@ const OTHER_FEATURES = `
   UNION ALL SELECT format('the collation %I of column %I', collname, attname), 'collation' FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation
     WHERE attrelid = $1 AND NOT attisdropped AND collname NOT IN ('default', 'C', 'POSIX')`
 
+/** A key to a partitioned table has a derived constraint for each partition, which this omits. */
+const FOREIGN_KEYS = `
+  SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname AS "table",
+    ARRAY(SELECT attname::text FROM generate_subscripts(conkey, 1) k JOIN pg_attribute ON attrelid = conrelid AND attnum = conkey[k] ORDER BY k) AS columns,
+    ARRAY(SELECT attname::text FROM generate_subscripts(confkey, 1) k JOIN pg_attribute ON attrelid = confrelid AND attnum = confkey[k] ORDER BY k) AS "references"
+  FROM pg_constraint JOIN pg_class c ON c.oid = confrelid JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE conrelid = $1 AND contype = 'f' AND conparentid = 0 ORDER BY conkey, conname`
+
 const CHILDREN = `
   WITH RECURSIVE tree AS (SELECT $1::oid AS id UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
   SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname AS name,
@@ -157,6 +165,7 @@ export async function describeTable(
     indexes,
     notes,
     children,
+    foreignKeys: await query<ForeignKey>(FOREIGN_KEYS, oid),
     primaryKey: rows.find(({ isPrimary }) => isPrimary)?.columns ?? [],
   }
 }

@@ -67,6 +67,13 @@ export type SqlIndex = {
   readonly metric?: 'COSINE' | 'IP' | 'L2' | undefined
 }
 
+/** `references` has the column of `table` for each of `columns`. */
+export type ForeignKey = {
+  readonly columns: readonly string[]
+  readonly table: string
+  readonly references: readonly string[]
+}
+
 /** The record that `holdfast export sqlite` keeps of a collection. `columns` has one name for each writable field. */
 export type ExportedTable = {
   /** Absent before release 0.8. */
@@ -83,6 +90,7 @@ export type SqlTable = {
   readonly columns: readonly SqlColumn[]
   readonly primaryKey: readonly string[]
   readonly indexes: readonly SqlIndex[]
+  readonly foreignKeys: readonly ForeignKey[]
   /** The table's features that have no equivalent. */
   readonly notes: readonly Note[]
   /** The name under which a query reads SQLite's implicit key. */

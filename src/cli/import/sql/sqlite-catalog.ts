@@ -1,6 +1,13 @@
 /** Reads the definition of a SQLite table from its pragmas, and from the statements that created it. */
 import type { Effect, Note } from './notes.ts'
-import { EXPORT_TABLE, type ExportedTable, quoteName, type SqlIndex, type SqlTable } from './sql-database.ts'
+import {
+  EXPORT_TABLE,
+  type ExportedTable,
+  type ForeignKey,
+  quoteName,
+  type SqlIndex,
+  type SqlTable,
+} from './sql-database.ts'
 import { omitsOnlyNulls, parseAllowedValues } from './sql-expressions.ts'
 import { sqliteMappings } from './sqlite-values.ts'
 
@@ -14,15 +21,18 @@ type ColumnRow = {
   hidden: number
 }
 
+type KeyRow = { id: number; from: string; table: string; to: string | null }
 type IndexRow = { name: string; unique: number; partial: number; origin: string; sql: string | null }
 
 const CONSTANT = /^(x?('[^']*')+|[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?|true|false|null)$/i
 const QUOTED_OR_COMMENT = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--.*|\/\*[\s\S]*?\*\//g
-const OTHER_FEATURES = `
-  SELECT 'trigger ' || name AS feature FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?
-  UNION ALL SELECT 'the foreign key (' || group_concat("from", ', ') || ') to ' || "table" FROM pragma_foreign_key_list(?) GROUP BY id`
-const REFERENCES =
-  'SELECT "from" FROM pragma_foreign_key_list(?) WHERE "table" <> ? COLLATE NOCASE GROUP BY id HAVING count(*) = 1'
+const TRIGGERS = "SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?"
+/** A key may spell its target in another case, omit the columns of a primary key, or name a table that does not exist. */
+const FOREIGN_KEYS = `
+  SELECT k.id, k."from", coalesce(s.name, k."table") AS "table",
+    (SELECT c.name FROM pragma_table_xinfo(s.name) c WHERE iif(k."to" IS NULL, c.pk = k.seq + 1, c.name = k."to" COLLATE NOCASE)) AS "to"
+  FROM pragma_foreign_key_list(?) k LEFT JOIN sqlite_schema s ON s.type = 'table' AND s.rootpage > 0 AND s.name = k."table" COLLATE NOCASE
+  ORDER BY k.id DESC, k.seq`
 /** A check with one inner pair of parentheses, as a list of values has, or else the keyword alone. */
 const CHECK = /\bCHECK\b(\s*\([^()]*\([^()]*\)\s*\))?/gi
 
@@ -45,7 +55,10 @@ export function describeTable(query: Query, name: string, tables: readonly strin
   const notes: Note[] = []
   const omit = (feature: string, effect: Effect): number =>
     notes.push({ text: `not copied: ${feature}`, effect })
-  for (const { feature } of query<{ feature: string }>(OTHER_FEATURES, name, name)) omit(feature, 'rule')
+  for (const trigger of query<{ name: string }>(TRIGGERS, name)) omit(`trigger ${trigger.name}`, 'rule')
+  const foreignKeys = foreignKeysOf(query, name)
+  for (const { columns, table } of foreignKeys)
+    omit(`the enforcement of the foreign key (${columns.join(', ')}) to ${table}`, 'rule')
   if (checks.length > lists.filter(Boolean).length) omit('its CHECK clauses', 'rule')
   if (/\bCOLLATE\b/i.test(keywords)) omit('its COLLATE clauses', 'collation')
   if (/\bON CONFLICT\b/i.test(keywords)) omit('its ON CONFLICT clauses', 'rule')
@@ -57,7 +70,9 @@ export function describeTable(query: Query, name: string, tables: readonly strin
     name,
   )
   const indexes = listed.flatMap((index) => describeIndex(query, index, notes))
-  const references = query<{ from: string }>(REFERENCES, name, name).map(({ from }) => from)
+  const references = foreignKeys.flatMap(({ columns, table }) =>
+    columns.length === 1 && table !== name ? columns : [],
+  )
   const rowIds = lookUp('wr', 'pragma_table_list') === '0' ? ['rowid', '_rowid_', 'oid'] : []
   // A primary key without an index is the rowid, which SQLite generates.
   const isRowId = listed.every(({ origin }) => origin !== 'pk')
@@ -66,6 +81,7 @@ export function describeTable(query: Query, name: string, tables: readonly strin
   return {
     name,
     indexes,
+    foreignKeys,
     notes,
     from: quoteName(name),
     rowId: rowIds.find((alias) => rows.every((row) => row.name.toLowerCase() !== alias)),
@@ -85,6 +101,14 @@ export function describeTable(query: Query, name: string, tables: readonly strin
     })),
     exported: exported === undefined ? undefined : (JSON.parse(exported) as ExportedTable),
   }
+}
+
+function foreignKeysOf(query: Query, name: string): ForeignKey[] {
+  return Array.from(Map.groupBy(query<KeyRow>(FOREIGN_KEYS, name), ({ id }) => id).values(), (rows) => ({
+    columns: rows.map(({ from }) => from),
+    table: (rows[0] as KeyRow).table,
+    references: rows.flatMap(({ to }) => to ?? []),
+  }))
 }
 
 function describeIndex(query: Query, { name, unique, partial, sql }: IndexRow, notes: Note[]): SqlIndex[] {

@@ -1,0 +1,99 @@
+/** A schema with every kind of foreign key, which PostgreSQL and SQLite both accept, and the check of its imported relations. */
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type { Database } from '../../../src/index.ts'
+import type { CliNode } from '../cli-node.ts'
+
+const ROOT = join(import.meta.dirname, '../../..')
+
+export const FOREIGN_KEYS = `
+  CREATE TABLE users (user_no integer PRIMARY KEY, "E-Mail" text NOT NULL UNIQUE, boss_id integer REFERENCES users);
+  CREATE TABLE profiles (user_no integer PRIMARY KEY REFERENCES USERS (USER_NO));
+  CREATE TABLE omitted (id integer PRIMARY KEY);
+  CREATE TABLE rates (rate real PRIMARY KEY);
+  CREATE TABLE "blog posts" (id integer PRIMARY KEY, "authorId" integer REFERENCES users, editor text REFERENCES users ("E-Mail"),
+    omitted_id integer REFERENCES omitted, hidden_id integer REFERENCES users, text_id integer REFERENCES users,
+    rate real REFERENCES rates, FOREIGN KEY ("authorId") REFERENCES users);
+  CREATE INDEX by_author ON "blog posts" ("authorId");
+  CREATE TABLE orders (num integer, shop text, items integer, PRIMARY KEY (shop, num));
+  CREATE TABLE items (id integer PRIMARY KEY, num integer, shop text, not_id integer REFERENCES "blog posts",
+    FOREIGN KEY (shop, num) REFERENCES orders);
+  INSERT INTO users VALUES (1, 'ada', NULL), (2, 'bob', 1);
+  INSERT INTO profiles VALUES (2);
+  INSERT INTO "blog posts" (id, "authorId", editor) VALUES (7, 1, 'bob');
+  INSERT INTO orders VALUES (1, 'north', 0), (1, 'south', 1);
+  INSERT INTO items VALUES (5, 1, 'south', 7)`
+
+const FLAGS = [
+  '--ignore=omitted',
+  '--ignore=blog posts.hidden_id',
+  '--type=blog posts.text_id=string',
+  '--rename=users=people',
+  '--rename=items.shop=store',
+]
+
+const PROGRAM = `
+export async function read(db: Database) {
+  const { people, profiles, blog_posts, orders, items } = await openTables(db)
+  const ids = (rows: readonly { id: number }[]) => rows.map(({ id }) => id)
+  const users = await people.get([1, 2], {
+    with: { boss: true, profiles: true, people_by_boss: true, blog_posts_by_author: true, blog_posts_by_editor: true },
+  })
+  const [post] = await blog_posts.get([7], { with: { author: true, editor_row: true } })
+  const [item] = await items.get([5], { with: { orders: true, not_2: true } })
+  return {
+    users: users.map((one) => [one.boss?.id, one.profiles?.id, ...[one.people_by_boss, one.blog_posts_by_author, one.blog_posts_by_editor].map(ids)]),
+    profile: (await profiles.first({ with: { people: true } }))?.people?.E_Mail,
+    post: [post?.author?.E_Mail, post?.editor_row?.E_Mail],
+    item: [item?.orders?.shop, item?.not_2?.id],
+    orders: (await orders.query({ orderBy: { shop: 'asc' }, limit: 9, with: { items_2: true } })).map((one) => ids(one.items_2)),
+  }
+}`
+
+/** Imports `FOREIGN_KEYS` from `source`, and reads through every printed relation. Returns the file of that program. */
+export async function checkRelations({ db, run, directory }: CliNode, ...source: string[]): Promise<string> {
+  const { code, out, err } = await run(['import', ...source, ...FLAGS])
+  assert.equal(code, 0, err)
+  for (const note of [
+    /\(omitted_id\) to omitted: that table is not imported/,
+    /\(hidden_id\) to users: one of its columns is not imported/,
+    /text_id and users.user_no get different types/,
+    /\(rate\) to rates: a relation cannot match/,
+    /the relation blog_posts_by_editor scans blog_posts; add \(editor\)/,
+  ])
+    assert.match(err, note)
+  assert.doesNotMatch(out + err, /by_author scans|author_2/)
+  const file = join(directory, 'tables.mts')
+  await writeFile(file, out + PROGRAM)
+  const { read } = (await import(pathToFileURL(file).href)) as { read: (db: Database) => Promise<unknown> }
+  assert.deepEqual(await read(db), {
+    users: [
+      [undefined, undefined, [2], [7], []],
+      [1, 2, [], [], [7]],
+    ],
+    profile: 'bob',
+    post: ['ada', 'bob'],
+    item: ['south', 7],
+    orders: [[], [5]],
+  })
+  return file
+}
+
+/** Type-checks a program against the library's public types. */
+export async function checkTypes(file: string): Promise<void> {
+  const compilerOptions = {
+    paths: { holdfast: [join(ROOT, 'src/api/api.ts')] },
+    typeRoots: [join(ROOT, 'node_modules/@types')],
+    lib: ['esnext'],
+  }
+  const config = { extends: join(ROOT, 'tsconfig.json'), compilerOptions, include: [file] }
+  await writeFile(`${file}.json`, JSON.stringify(config))
+  const compiler = join(ROOT, 'node_modules/typescript/bin/tsc')
+  const { status, stdout } = spawnSync(process.execPath, [compiler, '-p', `${file}.json`], {
+    encoding: 'utf8',
+  })
+  assert.equal(status, 0, stdout)
+}
