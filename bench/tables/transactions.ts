@@ -64,6 +64,12 @@ const accounts = await db.collections.create('accounts', { schema: { balance: 'i
 const pages = await db.collections.create('pages', { schema: { views: 'integer' } })
 const plain = await db.collections.create('plain', { schema: { email: 'string' } })
 const unique = await db.collections.create('constrained', { schema: { email: 'string' }, unique: ['email'] })
+const clicks = await db.tables.create('clicks', {
+  id: 'auto',
+  schema: { link: 'string', count: 'integer' },
+  unique: ['link'],
+})
+let clickCount = 0
 const increments = new Map<MeasuredServer, number>()
 let serial = 0
 const chat = await holdfastStore(db)
@@ -166,6 +172,17 @@ const newUser = (): { id: number; email: string } => ({
   email: `${Math.imul(serial, 0x9e37_79b1) >>> 0}@example.com`,
 })
 const updatePage = (caller: number): Promise<number> => pages.update([caller], { views: ++serial })
+const addToCounter = counting((rows) => rows.add(COUNTER, 1))
+const plainIncrements = onBoth(false, addToCounter)[0]
+
+function upsertClick(): Promise<unknown> {
+  clickCount += 1
+  return clicks.upsert([{ link: 'home', count: 1 }], { by: 'link', update: { count: increment(1) } })
+}
+
+const upsertCounter = counting(() =>
+  accounts.upsert([{ id: COUNTER, balance: 1 }], { update: { balance: increment(1) } }),
+)
 
 const COMPARISONS: Readonly<Record<string, readonly [Load, Load]>> = {
   'Insert: unique / plain': [
@@ -173,10 +190,9 @@ const COMPARISONS: Readonly<Record<string, readonly [Load, Load]>> = {
     onHoldfast(() => plain.insert([newUser()])),
   ],
   'Transfer: Holdfast / PostgreSQL': onBoth(true, drawTransfer),
-  'Hot counter, one statement: Holdfast / PostgreSQL': onBoth(
-    false,
-    counting((rows) => rows.add(COUNTER, 1)),
-  ),
+  'Hot counter, one statement: Holdfast / PostgreSQL': onBoth(false, addToCounter),
+  'Hot counter: upsert by key / increment': [onBoth(false, upsertCounter)[0], plainIncrements],
+  'Hot counter: upsert by unique field / increment': [onHoldfast(upsertClick), plainIncrements],
   'Hot counter, read and write: Holdfast / PostgreSQL': onBoth(
     true,
     counting(async (rows) => rows.write(COUNTER, (await rows.read(COUNTER)) + 1)),
@@ -235,6 +251,7 @@ try {
     increments.get(postgres) ?? 0,
     'PostgreSQL lost an update',
   )
+  assert.equal((await clicks.first())?.count ?? 0, clickCount, 'Holdfast lost an upsert')
 } finally {
   await Promise.all([db.close(), ...clients.map((client) => client.end())])
   await Promise.all([holdfast.stop(), postgres.stop()])

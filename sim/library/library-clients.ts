@@ -3,6 +3,7 @@
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { LibraryWorkload, LibraryWorld } from './application.ts'
 import { BlockingPops } from './blocking-pops.ts'
+import { Counters } from './counters.ts'
 import { FieldRounds } from './field-rounds.ts'
 import { GracefulStops } from './graceful-stops.ts'
 import { IngestionWorkers } from './ingestion-workers.ts'
@@ -38,7 +39,7 @@ const FOCUSED = {
   fields: (world: LibraryWorld) => ({ fields: new RowCallers(world, FieldRounds) }),
   migrations: (world: LibraryWorld) => ({ migrations: new Migrations(world) }),
   rows: (world: LibraryWorld) => ({ rows: new RowCallers(world) }),
-  upserts: (world: LibraryWorld) => ({ upserts: new Upserts(world) }),
+  upserts: (world: LibraryWorld) => ({ upserts: new Upserts(world), counters: new Counters(world) }),
   transactions: (world: LibraryWorld) => ({
     transactions: new Transactions(world),
     signUps: new SignUps(world),

@@ -20,5 +20,8 @@ test("buckets move under faults without a lost, duplicate or other tenant's row 
 })
 
 test('concurrent upserts by a unique field keep one row and its ID under faults', async () => {
-  for (const seed of [1, 2]) assert(((await runLibrary(seed, 'upserts')).counts['upserts'] ?? 0) > 0)
+  for (const seed of [1, 2]) {
+    const { upserts = 0, counters = 0 } = (await runLibrary(seed, 'upserts')).counts
+    assert(upserts > 0 && counters > 0)
+  }
 })

@@ -15,6 +15,20 @@ export const UPSERT_MUTANTS: readonly Mutant[] = [
     edits: [edit(PLANNER, '!generated.includes(name)', 'true')],
   },
   {
+    name: 'upserts-increment-of-given-row',
+    source: "an upsert's increment adds to the stored row, not to the given one",
+    edits: [
+      edit('src/collections/executor/upsert-by.ts', 'changesTo(table, match,', 'changesTo(table, given,'),
+    ],
+  },
+  {
+    name: 'upserts-shared-write-unrecorded',
+    source: 'upserts that share a write each keep a receipt for their retries',
+    edits: [
+      edit('src/server/collections/commits/fold-updates.ts', '{ ...write.guards, requests }', 'write.guards'),
+    ],
+  },
+  {
     name: 'upserts-ids-uncompared',
     source: 'a transaction is stale if its upsert matches another row than in the preview',
     edits: [

@@ -104,6 +104,43 @@ test('queued updates of one row share a write, and each applies once with its ow
     assert.deepEqual(await burst(), after(40, 15).add(VIOLATION.code))
   }))
 
+test('queued upserts of one counter share a write, and a retry adds nothing', ({ mock }) =>
+  runConnected({ seed: 'counted', nodes: 1, node }, async ({ connect, loseNextReply }) => {
+    const db = await connect()
+    const rows = await db.tables.create('rows', {
+      id: 'auto',
+      schema: { link: 'string', n: 'integer' },
+      unique: ['link'],
+    })
+    const given = [{ link: 'a', n: 1 }]
+    const options = { by: 'link', update: { n: increment(1) } } as const
+    const add = async () => (await rows.upsert(given, { ...options, returning: ['n'] }))[0]?.n
+    const writes = mock.method(ShardAttempt.prototype, 'toWrite')
+    for (const first of [1, 21]) {
+      const expected = Array.from({ length: 20 }, (_, at) => first + at)
+      assert.deepEqual(new Set(await Promise.all(expected.map(add))), new Set(expected))
+      if (first === 1) assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
+      loseNextReply()
+    }
+    await db.atomic().upsertRows(rows, given, options).commit()
+    await db.transaction((tx) =>
+      tx
+        .table(rows)
+        .upsert(given, options)
+        .then(() => loseNextReply()),
+    )
+    assert.equal(await add(), 43)
+  }))
+
+test('cluster version 8 refuses an upsert with update', () =>
+  runConnected(
+    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 8 } },
+    async ({ connect }) => {
+      const rows = await (await connect()).tables.create('rows', COUNTERS)
+      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { update: {} }), { code: 'unimplemented' })
+    },
+  ))
+
 test('a retry applies once if a field was added after its first attempt', (t) =>
   runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const [db, other] = [await connect(), await connect()]

@@ -12,6 +12,10 @@ import type { Assignment } from './program.ts'
 import { blockOfVersions, type CellChanges, type RowVersion } from './row-version.ts'
 import { fieldIn, type Table } from './table.ts'
 
+export function assigns({ changes, increments }: Assignment, id: number): boolean {
+  return changes[slotOfField(id)] !== undefined || increments.some(({ field }) => field === id)
+}
+
 /**
  * Obtains the memory for the updated rows, or throws if they are too large. Each row gets a copy of the new values, so
  * a small request can need much memory.

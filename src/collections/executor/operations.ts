@@ -7,7 +7,7 @@ import type { Cell, Key } from '../values/cells.ts'
 import { EMPTY_BLOCK, keysInBlock, type RowBlock, slotOfField } from '../values/row-block.ts'
 import { isOptional } from '../values/spread-column.ts'
 import { aggregateDraft } from './aggregate-draft.ts'
-import { admitUpdate, changesTo } from './assignments.ts'
+import { admitUpdate, assigns, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
 import { keptFields, mergeObjects, partitionFor } from './kept-values.ts'
 import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
@@ -130,10 +130,7 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
     const own = isUniform ? shared : changesTo(table, row, padded, increments, rows.length)
     if (rows.push(row.changed(own, partitionFor(table, row, operation))) % STEP_ROWS === 0) yield
   }
-  draft.write(
-    rows,
-    (id) => changes[slotOfField(id)] !== undefined || increments.some(({ field }) => field === id),
-  )
+  draft.write(rows, (id) => assigns(operation, id))
   return effectOf(draft, rows, operation.returned)
 }
 

@@ -104,6 +104,15 @@ export function* rivalsOf(
   return own.concat(yield* storedRivals(draft, rows, fields))
 }
 
+/** The draft's own rows that equal `row` in `fields`. It watches the values too, so that a partial preview receives all such rows. */
+export function ownRivals(draft: Draft, row: RowVersion, fields: readonly Field[]): RowVersion[] {
+  const values = watchOf([row], fields)
+  draft.reads.add(values)
+  return draft.own
+    .candidates([values])
+    .filter((own) => draft.isVisible(own) && tupleOf(own, fields) === tupleOf(row, fields))
+}
+
 /** The stored rows that equal one of `rows` in `fields`, unless the draft replaces them. */
 function* storedRivals(
   draft: Draft,

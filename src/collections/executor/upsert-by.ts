@@ -10,14 +10,14 @@ import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import { narrow } from '../values/exact-json.ts'
 import { slotOfField } from '../values/row-block.ts'
-import { admitUpdate, changesTo } from './assignments.ts'
+import { admitUpdate, assigns, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
 import { mergeObjects, partitionFor } from './kept-values.ts'
 import type { Effect, OperationOf } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
 import { blockOfVersions, type RowVersion, STEP_ROWS, versionsOf } from './row-version.ts'
 import { fieldIn, type Table, withKeyField } from './table.ts'
-import { everyRow, operandOf, rivalsOf, tupleOf, violation } from './unique-rows.ts'
+import { everyRow, operandOf, ownRivals, rivalsOf, tupleOf, violation } from './unique-rows.ts'
 
 type UpsertBy = OperationOf<'upsertBy'>
 
@@ -30,10 +30,12 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
     if (truncated.length > 0)
       given[at] = yield* withStoredTimes(draft, given[at] as RowVersion, fields, truncated)
   const keysOf = (rows: readonly RowVersion[]): Set<Key> => new Set(rows.map((row) => row.keyIn(table)))
+  // The upserts of a busy counter share a draft, so only the first of them has to search the index.
+  const own =
+    updates !== undefined && given.length === 1 ? ownRivals(draft, given[0] as RowVersion, fields) : []
+  const rivals = own.length > 0 ? own : yield* rivalsOf(draft, given, fields)
   // A transaction may hold duplicates until it commits. Sorting makes its preview and its commit match the same one.
-  const keys = [...keysOf(yield* rivalsOf(draft, given, fields))].sort((left, right) =>
-    left < right ? -1 : 1,
-  )
+  const keys = [...keysOf(rivals)].sort((left, right) => (left < right ? -1 : 1))
   const stored = yield* draft.get(keys, table.storedFields, operation.keepsPartitions)
   const byValues = new Map(stored.map((row) => [tupleOf(row, fields), row]))
   const unmatched = given.filter((row) => !byValues.has(tupleOf(row, fields)))
@@ -53,7 +55,10 @@ export function* upsertBy(draft: Draft, operation: UpsertBy): Task<Effect> {
     if ((row.at + 1) % STEP_ROWS === 0) yield
   }
   const rows = given.map((row) => byValues.get(tupleOf(row, fields)) as RowVersion)
-  draft.write([...new Set(rows)], () => true)
+  draft.write(
+    [...new Set(rows)],
+    (id) => unmatched.length > 0 || (updates?.some((one) => assigns(one, id)) ?? true),
+  )
   return { result: firstKey ?? rows.length, rows: returned && blockOfVersions(table, rows, returned) }
 }
 

@@ -6,6 +6,7 @@ import {
   importFromRelease,
   RELEASE_0_4,
   RELEASE_0_7,
+  RELEASE_0_8,
   releasesSince,
 } from '../../../tools/previous-release.ts'
 import { SHARDED_CASES } from '../../integration/api/sharded-cases.ts'
@@ -36,6 +37,32 @@ for (const earlier of releasesSince(RELEASE_0_4)) {
     })
   }
 }
+
+test('a node of release 0.8.0 refuses an upsert with update in every call form', async (t) => {
+  const [node] = (await createNodes(t, RELEASE_0_8, 1)) as [UpgradeNode]
+  await node.start('previous')
+  await using db = await current.connect(`holdfast://127.0.0.1:${node.ports.redis}`)
+  const table = await db.tables.create('counters', { schema: { n: 'integer' } })
+  const [stored, rows, options] = [
+    [{ id: 1, n: 5 }],
+    [{ id: 2, n: 0 }],
+    { update: { n: current.increment(1) } },
+  ]
+  const refused = (call: Promise<unknown>): Promise<void> => assert.rejects(call, /has no option 'update'/)
+  await refused(table.upsert(rows, options))
+  await refused(
+    db.transaction((tx) =>
+      tx
+        .table(table)
+        .upsert(stored)
+        .then(() => tx.table(table).upsert(rows, options)),
+    ),
+  )
+  // A group of commits must not join it with a plain upsert.
+  const plain = (): Promise<unknown> => db.atomic().upsertRows(table, stored).commit()
+  await Promise.all([plain(), refused(db.atomic().upsertRows(table, rows, options).commit()), plain()])
+  assert.deepEqual([await table.count(), await table.first()], [1, ...stored])
+})
 
 test('a node of release 0.4.0 refuses queues with clusterVersionTooLow', async (t) => {
   const [node] = (await createNodes(t, RELEASE_0_4, 1)) as [UpgradeNode]

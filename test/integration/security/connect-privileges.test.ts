@@ -278,6 +278,10 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
         .commit(),
     ),
   )
+  const added = [{ id: 1, n: 2 }]
+  assert(await isDenied(db.tables.get('inbox').upsert(added, { update: {}, returning: true })))
+  assert(await isDenied(db.atomic().upsertRows(rows, added, { update: {} }).commit()))
+  assert(await isDenied(insertAnd((tx) => tx.table(rows).upsert(added, { update: {} }))))
   // The commit checks its statements again.
   await withRawCalls(url, async (call) => {
     for (const statement of [
