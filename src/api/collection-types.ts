@@ -115,7 +115,7 @@ export interface Collection<R extends object = Row> extends Aggregates, Indexes,
    * @example
    * const rows = await books.query({ filter: 'year >= {min}', values: { min: 2010 }, orderBy: { year: 'desc' }, limit: 10 })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter or a
-   * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
+   * `limit` outside 1 to 16,384.
    */
   query(options: QueryOptions & Matching & { readonly orderBy?: OrderBy }): Promise<R[]>
   /**

@@ -225,7 +225,7 @@ export interface Indexes<Name extends string = string, R = Row> {
    *
    * @example
    * const { access, unindexed } = await books.explain({ filter: 'year == 2014' })
-   * @throws The errors of `query` or `search`.
+   * @throws The errors of `query` or `search`. As in a search, `offset` plus `limit` must not exceed 16,384.
    */
   explain(options: ExplainOptions<Name> & Matching<R>): Promise<Explanation>
 }
@@ -390,7 +390,7 @@ export interface TypedCollection<O extends TypedOptions, ShardKey extends string
    * @example
    * const rows = await notes.query({ where: { views: { gte: 20 } }, orderBy: { views: 'desc' }, limit: 10 })
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad filter or a
-   * `limit` outside 1 to 16,384; `parameterTooLarge` if `offset` plus `limit` exceeds 16,384.
+   * `limit` outside 1 to 16,384.
    */
   query<Name extends FieldOf<O> = FieldOf<O>>(
     options: Matching<RowOf<O>> &

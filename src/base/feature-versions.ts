@@ -151,4 +151,6 @@ export const FEATURE_VERSIONS = {
   continuedSessions: 9,
   /** Upserts with separate values for a stored row. Any gateway may receive the retry of one. */
   upsertUpdates: 9,
+  /** Queries beyond row 16,384. Any gateway may have to repeat one in a commit. */
+  largeOffsets: 9,
 } as const

@@ -132,12 +132,13 @@ test('queued upserts of one counter share a write, and a retry adds nothing', ({
     assert.equal(await add(), 43)
   }))
 
-test('cluster version 8 refuses an upsert with update', () =>
+test('cluster version 8 refuses an upsert with update, and a large offset', () =>
   runConnected(
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 8 } },
     async ({ connect }) => {
       const rows = await (await connect()).tables.create('rows', COUNTERS)
       await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { update: {} }), { code: 'unimplemented' })
+      await assert.rejects(rows.first({ offset: 16_384 }), { code: 'unimplemented' })
     },
   ))
 

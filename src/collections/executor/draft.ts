@@ -16,7 +16,8 @@ import { joinRows } from '../join-rows.ts'
 import { finish, type Task } from '../task.ts'
 import { cellAt, hashOfCell, type Key, type Values } from '../values/cells.ts'
 import { gatherBlock, keysInBlock, type RowBlock, toBlock, toRows, valuesIn } from '../values/row-block.ts'
-import { firstRows, rowComparator, withKeyOrder } from '../view/row-order.ts'
+import { comparePositions, decodeOrderValue, positionsIn } from '../view/order-position.ts'
+import { firstRows, type OrderKey, rowComparator, withKeyOrder } from '../view/row-order.ts'
 import { ShardView } from '../view/shard-view.ts'
 import { OwnRows } from './own-rows.ts'
 import type { RowFilter, RowQuery, RowStore } from './program.ts'
@@ -110,17 +111,17 @@ export class Draft {
     if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.query(query)
     const { table } = this
     const { fields, limit, orderBy = [] } = query
-    assert(query.after === undefined, 'a transaction that can write reads no pages')
-    const compiled = this.#watchFilter(query.filter)
+    const order = withKeyOrder(orderBy, table.key.id)
+    const compiled = this.#watchFilter(query.filter, query.after !== undefined)
     const stored = yield* this.#queryUnwritten(query, compiled)
-    const own = this.#ownMatches(compiled)
+    const own = ownRowsAfter(table, this.#ownMatches(compiled), order, query.after)
     if (own.length === 0) return stored
     // Merge the own and the stored matches. A digest of cluster version 7 covers their encoding, so it must equal that
     // of release 0.7: stored rows keep their validity bitmaps, and own rows are encoded from their values alone, as in
     // a preview.
     const parts = [blockOfCells(table, own, fields), stored].filter(({ count }) => count > 0)
     const all = joinRows(parts.map((part) => toRows(table.schema, part)))
-    const compare = rowComparator(all, withKeyOrder(orderBy, table.key.id))
+    const compare = rowComparator(all, order)
     return toBlock(gatherRows(all, firstRows(all.count, limit, compare)))
   }
 
@@ -154,11 +155,11 @@ export class Draft {
 
   /**
    * Compiles the filter. A serializable draft also watches it, so that the commit conflicts with a row that starts to
-   * match.
+   * match. A query that `isContinued` has done so with its first batch.
    */
-  #watchFilter({ expression, values }: RowFilter): Filter {
+  #watchFilter({ expression, values }: RowFilter, isContinued = false): Filter {
     const compiled = compileFilter(expression, this.table.schema, new Map(values))
-    if (this.#isSerializable) this.#conditions.push(compiled.condition)
+    if (this.#isSerializable && !isContinued) this.#conditions.push(compiled.condition)
     return compiled
   }
 
@@ -185,7 +186,8 @@ export class Draft {
       const filter = this.#without(query.filter, retries === 0 ? replaced : [...latest.keys()])
       rows = yield* this.store.query({ ...query, filter })
     }
-    if (this.#isSerializable) this.#keys.push(valuesIn(rows, key))
+    if (query.isSkipped) this.reads.isIncomplete = true
+    else if (this.#isSerializable) this.#keys.push(valuesIn(rows, key))
     return rows
   }
 
@@ -220,4 +222,18 @@ export class Draft {
     const found = finish(view.query({ filter, partitions: null, fields: [table.key], limit: rows.length }))
     return keysInBlock(toBlock(found), table.key).map((key) => own.latest.get(key) as RowVersion)
   }
+}
+
+/** Applies a query's `after` to the draft's own rows. A store applies it to the stored ones. */
+function ownRowsAfter(
+  table: Table,
+  rows: RowVersion[],
+  order: readonly OrderKey[],
+  after: RowQuery['after'],
+): RowVersion[] {
+  if (after === undefined || rows.length === 0) return rows
+  const fields = order.map(({ field }) => field)
+  const positionAt = positionsIn(toRows(table.schema, blockOfCells(table, rows, fields)), order)
+  const start = after.map(decodeOrderValue)
+  return rows.filter((_, at) => comparePositions(positionAt(at), start, order) > 0)
 }

@@ -28,6 +28,7 @@ import type {
 } from './program.ts'
 import { ReadSet } from './read-set.ts'
 import { asRejection, KeyTaken, Rejection } from './rejection.ts'
+import { queryAfterSkip, skipsRows } from './skip-rows.ts'
 import type { Table } from './table.ts'
 import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 
@@ -109,6 +110,7 @@ function* runMembers(
 }
 
 function* runStatement({ operations }: ProgramStatement, drafts: readonly Draft[]): Task<Effect[]> {
+  if (skipsRows(operations)) return yield* queryAfterSkip(operations, drafts)
   const effects: Effect[] = []
   for (const operation of operations) effects.push(yield* runOperation(draftOf(drafts, operation), operation))
   return effects

@@ -33,8 +33,10 @@ export type RowQuery = {
   readonly fields: readonly number[]
   readonly limit: number
   readonly orderBy?: readonly OrderKey[] | undefined
-  /** The position of a page's cursor. A draft does not apply it to its own rows, so only a read without any may set it. */
+  /** The encoded position after which the result starts, such as a page's cursor. */
   readonly after?: readonly string[] | undefined
+  /** The caller only counts these rows off and discards them, so they are neither watched nor charged to the call's memory. */
+  readonly isSkipped?: true
   /** A hint that usually no row matches. */
   readonly isProbe?: true
 }
@@ -62,7 +64,8 @@ export type Placement = { readonly partition: number; readonly keepsPartitions: 
 /** The part of a statement in one shard. `draft` is the position of that shard among those of the program. */
 export type RowOperation = { readonly draft: number } & (
   | { readonly kind: 'get'; readonly keys: readonly Key[]; readonly fields: readonly number[] }
-  | ({ readonly kind: 'query' } & RowQuery)
+  /** `skip` is an offset into the merged rows of all the statement's shards (skip-rows.ts). */
+  | ({ readonly kind: 'query'; readonly skip?: number } & RowQuery)
   | { readonly kind: 'count'; readonly filter: RowFilter }
   | ({ readonly kind: 'aggregate'; readonly filter: RowFilter } & Aggregation)
   /**
@@ -190,6 +193,8 @@ export interface RowStore {
   /** `compiled` is the filter of the query, if the caller has compiled it. */
   query(query: RowQuery, compiled?: Filter): Task<RowBlock>
   count(filter: RowFilter): Task<number>
+  /** Makes queries see the current rows until the returned function is called. Only a store beside its view has it. */
+  pin?(): () => void
   /** Obtains the memory for record batches of this size. */
   admit(bytes: number): Task<void>
 }

@@ -5,7 +5,7 @@ import { keyTypeOf } from '../scalar-index/key-encoding.ts'
 import { rangesBeyond, rangesOfValue } from '../scalar-index/key-ranges.ts'
 import { allOf, type Restriction } from '../scalar-index/restriction.ts'
 import type { Field } from '../schema.ts'
-import { type OrderKey, type OrderValue, orderValuesOf } from './row-order.ts'
+import { compareOrderValues, type OrderKey, type OrderValue, orderValuesOf } from './row-order.ts'
 
 export type Position = readonly OrderValue[]
 export type OrderColumn = OrderKey & { readonly column: KeyColumn }
@@ -30,11 +30,23 @@ export function rowsAfter(order: readonly OrderColumn[], position: Position): Re
   return { kind: 'or', operands }
 }
 
-/** `rows` must have the ordering fields. */
+/** Negative if `left` comes first. Compares as many values as `right` has. */
+export function comparePositions(left: Position, right: Position, order: readonly OrderKey[]): number {
+  for (let at = 0; at < right.length; at++) {
+    const sign = compareOrderValues(left[at] ?? null, right[at] ?? null, order[at] as OrderKey)
+    if (sign !== 0) return sign
+  }
+  return 0
+}
+
+/** Returns a function that reads the position of a row. `rows` must have the ordering fields. */
+export function positionsIn(rows: Rows, order: readonly OrderKey[]): (row: number) => Position {
+  const readers = order.map(({ field, path }) => orderValuesOf(rows.columns.get(field) as Column, path))
+  return (row) => readers.map((read) => read(row))
+}
+
 export function encodePosition(rows: Rows, row: number, order: readonly OrderKey[]): string[] {
-  return order.map(({ field, path }) =>
-    encodeOrderValue(orderValuesOf(rows.columns.get(field) as Column, path)(row)),
-  )
+  return positionsIn(rows, order)(row).map(encodeOrderValue)
 }
 
 /** A letter for the type, and then the value. JSON would lose the infinities and large integers. */

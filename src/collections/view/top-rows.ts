@@ -5,7 +5,7 @@ import { BLOCK_ROWS } from '../filter/blocks.ts'
 import { pooledArray } from '../pooled-array.ts'
 import type { Task } from '../task.ts'
 import { lowestKeys } from './key-order.ts'
-import type { OrderColumn, Position } from './order-position.ts'
+import { comparePositions, type OrderColumn, type Position } from './order-position.ts'
 import { NeedsMemory } from './result-size.ts'
 import { compareOrderValues, type OrderValue, orderValuesOf } from './row-order.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
@@ -117,14 +117,8 @@ export class TopRows {
     this.#last = this.#ranked[limit - 1]?.position ?? null
   }
 
-  /** Compares as many values as `right` has. */
   #compare(left: Position, right: Position): number {
-    const { order } = this.#wanted
-    for (let at = 0; at < right.length; at++) {
-      const sign = compareOrderValues(left[at] ?? null, right[at] ?? null, order[at] as OrderColumn)
-      if (sign !== 0) return sign
-    }
-    return 0
+    return comparePositions(left, right, this.#wanted.order)
   }
 }
 

@@ -69,7 +69,7 @@ export async function readLeased(
     }
   } finally {
     const bytes = (usedBytes - vectorBytes) * cost + vectorBytes * vectorCost
-    const granted = lease.hold(part, usedBytes > UNLEASED_BYTES_MAX ? bytes : 0)
+    const granted = lease.hold(part, usedBytes > UNLEASED_BYTES_MAX && !request.isSkipped ? bytes : 0)
     if (granted !== null) await granted
   }
 }

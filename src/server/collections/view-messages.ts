@@ -94,6 +94,8 @@ export type ViewRequest = RowsQuestion & {
   readonly expiredBy?: number
   /** The reads of one client share a turn in the views. Nodes before release 0.8 ignore it. */
   client?: string | number
+  /** The gateway discards the rows before it asks for more, so its call's memory lease does not keep them. */
+  readonly isSkipped?: true
   /** Adds `plan` to the reply. Nodes before release 0.5 ignore it. */
   readonly explain?: true
   /** Adds `rowsExamined` to the reply. Nodes before release 0.8 ignore it. */

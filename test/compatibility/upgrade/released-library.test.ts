@@ -1,5 +1,6 @@
 /** The API suite of each release, with a client and a node of different releases. */
 import assert from 'node:assert/strict'
+import { registerHooks } from 'node:module'
 import { test } from 'node:test'
 import * as current from '../../../src/index.ts'
 import {
@@ -11,6 +12,7 @@ import {
 } from '../../../tools/previous-release.ts'
 import { SHARDED_CASES } from '../../integration/api/sharded-cases.ts'
 import type * as Suite from '../../integration/api/suite.ts'
+import { AMENDED_FILE, amendReleasedCases } from './lifted-limits.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
 /** Release 0.7.0 expects a tenant's transaction to refuse a job. The current case has all its other assertions. */
@@ -18,6 +20,15 @@ const TENANT_CASE = 'a transaction covers one value in several sharded tables, a
 const released = (await importFromRelease(RELEASE_0_7, 'test/integration/api/sharded-cases.ts')) as {
   SHARDED_CASES: typeof SHARDED_CASES
 }
+
+registerHooks({
+  load(url, context, next) {
+    const loaded = next(url, context)
+    return url.endsWith(AMENDED_FILE)
+      ? { ...loaded, source: amendReleasedCases((loaded.source as Buffer).toString()) }
+      : loaded
+  },
+})
 
 for (const earlier of releasesSince(RELEASE_0_4)) {
   const previous = (await importFromRelease(earlier, 'src/index.ts')) as typeof current

@@ -85,7 +85,11 @@ export const INPUT_CASES: Cases = {
     const cases: readonly (readonly [() => Promise<unknown>, RegExp, string?])[] = [
       [() => rows.search(vector, { limit: 0 }), /^limit must be an integer from 1 to 16384, not 0/],
       [() => rows.query({ limit: 0 }), /^limit must/],
-      [() => rows.query({ limit: 16_384, offset: 1 }), /^offset plus limit.*scan\(\)/, 'parameterTooLarge'],
+      [
+        () => rows.search(vector, { limit: 16_384, offset: 1 }),
+        /^offset plus limit.*scan\(\)/,
+        'parameterTooLarge',
+      ],
       [() => rows.query({ limit: 1, orderBy: { vector: 'asc' } }), /^orderBy cannot/],
       [() => rows.hybridSearch([vector], { candidates: 0 }), /^candidates must/],
       [() => rows.hybridSearch([vector], { weights: [2] }), /^weights must/],

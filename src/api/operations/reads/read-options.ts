@@ -162,6 +162,16 @@ export function offsetOf(options: QueryOptions, limit: number | null): number {
   })
 }
 
+/** The offset of a query that ends beyond row `RESULTS_MAX`, which the executor must skip in batches. 0 for any other query. */
+export function largeOffsetOf(options: QueryOptions): number {
+  const offset = numberOption('offset', options.offset) ?? 0
+  if (!Number.isSafeInteger(offset) || offset < 0)
+    throw invalidArgument(`offset must be an integer of 0 or more, not ${offset}`)
+  return offset > 0 && offset + Math.max(0, numberOption('limit', options.limit) ?? 0) > RESULTS_MAX
+    ? offset
+    : 0
+}
+
 export function outputOf({ fields = ['*'] }: QueryOptions): readonly string[] {
   if (!Array.isArray(fields) || fields.some((name) => typeof name === 'object'))
     throw invalidArgument('fields must be an array of names')

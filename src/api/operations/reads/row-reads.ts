@@ -39,6 +39,7 @@ import {
   countOption,
   FILTER_OPTIONS,
   filterOf,
+  largeOffsetOf,
   namedRows,
   numberOption,
   offsetOf,
@@ -126,9 +127,11 @@ function lookupRead(
 
 function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawSeed: DrawSeed): RowRead {
   return readOf(options, mayPack, (call, collection, projection) => {
-    const request = planQuery(collection, options, projection)
+    const skip = largeOffsetOf(options)
+    const request = planQuery(collection, skip > 0 ? { ...options, offset: 0 } : options, projection)
+    if (skip > 0) requireVersion(call, FEATURE_VERSIONS.largeOffsets, 'a query beyond row 16,384')
     const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
-    return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter })
+    return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter }, skip)
   })
 }
 
@@ -203,7 +206,9 @@ function readOf(
     },
     compared(collection) {
       const { output } = projectionIn(collection)
-      return output === null ? undefined : comparedOf(output, offsetOf(options, null))
+      return output === null
+        ? undefined
+        : comparedOf(output, largeOffsetOf(options) > 0 ? 0 : offsetOf(options, null))
     },
   }
 }

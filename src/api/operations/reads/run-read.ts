@@ -16,6 +16,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Execution, type RowOperation, soleEffect } from '../../../collections/executor/program.ts'
+import { skipsRows } from '../../../collections/executor/skip-rows.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { bucketOf, shardKeyOf } from '../../../collections/sharding.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
@@ -90,7 +91,7 @@ async function runOnGateway<Result>(call: Call, collection: Collection, read: Re
   const attempts = planned.shards.map((number, draft) => new ShardAttempt(call, collection, number, draft))
   const isPreview = read[4] !== undefined
   try {
-    const execution = await (isPreview
+    const execution = await (isPreview || skipsRows(planned.operations)
       ? runStatements(attempts, planned.program, planned.compare)
       : runInParallel(attempts, planned.operations))
     return planned.resultOf(execution, attempts[0]?.sequence ?? null) as Result

@@ -108,13 +108,14 @@ export class GatewayStore implements RowStore {
    * Runs a query. If the collection is not loaded, the filter can name only the primary key, and the result has no
    * other field.
    */
-  rowsMatching({ filter, fields, limit, orderBy, after }: RowQuery): Promise<Rows> {
+  rowsMatching({ filter, fields, limit, orderBy, after, isSkipped }: RowQuery): Promise<Rows> {
     return this.askForRows({
       kind: 'query',
       choice: toChoice(filter),
       limit,
       ...(orderBy && { orderBy }),
       ...(after && { after }),
+      ...(isSkipped && { isSkipped }),
       ...(this.table.isLoaded ? { fields } : { fields: [], isStored: true }),
     })
   }

@@ -41,8 +41,16 @@ export function planLookup(collection: Collection, ids: RowsNamed, output: Outpu
   }
 }
 
-/** Plans a query, or a count if `output` is null. A filter that takes a sample must already have its seed (`withSeed`). */
-export function planRowQuery(call: PlanContext, collection: Collection, request: QueryRequest): PurePlan {
+/**
+ * Plans a query, or a count if `output` is null. A filter that takes a sample must already have its seed (`withSeed`).
+ * `skip` takes the place of an offset that is too large for the shards to return its rows.
+ */
+export function planRowQuery(
+  call: PlanContext,
+  collection: Collection,
+  request: QueryRequest,
+  skip = 0,
+): PurePlan {
   const { output, offset, after } = request
   const { shards, shardValues } = routeValues(collection, valuesOfFilter(collection.schema, request.filter))
   const orderBy = output === null || request.orderBy.length === 0 ? undefined : request.orderBy
@@ -58,9 +66,9 @@ export function planRowQuery(call: PlanContext, collection: Collection, request:
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
       const filter = rowFilterOf(call, current, request.filter)
-      return output === null
-        ? { kind: 'count', draft, filter }
-        : { kind: 'query', draft, filter, fields, limit, orderBy, after }
+      if (output === null) return { kind: 'count', draft, filter }
+      const query = { kind: 'query', draft, filter, fields, limit, orderBy, after } as const
+      return skip === 0 ? query : { ...query, skip }
     },
     summarize(effects) {
       const { count, rows } = mergeEffects(collection, effects, limit, orderBy)

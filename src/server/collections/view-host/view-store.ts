@@ -53,12 +53,14 @@ export class ViewStore implements RowStore {
   readonly #hosted: Hosted
   readonly #run: Run
   readonly #sinceSeconds: number
+  #pinned: Run['pinned']
 
   constructor(hosted: Hosted, table: Table, run: Run) {
     this.table = table
     this.nowMs = run.nowMs
     this.#hosted = hosted
     this.#run = run
+    this.#pinned = run.pinned
     this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.logicalMs)
   }
 
@@ -74,10 +76,21 @@ export class ViewStore implements RowStore {
     )
   }
 
+  pin(): () => void {
+    const outer = this.#pinned
+    const opened =
+      outer === undefined ? this.#hosted.view.segments.map((segment) => segment.openSnapshot()) : []
+    this.#pinned = outer ?? opened
+    return () => {
+      this.#pinned = outer
+      for (const snapshot of opened) snapshot.segment.closeSnapshot(snapshot)
+    }
+  }
+
   *get(keys: readonly Key[], wanted: readonly number[]): Task<RowVersion[]> {
     const { table } = this
     const { view } = this.#hosted
-    if (this.#run.pinned !== undefined) {
+    if (this.#pinned !== undefined) {
       // A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index.
       const filter: RowFilter = {
         expression: `${table.key.name} in {ids}`,
@@ -130,7 +143,7 @@ export class ViewStore implements RowStore {
       prepareLookup(table, filter)
       lookup = uniqueLookupOf(choice, table.unique, view.scalarIndexes, query.isProbe)
     }
-    const wanted = { order, limit, trace, pinned: this.#run.pinned }
+    const wanted = { order, limit, trace, pinned: this.#pinned }
     const found =
       lookup &&
       (yield* readEqual(view, lookup, wanted, (segments, places) => this.#rowsAt(segments, places, query)))
@@ -148,14 +161,14 @@ export class ViewStore implements RowStore {
   }
 
   /** A lookup of one row builds no columns. */
-  #rowsAt(segments: readonly Segment[], places: Uint32Array, { fields }: RowQuery): RowBlock {
+  #rowsAt(segments: readonly Segment[], places: Uint32Array, { fields, isSkipped }: RowQuery): RowBlock {
     const { table } = this
     const first = places[0]
     if (first === undefined) return blockOfCells(table, [], fields)
     const inPlace = places.length === 1 ? columnsInMemory(segments, table, [first], fields) : null
-    return inPlace === null
-      ? this.#charged(gatherResult(segments, this.#fieldsOf(fields), places, this.#spareBytes))
-      : blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
+    if (inPlace !== null) return blockOfCells(table, [new RowVersion(inPlace, rowOf(first), 0)], fields)
+    const rows = gatherResult(segments, this.#fieldsOf(fields), places, this.#spareBytes)
+    return isSkipped ? toBlock(rows) : this.#charged(rows)
   }
 
   *count(filter: RowFilter): Task<number> {
@@ -202,7 +215,7 @@ export class ViewStore implements RowStore {
       resultBytesMax: this.#spareBytes,
       checkCancelled: this.#run.checkCancelled,
       trace,
-      pinned: this.#run.pinned,
+      pinned: this.#pinned,
     }
   }
 
