@@ -24,7 +24,6 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       CREATE SCHEMA sales; CREATE TABLE sales.deals (id int PRIMARY KEY) PARTITION BY RANGE (id);
       CREATE TABLE sales.rest PARTITION OF sales.deals DEFAULT; CREATE TABLE notes (deal_id int REFERENCES sales.deals)`)
     const { out, err } = await node.run(['import', 'postgres', url, '--dry-run'])
-    await sql.query('DROP SCHEMA sales CASCADE')
     assert(out.includes("notes: { deal: { one: 'sales_deals', from: 'deal_id' } }"), out)
     assert.doesNotMatch(err, /no relation/)
   },

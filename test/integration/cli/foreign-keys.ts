@@ -13,10 +13,10 @@ export const FOREIGN_KEYS = `
   CREATE TABLE users (user_no integer PRIMARY KEY, "E-Mail" text NOT NULL UNIQUE, boss_id integer REFERENCES users);
   CREATE TABLE profiles (user_no integer PRIMARY KEY REFERENCES USERS (USER_NO));
   CREATE TABLE omitted (id integer PRIMARY KEY);
-  CREATE TABLE rates (rate real PRIMARY KEY);
+  CREATE TABLE rates (rate jsonb PRIMARY KEY);
   CREATE TABLE "blog posts" (id integer PRIMARY KEY, "authorId" integer REFERENCES users, editor text REFERENCES users ("E-Mail"),
     omitted_id integer REFERENCES omitted, hidden_id integer REFERENCES users, text_id integer REFERENCES users,
-    rate real REFERENCES rates, FOREIGN KEY ("authorId") REFERENCES users);
+    rate jsonb REFERENCES rates, FOREIGN KEY ("authorId") REFERENCES users);
   CREATE INDEX by_author ON "blog posts" ("authorId");
   CREATE TABLE orders (num integer, shop text, items integer, PRIMARY KEY (shop, num));
   CREATE TABLE items (id integer PRIMARY KEY, num integer, shop text, not_id integer REFERENCES "blog posts",

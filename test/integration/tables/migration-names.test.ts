@@ -311,6 +311,7 @@ test("requireNames refuses a step's only change if it could apply twice", async 
   const { name, table, add, deploy, interrupt, counts } = await setUp(undefined, { requireNames: true })
   for (const change of [
     () => add(1),
+    () => table.upsert([{ id: 'k00', tenant: 't0', price: 1 }], { update: { price: increment(1) } }),
     () => table.update(['k00'], { price: increment(1) }),
     () => db.keys.increment(name),
     () => db.queues.get(name).add(1),

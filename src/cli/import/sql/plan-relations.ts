@@ -20,7 +20,7 @@ type Link = {
   readonly to: readonly Named[]
 }
 
-const KEY_TYPES = ['string', 'integer', 'date', 'boolean']
+const KEY_TYPES = ['string', 'number', 'date', 'boolean']
 /** A relation cannot have these names. Those of `Object.prototype` would seem to be present in every `where`. */
 const RESERVED_NAMES = [
   'id',
@@ -108,7 +108,7 @@ function resolveKey(child: TablePlan, key: ForeignKey, plans: readonly TablePlan
 }
 
 function keyTypeOf({ type }: Named): string {
-  return type === 'bigint' ? 'integer' : type
+  return type === 'bigint' || type === 'integer' ? 'number' : type
 }
 
 function fieldsOf(columns: readonly Named[]): string[] {
