@@ -2,7 +2,7 @@
  * An application like the README's, from four processes and as a user with limited grants, followed by a consistency check. The
  * stores alternate, and ratios are taken within a round. A round includes the jobs of its requests. Needs bench/application/setup.sh.
  *
- *   node bench/posts/main.ts [--stores holdfast,0.7.0,postgres] [--callers 8] [--think-ms 5] [--rounds 3] [--seconds 10]
+ *   node bench/posts/main.ts [--stores holdfast,0.8.0,postgres] [--callers 8] [--think-ms 5] [--rounds 3] [--seconds 10]
  *     [--warm-up 12000] [--posts 10000] [--profile DIRECTORY]
  *
  * `--callers` is per process, `--think-ms` is a mean, and `--warm-up` is a number of requests. Each request to Holdfast has a
@@ -11,7 +11,7 @@
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
+import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { ConnectionPool } from '../application/connection-pool.ts'
 import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
@@ -35,7 +35,7 @@ const TRIAL_MS = 1_000
 
 const { values } = parseArgs({
   options: {
-    stores: { type: 'string', default: 'holdfast,0.7.0,postgres' },
+    stores: { type: 'string', default: `holdfast,${LATEST_RELEASE.name},postgres` },
     callers: { type: 'string', default: '8' },
     'think-ms': { type: 'string', default: '5' },
     rounds: { type: 'string', default: '3' },

@@ -1,6 +1,9 @@
 /**
- * Calls that take a `signal`. An abort rejects a read at once, without waiting for the node. It drops a write only if that has not
- * been sent, so a write that rejects with the signal's reason was not applied.
+ * An application passes a `signal` to stop the calls of a request that it has abandoned. A read can stop at any time, but a
+ * write that was sent may still be applied. So an abort rejects a read at once, and drops a write only if it has not been
+ * sent. A write that rejects with the signal's reason was therefore not applied.
+ *
+ * The signal travels through the layers of a handle as an extra last argument, which the transport removes.
  */
 import { setMaxListeners } from 'node:events'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
@@ -33,7 +36,7 @@ function derive(given: AbortSignal): AbortSignal {
   return signal
 }
 
-/** Follows the arguments of a write, as a bare signal follows those of a read. */
+/** The signal of a write. The wrapper tells a transport that it may drop the call only before sending it. */
 export class DropSignal {
   readonly signal: AbortSignal
 
@@ -42,13 +45,13 @@ export class DropSignal {
   }
 }
 
-/** Ignores a `signal` of another type, as writes did before release 0.8. */
+/** Returns the signal in a write's options. It ignores a value of another type, as writes did before release 0.8. */
 export function writeSignalOf(options: unknown): AbortSignal | undefined {
   const signal = (options as { readonly signal?: unknown } | null | undefined)?.signal
   return signal instanceof AbortSignal ? signal : undefined
 }
 
-/** As `abortable`, for writes. */
+/** Returns a transport that drops its unsent writes when the signal in `options` aborts. */
 export function droppable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
   const given = writeSignalOf(options)
   if (given === undefined) return transport
@@ -62,14 +65,14 @@ export function takeDropSignal(args: unknown[]): AbortSignal | undefined {
   return args.at(-1) instanceof DropSignal ? (args.pop() as DropSignal).signal : undefined
 }
 
-/** Ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
+/** Returns the signal in a read's options. It ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
 export function signalOf(options: unknown): AbortSignal | undefined {
   const signal = (options as { readonly signal?: unknown } | null | undefined)?.signal
   if (signal === undefined || signal instanceof AbortSignal) return signal
   throw invalidArgument('signal must be an AbortSignal')
 }
 
-/** The options that the node receives. */
+/** Returns the options to send to the node. A signal cannot be encoded. */
 export function withoutSignal<Options>(options: Options): Options {
   if (!isPlainObject(options) || !('signal' in options)) return options
   const { signal: _signal, ...rest } = options

@@ -1,9 +1,11 @@
 /**
- * Implements `maxWaitMs` (docs/internals/design/flow-control.md#load-shedding). A handle runs a limited number of row reads and
- * transactions, and the others wait here, where a rejection costs the node nothing.
+ * An overloaded node that accepts every call answers them all too late. With `maxWaitMs`, a handle therefore runs a limited
+ * number of row reads and transactions. The others wait here, and are rejected after that time at no cost to the node
+ * (docs/internals/design/flow-control.md#load-shedding). The limit adapts to the latency of the running calls.
  *
  * Failure model: a call that rejects with `overloaded` was not sent.
  */
+import assert from 'node:assert/strict'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { Queue } from '../base/containers/queue.ts'
 import type { ClientEnv } from '../client/client-env.ts'
@@ -26,7 +28,10 @@ const LIMIT_STEP = 0.1
 const LIMIT_MIN = 8
 const LIMIT_INITIAL = 16
 const LIMIT_MAX = 256
-/** A signal with more calls outlives one request, and would starve the others if it kept going first. */
+/**
+ * Calls that share a signal count as one request, and skip the queue once the first has run. That priority ends after
+ * this many calls, because a signal that lives for the whole process would starve all others.
+ */
 const REQUEST_CALLS_MAX = 32
 /** How long refused calls are counted before the node learns of them. */
 const REPORT_MS = 1_000
@@ -43,7 +48,7 @@ export class CallGate {
   readonly #clock: ClientEnv['clock']
   readonly #maxWaitMs: number
   readonly #waiting = new Queue<Waiting>()
-  /** The admitted calls of each signal. A further call with it continues a request that has already cost work. */
+  /** The number of admitted calls for each signal. Rejecting a later call would waste the work of those. */
   readonly #begun = new WeakMap<AbortSignal, number>()
   /** The writes and key calls in progress, oldest first. */
   readonly #ordered = new Set<{ readonly untilMs: number }>()
@@ -65,12 +70,13 @@ export class CallGate {
     if (operation === 'preview' || operation === 'readAt') return this.count(send())
     if (!READS.has(operation)) return send()
     const signal = takeSignal(args)
+    // The caller may change its arguments while the call waits.
     if (!this.#hasSpace(signal)) args.splice(0, args.length, ...args.map(copyOf))
     if (signal !== undefined) args.push(signal)
     return this.#admit(signal, send)
   }
 
-  /** A transaction waits only before its callback runs. It keeps its place for a tick, in which its first read starts. */
+  /** Resolves when a transaction may run its callback. It counts as running for one tick, in which its first read starts. */
   readonly admitTransaction = (signal?: AbortSignal): Promise<void> =>
     new Promise((resolve, reject) => {
       const begin = (): Promise<void> => {
@@ -92,10 +98,11 @@ export class CallGate {
     const startedMs = this.#clock.monotonicMs()
     this.#running += 1
     return whenSettled(result, () => {
+      assert(this.#running > 0, 'a call ends only once')
       this.#running -= 1
       if (this.#clock.monotonicMs() - startedMs > SLOW_MS) this.#limit = Math.max(LIMIT_MIN, this.#limit - 1)
       else if (this.#waiting.length > 0) this.#limit = Math.min(LIMIT_MAX, this.#limit + LIMIT_STEP)
-      // The caller's next call goes first.
+      // Admit waiting calls after a tick, so that this caller's next call can take the free place.
       if (this.#waiting.length > 0) afterTick(this.#advance)
     })
   }
@@ -137,7 +144,10 @@ export class CallGate {
       : null
   }
 
-  /** These calls must keep their order, so they do not wait here. One is refused if it would join a queue that is already too old. */
+  /**
+   * Sends a write or key call at once, because waiting here could change their order. Refuses it if many are in progress
+   * and the oldest has exceeded `maxWaitMs`.
+   */
   #sendInOrder(send: () => Promise<unknown>): Promise<unknown> {
     const nowMs = this.#clock.monotonicMs()
     const [oldest] = this.#ordered.size >= LIMIT_MAX ? this.#ordered : []
@@ -147,7 +157,7 @@ export class CallGate {
     return whenSettled(send(), () => this.#ordered.delete(entry))
   }
 
-  /** The node never sees a refused call, so it would look healthy to `doctor` and its alerts while the application sheds load. */
+  /** Tells the node how many calls were refused. Otherwise `doctor` and the alerts would miss that the application sheds load. */
   readonly #report = (): void => {
     const count = this.#unreported
     this.#reportTimer?.cancel()

@@ -6,6 +6,7 @@
  * Tables are compared by the names in the calls, because a handle does not resolve aliases.
  */
 
+import assert from 'node:assert/strict'
 import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
 import { Queue } from '../base/containers/queue.ts'
 
@@ -21,16 +22,18 @@ export type PendingRead = {
 }
 
 export class DeclinableReads {
-  /** In call order. Batches may be answered out of order, so a queue can hold final reads behind its first one. */
+  /** The reads of each table in call order. Batches may be answered out of order, so a queue can hold final reads behind its first one. */
   readonly #byTable = new Map<unknown, Queue<PendingRead>>()
 
   add(pending: PendingRead): void {
+    assert(!pending.isFinal, 'a final read would never leave its queue')
     const table = pending.read[1]
     const queue = this.#byTable.get(table) ?? new Queue()
     if (queue.length === 0) this.#byTable.set(table, queue)
     queue.push(pending)
   }
 
+  /** Marks a read as final, and stops tracking it. */
   finish(pending: PendingRead): void {
     pending.isFinal = true
     const table = pending.read[1]

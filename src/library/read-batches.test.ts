@@ -4,10 +4,16 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { ReadBatches } from './read-batches.ts'
 
-/** Its timers never fire, as in a test that fakes them. */
+/** Its timers fire only when the test runs them. */
 function setUp() {
   const sent: (PromiseWithResolvers<unknown> & { operation: string })[] = []
-  const clock = { nowMs: 0, monotonicMs: (): number => clock.nowMs, setTimer: () => ({ cancel() {} }) }
+  const timers: (() => void)[] = []
+  const clock = {
+    setTimer(_: number, run: () => void) {
+      timers.push(run)
+      return { cancel() {} }
+    },
+  }
   const call = (operation: string): Promise<unknown> => {
     const reply = Promise.withResolvers()
     sent.push({ operation, ...reply })
@@ -16,28 +22,38 @@ function setUp() {
   const transport = { env: { clock }, call } as never
   const batches = new ReadBatches(transport, transport)
   const countTwice = () => Promise.all([batches.call('count', 'a', {}), batches.call('count', 'b', {})])
-  return { batches, clock, sent, countTwice }
+  return { batches, timers, sent, countTwice }
 }
 
-test('overlapping commits do not starve a held read', async () => {
-  const { batches, clock, sent, countTwice } = setUp()
-  for (const roundTripMs of [1, 100]) {
-    const counts = countTwice()
-    await nextTurn()
-    clock.nowMs += roundTripMs
-    sent.pop()?.resolve([1, 2])
-    await counts
-  }
+test('a read waits for the latest read in flight, but for no commit', async () => {
+  const { batches, sent, countTwice } = setUp()
   void batches.call('transact')
   void batches.call('count', 'a', {})
   await nextTurn()
-  assert.equal(sent.length, 1, 'the read is held')
-  for (let at = 0; at < 10; at++) {
-    void batches.call('transact')
-    sent[at]?.resolve(null)
+  void countTwice()
+  await nextTurn()
+  assert.deepEqual(
+    sent.map(({ operation }) => operation),
+    ['transact', 'count'],
+  )
+  sent[1]?.resolve(1)
+  await nextTurn()
+  assert.equal(sent[2]?.operation, 'readBatch')
+})
+
+test('a long scan delays only the next read', async () => {
+  const { batches, timers, sent } = setUp()
+  void batches.call('count', 'scanned', {})
+  await nextTurn()
+  for (let at = 1; at <= 3; at++) {
+    const read = batches.call('count', 'a', {})
     await nextTurn()
+    if (at === 1) timers.pop()?.()
+    assert.equal(sent.length, at + 1)
+    sent[at]?.resolve(at)
+    assert.equal(await read, at)
   }
-  assert(sent.some(({ operation }) => operation === 'count'))
+  assert.deepEqual(timers, [])
 })
 
 test('the reads of a batch that is too large for the free memory are sent alone', async () => {

@@ -1,9 +1,14 @@
 /**
- * Sends the short reads of one tick as one call (docs/internals/design/collections/transactions.md#batches-of-reads).
+ * A call to the node costs more CPU time than a short read in it. So a handle sends the short reads of one tick as one
+ * call (docs/internals/design/collections/transactions.md#batches-of-reads). While its latest call is unanswered, further
+ * reads wait briefly for that reply, so that callers who are out of step share batches too. An idle handle waits for
+ * nothing.
  *
- * Failure model: a read that the node does not answer in the batch is sent again alone, and similar reads then stay out of batches.
+ * Failure model: the node declines a read that would delay its batch. The handle sends that read again alone, and keeps
+ * similar reads out of batches for a while.
  */
 
+import assert from 'node:assert/strict'
 import { BATCHED_OPERATIONS, BATCHED_READS_MAX } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
@@ -22,23 +27,23 @@ import { DeclinableReads, type PendingRead } from './declinable-reads.ts'
 import { CLOSED, type Transport } from './transport.ts'
 import { whenSettled } from './when-settled.ts'
 
+/** A read with larger arguments is sent alone. */
 const READ_BYTES_MAX = 16 * 1024
-
-const HOLD_MS = { min: 2, max: 25 }
-/** A hold also ends after this many replies, because its timer may be fake. */
-const HOLD_REPLIES_MAX = 4
-/** The weight of the latest round trip in their moving average. */
-const ROUND_TRIP_WEIGHT = 1 / 8
+/** The longest wait for the reply to the latest call, which may be a long scan. */
+const HOLD_MS = 2
 const BACKOFFS_MAX = 1_024
-/** Single reads may succeed after these: one preview is not plain data, or the batch is too large for the node's free memory. */
-const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
-const COMMITS: ReadonlySet<string> = new Set(['transact', 'transactGroup'])
 /**
- * Any other call is sent after the earlier reads of its handle. It may overtake previews, which their commits validate.
- * A transaction orders its own commit, with `sendEarlierReads`.
+ * After these errors of a whole batch, its reads are sent alone. They mean that one preview is not plain data, or that
+ * the batch is too large for the node's free memory.
+ */
+const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
+/**
+ * The calls that need not follow the handle's earlier reads, because they change no table. The commits of transactions
+ * are listed too, because a transaction calls `sendEarlierReads` itself.
  */
 const UNORDERED: ReadonlySet<string> = new Set([
-  ...COMMITS,
+  'transact',
+  'transactGroup',
   ...BATCHED_OPERATIONS,
   ...'page scan aggregate countBy hybridSearch explain readAt'.split(' '),
   'command',
@@ -54,21 +59,18 @@ export class ReadBatches {
   readonly #transport: Transport
   readonly #node: Transport
   readonly #send: (...read: BatchedRead) => Promise<unknown>
-  /** By operation and collection. */
+  /** The kinds of reads that the node has recently declined, by operation and table. */
   readonly #backoffs = new Map<string, GroupBackoff>()
   readonly #inFlight = new InFlight<Promise<void>>()
   #waiting: PendingRead[] = []
   #listeners: (() => void)[] = []
   readonly #closeListeners: (() => void)[] = []
   #isClosing = false
-  #unanswered = 0
+  /** The reads of the latest call, until its reply arrives. */
+  #unanswered: readonly PendingRead[] | null = null
   #hold: Timer | null = null
-  #repliesInHold = 0
-  #leastRoundTripMs = Number.POSITIVE_INFINITY
-  /** The average excess of a round trip over the least one. It is near zero unless the node or this process is saturated. */
-  #queueingMs = 0
 
-  /** `transport` leads to `node`. */
+  /** Calls go through `transport`, which wraps `node`. Only `node` knows whether the cluster accepts batches. */
   constructor(transport: Transport, node: Transport) {
     this.#transport = transport
     this.#node = node
@@ -82,8 +84,7 @@ export class ReadBatches {
     const read = this.#copyIfShort(signal === undefined ? call : (call.slice(0, -1) as typeof call))
     if (read === null) {
       if (!UNORDERED.has(call[0])) this.#sendReadsBefore(call)
-      const result = this.#send(...call)
-      return this.#queueingMs > HOLD_MS.min && COMMITS.has(call[0]) ? this.#holdUntil(result) : result
+      return this.#send(...call)
     }
     if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
@@ -95,7 +96,10 @@ export class ReadBatches {
     })
   }
 
-  /** Call before a write. `end` is the `readCount` when its caller began it. A read that is also in a batch takes the first reply. */
+  /**
+   * Sends the unanswered reads of the written tables alone, so that they precede a write. `end` is the `readCount` when
+   * the caller began that write. If such a read is also in a batch, the first reply counts.
+   */
   sendEarlierReads(end: number, isWritten: (table: unknown) => boolean): void {
     const earlier = this.#declinable.take(end, isWritten)
     if (earlier.length === 0) return
@@ -122,10 +126,11 @@ export class ReadBatches {
       : Promise.all(this.#inFlight.keys()).then(() => this.#transport.close())
   }
 
+  /** Copies a read that may join a batch, because its caller may change the arguments while it waits. Otherwise null. */
   #copyIfShort(call: BatchedRead): BatchedRead | null {
     const operation = call[0]
     if (!BATCHED_OPERATIONS.includes(operation) || this.#node.acceptsReadBatches === false) return null
-    // The views spread vector searches without a filter over several threads.
+    // A vector search without a filter goes alone, so that the views can spread it over several threads.
     if (
       operation === 'search' &&
       typeof call[2] !== 'string' &&
@@ -138,47 +143,26 @@ export class ReadBatches {
     return operation === 'preview' ? call : ((copyIfPlain(call) as BatchedRead | undefined) ?? null)
   }
 
-  /**
-   * Reads wait for the replies to earlier calls, so that callers who are out of step share batches too. A call costs more CPU time
-   * than a read in it, so they wait longer under load, when they would only queue on the node.
-   */
   readonly #flushOrHold = (): void => {
-    if (this.#unanswered === 0 || this.#repliesInHold >= HOLD_REPLIES_MAX) this.#flush()
+    if (this.#unanswered === null) this.#flush()
     else if (this.#waiting.length > 0)
-      this.#hold ??= this.#transport.env.clock.setTimer(
-        Math.ceil(Math.min(HOLD_MS.max, Math.max(HOLD_MS.min, 2 * this.#queueingMs))),
-        () => this.#flush(),
-      )
+      this.#hold ??= this.#transport.env.clock.setTimer(HOLD_MS, () => this.#flush())
   }
 
-  /** Use the result in place of `reply`. V8 ends an async stack trace at a promise with two handlers. */
-  #holdUntil(reply: Promise<unknown>, batchSize = 0): Promise<unknown> {
-    const { clock } = this.#transport.env
-    const sentMs = clock.monotonicMs()
-    const onReply = (): void => {
-      if (batchSize > 0) this.#observe(clock.monotonicMs() - sentMs, batchSize)
-      this.#unanswered -= 1
-      if (this.#hold !== null) this.#repliesInHold += 1
-      if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
-    }
-    this.#unanswered += 1
-    return whenSettled(reply, onReply)
+  #onReply(batch: readonly PendingRead[]): void {
+    if (this.#unanswered !== batch) return
+    this.#unanswered = null
+    // The callers of this batch continue first, so that their next reads join the waiting ones.
+    if (this.#waiting.length > 0) afterTick(this.#flushOrHold)
   }
 
-  /** A single read may be a long scan, so only a batch can raise the average. */
-  #observe(roundTripMs: number, batchSize: number): void {
-    this.#leastRoundTripMs = Math.min(this.#leastRoundTripMs, roundTripMs)
-    const excessMs = Math.min(
-      roundTripMs - this.#leastRoundTripMs,
-      batchSize > 1 ? HOLD_MS.max : this.#queueingMs,
-    )
-    this.#queueingMs += ROUND_TRIP_WEIGHT * (excessMs - this.#queueingMs)
-  }
-
-  /** Each goes alone, because a batch may decline a read, which would then follow the caller's write. */
+  /**
+   * Sends the reads that the application made before a write. Each goes alone, because the node may decline a read in a
+   * batch, which would then be resent after the write. Previews stay in the queue: their commit validates them.
+   */
   #sendReadsBefore(call: readonly unknown[]): void {
     this.sendEarlierReads(this.readCount, (table) => namesTable(call, table))
-    // A read that still waits costs no second call, so it goes first whatever its table.
+    // Also send the queued reads of other tables. They have not been sent yet, so none runs twice.
     for (const one of this.#waiting.splice(0))
       if (one.read[0] === 'preview') this.#waiting.push(one)
       else {
@@ -209,18 +193,23 @@ export class ReadBatches {
     this.#waiting = []
     this.#hold?.cancel()
     this.#hold = null
-    this.#repliesInHold = 0
     if (batch.length === 0) return
+    assert(batch.length <= BATCHED_READS_MAX, 'a full batch is sent at once')
+    this.#unanswered = batch
     if (batch.length === 1)
-      return this.#settle(batch, [this.#holdUntil(this.#sendAlone(batch[0] as PendingRead), 1)])
+      return this.#settle(batch, [
+        whenSettled(this.#sendAlone(batch[0] as PendingRead), () => this.#onReply(batch)),
+      ])
     const sent = this.#sendBatch(batch).then(
       (results) => {
         this.#inFlight.delete(sent)
+        this.#onReply(batch)
         for (const [at, { read }] of batch.entries()) this.#record(read, results[at] !== null)
         this.#settle(batch, results)
       },
       (error: unknown) => {
         this.#inFlight.delete(sent)
+        this.#onReply(batch)
         if (error instanceof HoldfastError && BATCH_ERRORS.includes(error.code))
           return this.#settle(batch, [])
         for (const { reject } of batch) reject(error)
@@ -228,9 +217,9 @@ export class ReadBatches {
       },
     )
     this.#inFlight.set(sent)
-    void this.#holdUntil(sent, batch.length)
   }
 
+  /** Resolves the reads that have a result, and sends the others again alone. */
   #settle(batch: readonly PendingRead[], results: readonly unknown[]): void {
     for (const [at, one] of batch.entries()) {
       const result = results[at] ?? null

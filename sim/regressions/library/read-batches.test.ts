@@ -26,6 +26,7 @@ const read = async (db: Database, name: string): Promise<unknown> =>
 /** Makes the sole voter obtain each sequence as the nodes of a cluster do, so that a test can delay or change it. */
 function requireRounds(mock: TestContext['mock']): void {
   mock.getter(ShardFeed.prototype, 'currentSequence', () => null)
+  mock.method(CollectionCatalog.prototype, 'readNow', () => null)
 }
 
 /** In the tables `a` and `b`, the text of row 1 is the table's name. */
@@ -184,6 +185,7 @@ scenario('a denied read or preview fails alone', async ({ cluster, connect, batc
 scenario(
   'a batch follows an alias that has moved since the node copied the catalog',
   async ({ db, batch }, { mock }) => {
+    requireRounds(mock)
     await db.collections.setAlias('alias', 'a')
     const known = mock.getter(CollectionCatalog.prototype, 'known').mock
     assert.equal(await read(db, 'alias'), 'a')
@@ -237,26 +239,19 @@ scenario('a view with an outdated table executes no statement', async ({ db }, {
 })
 
 scenario(
-  'reads that are out of step share a batch only while the node is slow',
+  'reads that are out of step share a batch, but wait only briefly for a slow node',
   async ({ db, batch, wait }, { mock }) => {
     requireRounds(mock)
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the reader
     const { nextSequence } = ShardReader.prototype
-    let delayMs = 0
     mock.method(ShardReader.prototype, 'nextSequence', async function (this: ShardReader, shard: string) {
-      if (delayMs > 0) await wait(delayMs)
+      await wait(100)
       return nextSequence.call(this, shard)
     })
-    const sentAfter = async (earlierDelayMs: number, names: readonly string[]): Promise<string[]> => {
-      delayMs = earlierDelayMs
-      for (let round = 0; round < 40; round++) await Promise.all(names.map((name) => read(db, name)))
-      delayMs = 100
-      return (await batch(() => [0, 15, 30].map((ms) => wait(ms).then(() => read(db, 'a'))))).sent
-    }
-    assert.deepEqual(await sentAfter(0, ['a']), ['get', 'get', 'get'])
-    assert.deepEqual(await sentAfter(100, ['a']), ['get', 'get', 'get'], 'a long read is no sign of load')
-    assert.deepEqual(await sentAfter(100, ['a', 'b']), ['get', 'readBatch'])
-    assert.deepEqual(await sentAfter(0, ['a']), ['get', 'get', 'get'])
+    const sentAt = async (...timesMs: number[]): Promise<string[]> =>
+      (await batch(() => timesMs.map((ms) => wait(ms).then(() => read(db, 'a'))))).sent
+    assert.deepEqual(await sentAt(0, 15, 16), ['get', 'readBatch'])
+    assert.deepEqual(await sentAt(0, 15, 30), ['get', 'get', 'get'])
   },
 )
 

@@ -103,6 +103,11 @@ function* runMembers(
       // rows for its next attempt.
       if (isStale && goal === 'group') break
     }
+    // A stale member may have stopped early, so a statement without an expected result would lack its item in `effects`.
+    assert(
+      !isStale || goal !== 'group' || statements.every(({ expected }) => expected !== undefined),
+      'every statement of a transaction in a group has an expected result',
+    )
     if (isStale) staleMembers.push(member)
     if (isStale || isAborted) rollBack(drafts, savepoint)
   }

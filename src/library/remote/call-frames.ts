@@ -1,4 +1,8 @@
-/** Builds HOLDFAST.CALL requests and interprets their replies (docs/internals/formats/library-calls.md). */
+/**
+ * `connect()` uses the Redis port, which carries only commands of byte strings with a limited length. So a library call
+ * travels as one HOLDFAST.CALL command, with its encoded arguments split into chunks. This module builds that command and
+ * interprets its reply (docs/internals/formats/library-calls.md).
+ */
 import { Buffer } from 'node:buffer'
 import { isUint8Array } from 'node:util/types'
 import { invalidArgument } from '../../api/arguments.ts'
@@ -33,7 +37,7 @@ export function encodeCall(operation: string, database: ByteString, args: readon
   })
 }
 
-/** A message that is not in the table of operations, such as `ping`. Some take a duration. */
+/** Builds a message that the connection handles itself, such as `ping`. Some take a duration. */
 export function controlCall(operation: string, durationMs?: number): EncodedCall {
   return { operation, database: '', chunks: durationMs === undefined ? [] : [String(durationMs)], bytes: 0 }
 }
@@ -47,7 +51,7 @@ export function decodeOutcome(reply: RespReply): Outcome {
   const encoded: unknown = Array.isArray(reply) ? reply[1] : undefined
   const outcome = typeof encoded === 'string' ? decodeByteString(encoded) : null
   if (!Array.isArray(outcome)) throw new Error('the reply to HOLDFAST.CALL is malformed')
-  // The node wraps an outcome that earlier clients cannot decode.
+  // If clients before release 0.7 could not decode an outcome, the node sends an error for them, followed by its bytes.
   const [, , wrapped] = outcome as unknown[]
   return (isUint8Array(wrapped) ? decodeValue(Buffer.from(wrapped.buffer)) : outcome) as Outcome
 }
@@ -67,7 +71,7 @@ const FAILOVER_HINTS: Readonly<Record<string, string>> = {
   outcomeUnknown: 'Read the data to find out, or repeat the call if applying it twice is harmless.',
 }
 
-/** Every call of the library rejects with a `HoldfastError`. */
+/** Converts the error of a connection or of the failover, because the library rejects only with a `HoldfastError`. */
 export function toHoldfastError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error
   if (error instanceof ReplyError) return errorOf({ kind: 'error', text: error.message })

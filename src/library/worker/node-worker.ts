@@ -1,4 +1,9 @@
-/** The entry point of an embedded node's thread: executes the operations that `NodeThread` sends. */
+/**
+ * The entry point of an embedded node's thread. It executes the calls that `NodeThread` sends.
+ *
+ * No socket stands between the application and this node, so the thread does what a connection would do: it starts calls
+ * in the order of their arrival, leases their memory, and pauses while a request waits for that memory.
+ */
 
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
@@ -51,7 +56,7 @@ const post = (message: FromWorker): void => sender.send(message)
 let runtime: Runtime | null = null
 let stopping: Promise<void> | undefined
 let executor: Executor = () => assert.fail('the node has not started')
-/** Has a key session of its own, in which no ordered call waits. */
+/** Executes the key calls that bypass the call order. It has its own key session, so they wait behind no other call. */
 let unorderedExecutor = executor
 
 const application = new ApplicationMemory(() => nodeMemory.measure(), post)
@@ -105,7 +110,7 @@ export type ThreadOperations = Operations & typeof lifecycle
 
 const cancellable = new Map<number, Cancellation>()
 
-/** Reads need no order among each other, and the key session orders commands and commits. */
+/** The calls that may start together. Reads need no order, and the key session orders commands and commits. */
 const CONCURRENT: ReadonlySet<string> = new Set([
   ...Object.entries(OPERATIONS).flatMap(([name, { retry }]) => (retry === 'read' ? name : [])),
   ...['command', 'unorderedCommand', 'transaction', 'commit'],
@@ -126,7 +131,10 @@ function receive(request: ToWorker): void {
   resume()
 }
 
-/** Row writes and schema changes take different numbers of microtasks to reach the WAL, so each starts alone. */
+/**
+ * Starts the delayed calls in order. A row write or schema change starts alone, between two pauses that empty the microtask
+ * queue. Such calls take different numbers of microtasks to reach the WAL, and could otherwise overtake each other.
+ */
 function resume(): void {
   for (let next = delayed.first; next !== undefined && !isPaused; next = delayed.first) {
     const isConcurrent = CONCURRENT.has(next.operation)
@@ -158,7 +166,7 @@ async function execute(request: ToWorker): Promise<void> {
   const lease = (runtime?.node.collections.workingMemory ?? UNLIMITED_LEASES).open(MEMORY_COSTS.embedded)
   try {
     const requestBytes = sizeOf(request.args)
-    // The memory limit of a key write would count the copies of the previous result as used.
+    // A key call waits until the previous large result is delivered. Its copies would count against the memory limit.
     const wait =
       holdRequest(lease, requestBytes) ??
       (operation === 'command' || operation === 'transaction' ? application.untilDelivered() : null)
@@ -178,7 +186,10 @@ async function execute(request: ToWorker): Promise<void> {
   }
 }
 
-/** The size of a large result that may still be refused, or 0. Unlike a row read, a key read has released its own lease by now. */
+/**
+ * Returns the size of a large result of key reads, and otherwise 0. Such a read has already released its own lease, so
+ * its delivery needs memory. The result of a write is exempt, because it can no longer be refused.
+ */
 function largeKeyReadBytes({ operation, args }: ToWorker, value: unknown): number {
   if (operation !== 'command' && operation !== 'transaction') return 0
   const bytes = sizeOf(value)
@@ -187,7 +198,7 @@ function largeKeyReadBytes({ operation, args }: ToWorker, value: unknown): numbe
   return commands.map(resolveCommand).every((entry) => entry.kind !== 'error' && entry.isRead) ? bytes : 0
 }
 
-/** Returns the size of the value, or 0 if it is small. */
+/** Sends a result. Returns its size if it had to be cloned, and 0 if it fit into the ring buffer. */
 function postResult(id: number, value: unknown): number {
   let bytes = 0
   sender.send({ kind: 'result', id, value }, () => {

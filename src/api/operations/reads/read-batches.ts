@@ -1,4 +1,8 @@
-/** Several short reads in one call (docs/internals/design/collections/transactions.md#batches-of-reads). */
+/**
+ * A handle sends its concurrent short reads as one call, because a call costs more than a read
+ * (docs/internals/design/collections/transactions.md#batches-of-reads). This operation unpacks that call, and runs each
+ * read with the code of its own operation, under the limits of brief-reads.ts.
+ */
 
 import type { BriefRead } from '../../../server/collections/service/brief-reads.ts'
 import type { BriefResult } from '../../../server/collections/service/call-dispatcher.ts'
@@ -41,7 +45,7 @@ function runAll(
   read: BriefRead,
   reads: readonly BatchedRead[],
 ): Promise<BriefResult[]> {
-  // An operation starts its read synchronously.
+  // An operation calls `client.read` synchronously, so one variable can pass it the position in the batch.
   let position = 0
   const client: ReadClient = {
     forwardsReads: caller.forwardsReads,

@@ -1,22 +1,25 @@
 /**
- * Runs the reads of a batch (docs/internals/design/collections/transactions.md#batches-of-reads). They share one ReadIndex for the catalog and
- * one for each shard.
+ * The reads of a batch share one reply, so a slow read would delay all the others
+ * (docs/internals/design/collections/transactions.md#batches-of-reads). This module gives them a call context that never
+ * waits for a load, a peer's view, memory or a long scan. They run the same code as single reads, and share one ReadIndex
+ * for the catalog and one for each shard.
  *
- * Failure model: a batch waits for no load, peer, memory or long scan. A read that would need one rejects, as does one that fails
- * or is denied. Its client then sends it alone, so a batch neither reports nor audits an error.
+ * Failure model: a read that would have to wait rejects, as does one that fails or is denied. Its client then sends it
+ * alone, so a batch neither reports nor audits an error.
  */
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Timer } from '../../../env/clock.ts'
 import { TrackedCall } from '../../activity/tracked-call.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
 import type { ExecutorRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import { isAuthorized } from './authorize.ts'
 import { type Action, type Call, findCollection, type OfCollection } from './call.ts'
 
-/** `position` is that in the batch. `methods` are those whose privileges the read needs. */
+/** Starts the read at `position` in the batch. `methods` are those whose privileges the read needs. */
 export type BriefRead = <Result>(
   position: number,
   methods: readonly string[],
@@ -28,15 +31,29 @@ const NOT_BRIEF = new Error('the read must be sent alone')
 /** Bounds the time for which a group without a quorum delays the reads of other groups. */
 const TIMEOUT_MS = 500
 
-/** Null after a timeout, or if the catalog has changed. Stores the accounting of each read in `reads`. */
+/**
+ * Runs `work`, and stores the accounting of each read in `reads`. Names are resolved in the local catalog while ReadIndex
+ * confirms it. Resolves with null if that catalog was stale, or after a timeout.
+ */
 export function runBriefReads<Results>(
   outer: Call,
   reader: Call['reader'],
   work: (read: BriefRead) => Promise<Results>,
   reads: TrackedCall[],
 ): Promise<Results | null> {
-  const { known } = outer.catalog
-  const call: Call = { ...outer, reader: new BriefReader(reader), signal: undefined, detectsNewFields: true }
+  const { promise, resolve, reject } = Promise.withResolvers<Results | null>()
+  // Only ReadIndex can stall, so a sole voter usually needs no timer.
+  let timer: Timer | undefined
+  const startTimer = (): Timer => (timer ??= outer.clock.setTimer(TIMEOUT_MS, () => resolve(null)))
+  const confirmed = outer.catalog.readNow()
+  if (confirmed === null) startTimer()
+  const known = confirmed ?? outer.catalog.known
+  const call: Call = {
+    ...outer,
+    reader: new BriefReader(reader, startTimer),
+    signal: undefined,
+    detectsNewFields: true,
+  }
   const caller = { principal: call.principal, origin: call.origin }
   const startedMs = call.clock.monotonicMs()
   const read: BriefRead = (position, methods, target, action) => {
@@ -46,25 +63,30 @@ export function runBriefReads<Results>(
     reads[position] = tracked
     return action({ ...call, tracked }, collection)
   }
-  return new Promise((resolve, reject) => {
-    const timer = outer.clock.setTimer(TIMEOUT_MS, () => resolve(null))
-    void Promise.all([outer.catalog.read(), work(read)])
-      .then(([current, results]) => resolve(current.version === known.version ? results : null), reject)
-      .then(() => timer.cancel())
-  })
+  const outcome =
+    confirmed !== null
+      ? work(read)
+      : Promise.all([outer.catalog.read(), work(read)]).then(([current, results]) =>
+          current.version === known.version ? results : null,
+        )
+  void outcome.then(resolve, reject).then(() => timer?.cancel())
+  return promise
 }
 
 type Reader = Call['reader']
 
 class BriefReader implements Reader {
   readonly #reader: Reader
+  readonly #beforeReadIndex: () => unknown
   readonly #sequences = new Map<ByteString, Promise<number>>()
 
-  constructor(reader: Reader) {
+  constructor(reader: Reader, beforeReadIndex: () => unknown) {
+    this.#beforeReadIndex = beforeReadIndex
     this.#reader = reader
   }
 
   nextSequence(shard: ByteString): Promise<number> {
+    this.#beforeReadIndex()
     const sequence = this.#sequences.get(shard) ?? this.#reader.nextSequence(shard)
     this.#sequences.set(shard, sequence)
     return sequence
@@ -78,7 +100,7 @@ class BriefReader implements Reader {
     return this.#reader.run(brief(request), targets).then((reply) => reply && served(reply))
   }
 
-  /** Only a program that the views have not run reads so. */
+  /** The gateway calls this when the local views cannot run a program, and it may then wait for a peer. */
   askAt(): never {
     throw NOT_BRIEF
   }
@@ -88,7 +110,7 @@ class BriefReader implements Reader {
   }
 }
 
-/** Each request is built for one read, so it needs no copy. */
+/** Limits the steps and the result of a request. It changes the request in place, because no other read shares it. */
 function brief<Request extends ViewRequest>(request: Request): Request {
   const limits: { isBrief?: true; resultBytesMax?: number } = request
   limits.isBrief = true

@@ -1,8 +1,12 @@
 /**
- * Chooses the thread that executes a program. It runs beside the views if it reads rows and this node has them, and otherwise on the
- * gateway's thread. Both run the same executor.
+ * The rows of a table are on the views' thread, and each request to that thread costs more than a short statement. So a
+ * program that reads rows is sent there whole, after its shards have obtained their read indexes.
+ *
+ * The same executor runs on the gateway's thread if the program reads no rows, is large, or finds no ready view on this
+ * node. It then fetches each read from some replica (gateway-store.ts).
  */
 
+import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Comparison, executeProgram } from '../../../collections/executor/execute.ts'
 import {
@@ -24,7 +28,10 @@ import { attemptOn, type ShardAttempt } from './shard-attempt.ts'
 /** A larger write runs on the gateway, so that its rows do not cross the threads twice. */
 const WRITE_BYTES_MAX = 2 * 1024 * 1024
 
-/** A program with a `compare` of its own runs on the gateway. */
+/**
+ * Executes a program. `attempts` has its shards, in the order of their drafts. A `compare` function cannot cross threads,
+ * so it keeps the program on the gateway.
+ */
 export async function runStatements(
   attempts: readonly ShardAttempt[],
   program: Program,
@@ -36,7 +43,8 @@ export async function runStatements(
   for (const { statements } of program.members)
     for (const { operations } of statements)
       for (const operation of operations) {
-        const attempt = attempts[operation.draft] as ShardAttempt
+        const attempt =
+          attempts[operation.draft] ?? assert.fail('an operation names a shard outside its program')
         if (readsRows(operation, attempt.table, program.goal) || needsSchemaCheck(attempt, program))
           sequences.add(attempt.begin())
         if ('rows' in operation) givenBytes += blockBytes(operation.rows)
@@ -67,7 +75,7 @@ export async function runStatements(
   const stores = attempts.map((attempt) => new GatewayStore(attempt))
   const execute = (): Promise<Execution> => runOnGateway(executeProgram(program, stores, compare), stores)
   if (sequences.size === 0) return execute()
-  // The catalog is read while the rows are.
+  // A write must check the catalog for new fields. Start that now, so that it overlaps the reads of the rows.
   const checks = attempts.map((one) => program.goal !== 'read' && one.sequence !== null && one.isOutdated())
   const run = prefetch(program, stores).then(execute)
   return (await Promise.all([run, ...checks]))[0]
@@ -81,7 +89,7 @@ function needsSchemaCheck({ sequence, call }: ShardAttempt, { goal }: Program): 
   return sequence !== null && goal !== 'read' && call.router.hasPeers
 }
 
-/** If a lookup fails, the operation that needs its rows meets the error. */
+/** Reads the keys of all operations in one request per shard. After a failure, each operation repeats its own lookup. */
 function prefetch({ members }: Program, stores: readonly GatewayStore[]): Promise<unknown> {
   const all = members.flatMap(({ statements }) =>
     statements.flatMap(({ operations, unchanged }) => (unchanged ? [] : operations)),
@@ -90,6 +98,7 @@ function prefetch({ members }: Program, stores: readonly GatewayStore[]): Promis
   return Promise.allSettled(byDraft.map(([draft, own]) => (stores[draft] as GatewayStore).prefetch(own)))
 }
 
+/** Puts the rows that a view has returned in their encoding back into the effects of its reply. */
 export function withDecodedRows(reply: Extract<ViewReply, { readonly kind: 'executed' }>): Execution {
   const { conclusion, encoded } = reply
   let next = 0
@@ -116,7 +125,7 @@ export class ShardAttempts {
     return own[number]
   }
 
-  /** The operations of a statement. Only one that generates keys or is guarded without a read has to wait. */
+  /** Builds a statement's operations. Returns a promise if it spans shards, or must wait, for example to generate keys. */
   operationsOf(call: Call, collection: Collection, plan: RowPlan): RowOperation[] | Promise<RowOperation[]> {
     if (plan.shards.length !== 1)
       return Promise.all(

@@ -1,4 +1,8 @@
-/** Resolves and routes the rows that a statement selects. */
+/**
+ * A statement selects its rows with a filter, but most filters only list primary keys. Looking those up is cheaper than
+ * evaluating a filter, and involves only the shards that own them. This module recognises such lists, and routes both kinds
+ * of selection.
+ */
 
 import { toWideJson } from '../../../base/json/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
@@ -32,7 +36,7 @@ export type RowsNamed = Filter & { readonly keys?: readonly Key[] }
 
 export type Selected = {
   readonly filter: Filter
-  /** Null unless the filter is a plain list of primary keys. `keys` are the distinct ones, ascending. */
+  /** The primary keys that the filter lists, or null if it is no such list. `keys` has them sorted and without duplicates. */
   readonly named: readonly Key[] | null
   readonly keys: readonly Key[]
   readonly route: RowRoute
@@ -72,7 +76,10 @@ export function selectRows(
   return selected
 }
 
-/** A lookup by key cannot omit the rows of released and dropped partitions, so those need the filter. */
+/**
+ * Returns the selected keys of one shard, or else the filter. A table with released or dropped partitions always gets the
+ * filter, because a lookup by key would find their rows too.
+ */
 export function selectionIn(
   { call, collection, number }: PlannedShard,
   { filter, named, keys, route }: Selected,
@@ -93,6 +100,7 @@ export function rowFilterOf(
   return { expression, values: [...values], partitions }
 }
 
+/** Names the rows for which a write queues behind others. Writes by filter queue only behind those with the same filter. */
 export function selectedFootprint(collection: Collection, { filter, named, keys }: Selected): Footprint {
   if (named !== null) return footprintOf(collection, blockOfKeys(collection, keys))
   return { collection: collection.id, rows: [toWideJson([filter.expression, ...filter.values])], bytes: 0 }

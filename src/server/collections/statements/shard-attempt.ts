@@ -1,4 +1,8 @@
-/** The gateway's side of one attempt of a call on one shard: the table and the sequence that it assumes, and its guards. */
+/**
+ * A call reads rows without locking them, so the rows or the schema may change before its write is applied. An attempt
+ * records what the call has assumed about one shard: a version of the table, and the sequence at which it read. `toWrite`
+ * turns those into guards. If one fails, the shard refuses the write, and the call starts a new attempt.
+ */
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
@@ -27,7 +31,7 @@ export class ShardAttempt {
   readonly shard: ByteString
   /** Its position among the shards of its program. */
   readonly draft: number
-  /** The guards of the same names. */
+  /** The keys that the caller chose, and those that the gateway generated. The shard checks that they never collide. */
   readonly givenKeys: KeyRange[] = []
   readonly generatedKeys: KeyRange[] = []
   /** Every read sees the record batches below this. Null until `begin` has resolved, and in a write that reads nothing. */
@@ -80,7 +84,7 @@ export class ShardAttempt {
     return this.#isOutdated
   }
 
-  /** Null if the attempt is outdated, so that its rows could erase values. */
+  /** Builds the guarded write. Returns null if the schema has changed, because the rows could erase a new field's values. */
   async toWrite({ watches, narrowed, batches }: ShardOutput): Promise<ShardWrite | null> {
     const { shard, sequence, givenKeys, generatedKeys } = this
     assert(sequence !== null || watches.length === 0, 'watches need the sequence from which they apply')

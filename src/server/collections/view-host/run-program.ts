@@ -1,8 +1,9 @@
 /**
- * Runs a program beside the views, where a statement reads values straight from the columns and indexes.
+ * Fetching rows from the views' thread costs the gateway a round trip for each read. This module runs a whole program, or a
+ * forwarded read, on that thread instead, and returns only its results.
  *
- * Failure model: it declines a program that is invalid, or whose tables have changed. The gateway then runs the program itself,
- * and so reports every error in one place.
+ * Failure model: it declines a program that is invalid, or whose tables have changed. The gateway then runs the program
+ * itself, and so reports every error in one place.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -138,7 +139,7 @@ export function* runProgram(
   }
 }
 
-/** Nothing in the reply refers to the memory of a view, because structured cloning copies whole buffers. */
+/** Builds the reply from copies of the rows. A reference to a view's column would make structured cloning copy all of it. */
 function replyOf(
   { members }: Program,
   { conclusion, shards }: Execution,
