@@ -26,6 +26,7 @@ type Figure =
   | 'wakeups'
   | 'nodeWakeups'
   | 'idleCpuMs'
+  | 'idleMib'
   | 'callMs'
 type Sample = Readonly<Record<Figure, number>>
 type Case = 'installed' | 'new' | 'existing' | 'idle'
@@ -62,6 +63,7 @@ const PROGRAM = String.raw`
     const before = counters()
     await sleep(1000 * idleSeconds)
     for (const [name, count] of Object.entries(counters())) sample[name] = (count - before[name]) / idleSeconds
+    sample.idleMib = process.memoryUsage.rss() / 2 ** 20
     const calledMs = performance.now()
     await writeAndRead()
     Object.assign(sample, { callMs: performance.now() - calledMs, openMib: mib() })
@@ -81,6 +83,7 @@ const ROWS: readonly (readonly [string, Case, Figure])[] = [
   ['idle wakeups per second, all threads', 'idle', 'wakeups'],
   ["  the node's thread", 'idle', 'nodeWakeups'],
   ['idle CPU time (ms per second)', 'idle', 'idleCpuMs'],
+  ['idle resident memory (MiB)', 'idle', 'idleMib'],
   ['first write and read after idling (ms)', 'idle', 'callMs'],
 ]
 
