@@ -75,7 +75,7 @@ async function adopt(
   { options, required, signUpTime }: AuthTable,
 ): Promise<Opened> {
   const refuse = (problem: string): Error =>
-    Object.assign(new Error(`Better Auth cannot use the existing collection '${table}': ${problem}`), {
+    Object.assign(new Error(`Better Auth cannot use the existing table '${table}': ${problem}`), {
       code: 'collectionExists',
     })
   const columns = new Map<string, Column>()
@@ -94,7 +94,7 @@ async function adopt(
         : codecOf(from, to)
     if (codec === null)
       throw refuse(
-        `its field '${name}' is '${to}', not '${from}'; convert it with --type in the import, or with collections.rebuild()`,
+        `its field '${name}' is '${to}', not '${from}'; convert it with --type in the import, or with db.tables.rebuild()`,
       )
     schema[name] = type
     columns.set(field, { name, ...codec })

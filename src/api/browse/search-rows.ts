@@ -95,7 +95,7 @@ export async function searchRows(
 function chooseField(schema: Schema, { text, vector, field: wanted }: SearchQuery): Field {
   const vectors = schema.fields.filter(({ type }) => isVector(type))
   if (vectors.length === 0)
-    throw invalidArgument('the collection has no vector or full-text field; filter it instead')
+    throw invalidArgument('the table has no vector or full-text field; filter it instead')
   const texts = vectors.filter(({ bm25 }) => bm25 !== undefined)
   const stored = vectors.filter(({ bm25 }) => bm25 === undefined)
   const fitting = text !== undefined ? texts : vector === undefined ? [...stored, ...texts] : stored
@@ -103,8 +103,8 @@ function chooseField(schema: Schema, { text, vector, field: wanted }: SearchQuer
   if (first === undefined)
     throw invalidArgument(
       text === undefined
-        ? 'the collection stores no vectors; search it by text'
-        : 'the collection has no full-text (BM25) field; search it by vector, or filter with like "%word%"',
+        ? 'the table stores no vectors; search it by text'
+        : 'the table has no full-text (BM25) field; search it by vector, or filter with like "%word%"',
     )
   if (wanted === undefined) {
     const hasForm = ({ type }: Field): boolean => isDenseVector(type) !== isPlainObject(vector)

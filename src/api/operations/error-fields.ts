@@ -5,8 +5,14 @@ import { Rejection } from '../../collections/executor/rejection.ts'
 import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
+import { inLibraryWords } from './library-wording.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {
+  const fields = originalFieldsOf(error)
+  return { ...fields, message: inLibraryWords(fields.message) }
+}
+
+function originalFieldsOf(error: unknown): ErrorFields {
   if (error instanceof HoldfastError) return { code: error.code, message: error.message, hint: error.hint }
   if (error instanceof PermissionDenied) return { code: 'permissionDenied', message: error.message }
   if (error instanceof Rejection && error.fields !== undefined)
@@ -14,5 +20,5 @@ export function fieldsOf(error: unknown): ErrorFields {
   if (error instanceof RequestError || error instanceof ChangeRefused)
     return { code: error.kind === 'invalid' ? 'parameterInvalid' : error.kind, message: error.message }
   const { name, message, hint } = toStorageError(error)
-  return { code: name, message, hint }
+  return { code: name, message, hint: inLibraryWords(hint) }
 }

@@ -63,7 +63,7 @@ export function resolveName(schema: Schema, name: string, what: string): ReturnT
     name,
     declaredSchema(schema).fields.map((each) => each.name),
   )
-  throw invalidArgument(`${what} has '${name}', which is not a field; the collection has ${near.join(', ')}`)
+  throw invalidArgument(`${what} has '${name}', which is not a field; the table has ${near.join(', ')}`)
 }
 
 /** In each method, `what` is the position of the value in the application's object, for errors. */

@@ -213,7 +213,7 @@ function refuseUndeclared({
   if (isNullable || defaultValue !== null || isPrimaryKey || isVector(type) || analyzerParams !== undefined)
     return
   throw invalidArgument(
-    `field '${name}' has no values: the collection requires it, but the schema of this handle omits it; add it to schema and to every row`,
+    `field '${name}' has no values: the table requires it, but the schema of this handle omits it; add it to schema and to every row`,
   )
 }
 
@@ -267,7 +267,7 @@ function extraValues(
   const unknown = names.find((name) => row[name] !== null || !isDropped(schema, name))
   if (unknown === undefined) return null
   throw invalidArgument(
-    `the collection has no field '${unknown}'${isDropped(schema, unknown) ? ': it was dropped' : ''}`,
+    `the table has no field '${unknown}'${isDropped(schema, unknown) ? ': it was dropped' : '; omit it, or add it with db.tables.addField()'}`,
   )
 }
 
@@ -305,7 +305,7 @@ function encodeScalar(field: Field, value: unknown, what: string): Scalar {
     for (const [at, item] of (plain as unknown[]).entries())
       checkType(elementType, item, `item ${at} in ${what}`)
   const advice = hasShortStrings(field)
-    ? '; collections.create() with longStrings: true raises it to 16 MiB'
+    ? '; db.tables.create() with longStrings: true raises it to 16 MiB'
     : ''
   return named(what, () => toScalar(field, plain), advice)
 }

@@ -148,7 +148,7 @@ function placementOf(
   name: unknown,
   caller: AuthenticatedContext,
 ): Promise<TablePlacement> {
-  if (typeof name !== 'string') throw invalidArgument('a collection name must be a string')
+  if (typeof name !== 'string') throw invalidArgument('a table name must be a string')
   const find: Action<OfCollection, TablePlacement> = async (call, target) => {
     const { id, schema, shardCount } = await describedCollection(call, target)
     return {

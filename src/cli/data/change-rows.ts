@@ -102,7 +102,7 @@ function changesOf(
     const [, name, text = ''] = /^([^=]+)=(.*)$/s.exec(pair) ?? []
     if (name === undefined) throw invalidArgument('--set takes FIELD=VALUE')
     const type = fields.find((field) => field.name === name)?.type
-    if (type === undefined && !isDynamic) throw invalidArgument(`the collection has no field '${name}'`)
+    if (type === undefined && !isDynamic) throw invalidArgument(`the table has no field '${name}'`)
     try {
       return [name, parseValue(type ?? '', text)]
     } catch (error) {

@@ -104,7 +104,7 @@ async function reportIgnoredHistory(
 
 export function lostAlias(alias: string, collection: string): string {
   return showText(
-    `not copied: the alias ${alias}; to add it, call collections.setAlias('${alias}', '${collection}')`,
+    `not copied: the alias ${alias}; to add it, call db.tables.setAlias('${alias}', '${collection}')`,
   )
 }
 

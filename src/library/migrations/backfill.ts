@@ -40,7 +40,7 @@ import {
   outsideStep,
   type RunningStep,
 } from './running-step.ts'
-import { DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
+import { codeOf, DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
 
 type Context = {
   readonly transport: HandleTransport
@@ -86,7 +86,7 @@ async function backfill(
   const handle =
     typeof collection === 'string' ? db.collections.get(collection) : (collection as Request['handle'] | null)
   if (typeof handle?.name !== 'string' || typeof change !== 'function')
-    throw invalidArgument('backfill() takes a collection and a function')
+    throw invalidArgument('backfill() takes a table and a function')
   const { name } = handle
   const conditions = 'where' in options ? [options.where as Where] : []
   const filter = toWideJson(conditions)
@@ -94,7 +94,7 @@ async function backfill(
   if (label !== undefined) reserveName(step, 'backfill', label, name)
   const table = 'get' in handle ? (handle as Collection) : db.collections.get(name)
   const differsFrom = setsOtherFields.bind(null, table, change)
-  const given = { call: 'backfill', name, label, code: String(change), options: filter, differsFrom } as const
+  const given = { call: 'backfill', name, label, code: codeOf(change), options: filter, differsFrom } as const
   const [entry, isEdited] = await entryOf(step, given)
   if (entry.isDone && label === undefined)
     step.warn(`skips the rows that backfill ${entry.number} of '${name}' has already passed`)

@@ -34,7 +34,7 @@ import {
   type RunningStep,
   whileRenewing,
 } from './running-step.ts'
-import { digestOf } from './step-record.ts'
+import { codeOf, digestOf } from './step-record.ts'
 
 type Transform = (row: Row) => unknown
 type Request = {
@@ -105,7 +105,7 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
 /** Records the rebuild in its step. Without a key, it gets one from the step's name, so a repeated step skips it. */
 async function rebuildInStep(request: Request, key: string | undefined, step: RunningStep): Promise<void> {
   const [{ name, options, transform, token }, { record }, call] = [request, step, 'rebuild' as const]
-  const code = String(transform ?? 'no transform')
+  const code = codeOf(transform ?? 'no transform')
   const [entry] = await entryOf(step, { call, name, label: key, code, options: toWideJson([options]) })
   if (entry.isDone && key === undefined)
     step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
@@ -124,7 +124,7 @@ async function rebuildInStep(request: Request, key: string | undefined, step: Ru
 async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<void> {
   const { transport, get, name, options, transform, rules, settings, token } = request
   const { onProgress, allowLoss } = settings
-  const key = digestOf(named ?? toWideJson([options, String(transform)]))
+  const key = digestOf(named ?? toWideJson([options, codeOf(transform)]))
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
   const plan = await afterOtherRebuilds(transport, signal, () =>
     transport.call('rebuild.begin', name, token, options, key, named !== undefined),
@@ -250,7 +250,7 @@ async function underLease(
         ? {
             code: 'rebuildAborted',
             message: `the rebuild of '${source}' lost its lease or its connection`,
-            hint: 'The collection is unchanged. Repeat the call.',
+            hint: 'The table is unchanged. Repeat the call.',
           }
         : { code, message: message.replaceAll(staging, source), hint, fields },
       { cause: error },
@@ -368,7 +368,7 @@ async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
       return writeRows(copy, rows.slice(rows.length >> 1))
     }
     const message = `cannot rebuild '${copy.plan.source}' at ${describeRow(copy.plan, rows[0])}: ${error.message.replace(/\brow 0\b/, 'the row')}`
-    const hint = 'The collection is unchanged. Correct the row, or convert it in the transform.'
+    const hint = 'The table is unchanged. Correct the row, or convert it in the transform.'
     throw new HoldfastError({ code: error.code, message, hint })
   }
 }

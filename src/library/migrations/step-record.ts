@@ -164,3 +164,13 @@ export function digestOf(text: string): string {
 export function isInDoubt(error: unknown): boolean {
   return error instanceof HoldfastError && ['outcomeUnknown', 'closed'].includes(error.code)
 }
+
+/**
+ * Returns the source code by which the journal recognizes a function. It spells `db.tables` and `tx.table()` with their other
+ * names, so that a function does not count as a new one, and run again, when its author changes between the two.
+ */
+export function codeOf(callback: unknown): string {
+  return String(callback)
+    .replaceAll(/\bdb\.tables(?=\s*\.get\b)/g, 'db.collections')
+    .replaceAll(/\btx\.table(?=\s*\()/g, 'tx.collection')
+}

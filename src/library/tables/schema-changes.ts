@@ -34,9 +34,7 @@ export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
     async dropField(name, field) {
       const existed = (await transport.call('dropField', name, field)) as boolean | undefined
       if (existed === false)
-        transport.policy.warnOnce(
-          `dropField() dropped nothing: collection '${name}' never had a field '${field}'`,
-        )
+        transport.policy.warnOnce(`dropField() dropped nothing: table '${name}' never had a field '${field}'`)
     },
     renameField: (name, from, to) => transport.call('renameField', name, from, to),
     alterField: async (name, field, changes) =>

@@ -86,5 +86,5 @@ function either(first: AbortSignal | undefined, second: AbortSignal | undefined)
 }
 
 function refuse(): never {
-  throw invalidArgument(`a read-only transaction can only read collections, with ${READS.join(', ')}`)
+  throw invalidArgument(`a read-only transaction can only read tables, with ${READS.join(', ')}`)
 }

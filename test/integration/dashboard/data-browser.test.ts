@@ -313,7 +313,7 @@ async function restricts(t: TestContext, node: RbacNode, origin: string, redisPo
     ['like=1', ['Rows']],
   ] as const) {
     await page.goto(`${origin}/data/#view=collections&collection=articles&${search}`)
-    for (const label of labels) await shows(region(page, label).getByRole('alert'), 'permission deny')
+    for (const label of labels) await shows(region(page, label).getByRole('alert'), 'lacks the privilege')
   }
   assert.doesNotMatch((await Promise.all(bodies)).join(), /Oslo|Notes on|app:hash/)
   assert.deepEqual(violations, [])

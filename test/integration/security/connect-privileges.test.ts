@@ -351,6 +351,10 @@ async function checkSchemaChange(
   const reader = await login('viewer', ['CollectionReadOnly', 'default', 'docs'])
   const docs = await reader.create('docs', options)
   assert(await isDenied(reader.create('docs', { ...options, schema: { body: 'string', note: 'string?' } })))
+  await assert.rejects(docs.delete([1]), {
+    code: 'permissionDenied',
+    message: "user 'viewer' lacks the privilege Delete; ask an administrator to grant it",
+  })
 
   const renames: GrantSpec = ['RenameCollection', '*', '*']
   const rename = (collections: Database['collections']) =>

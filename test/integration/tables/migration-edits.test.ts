@@ -299,7 +299,7 @@ test('a failed backfill fails its step, unless the step handles the error', asyn
   const { name, deploy } = await setUp()
   await assert.rejects(
     deploy(({ backfill }) => [backfill(name, null as never), backfill(name, taxed)][1]),
-    /takes a collection and a function/,
+    /takes a table and a function/,
   )
   assert.deepEqual(await deploy(({ backfill }) => assert.rejects(backfill('absent', taxed))), [name])
 })
@@ -366,7 +366,7 @@ test('create in a later step restores a dropped constraint, unless the rows viol
   await table.insert([1, 2].map((id) => ({ id, price: 1 })))
   await create('violated')
   assert.deepEqual(await table.listIndexes(), ['tax'])
-  assert(warnings.some((one) => one.includes(`constraint "price" of collection 'restored' was dropped`)))
+  assert(warnings.some((one) => one.includes(`constraint "price" of table 'restored' was dropped`)))
   await table.delete([2])
   await create('restore')
   await assert.rejects(table.insert([{ id: 2, price: 1 }]), { code: 'uniqueViolation' })

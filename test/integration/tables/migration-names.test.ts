@@ -63,6 +63,23 @@ test('named backfills may be edited, reordered and removed', async () => {
   assert.deepEqual([await counts(), await counts('tax'), logged()], [{ 600: 100 }, { 1: 100 }, []])
 })
 
+test('a call is not repeated when its author writes table for collection', async () => {
+  const { name, deploy, interrupt, pass, counts } = await setUp()
+  await db.snapshots.create(name, 'before')
+  const copy = `${name}_copy`
+  await interrupt(
+    () => db.collections.renameField(name, 'note', 'remark'),
+    () => db.snapshots.restore({ collection: name, snapshot: 'before' }, copy),
+    pass((row) => (db.collections.get(name).name === name ? cents(row) : null)),
+  )
+  await deploy(
+    () => db.tables.renameField(name, 'note', 'remark'),
+    () => db.snapshots.restore({ table: name, snapshot: 'before' }, copy),
+    pass((row) => (db.tables.get(name).name === name ? cents(row) : null)),
+  )
+  assert.deepEqual(await counts(), { 500: 100 })
+})
+
 test('a name cannot be used twice, and does not restart an unnamed backfill', async () => {
   const { deploy, interrupt, pass, counts } = await setUp()
   await interrupt(pass(breaks))

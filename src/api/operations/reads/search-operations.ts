@@ -238,8 +238,7 @@ function flatten({ schema }: Collection, { output }: SearchPlan, hits: Hits, may
  */
 function searchedField({ fields }: Schema, query: unknown, wanted: string | undefined): Field {
   const vectors = fields.filter(({ type }) => isVector(type))
-  if (vectors.length === 0)
-    throw invalidArgument('the collection has no vector or full-text field; use query()')
+  if (vectors.length === 0) throw invalidArgument('the table has no vector or full-text field; use query()')
   const fits = ({ name, type, bm25 }: Field): boolean => {
     if (wanted !== undefined) return name === wanted
     if (vectors.length === 1) return true

@@ -141,7 +141,7 @@ function resolve({ name: collection, schema }: Collection, name: string): Field 
     name,
     declaredSchema(schema).fields.map((one) => one.name),
   )
-  throw invalidArgument(`collection '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
+  throw invalidArgument(`table '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
 }
 
 /** Has no effect if the collection has the field with the same type. */
@@ -153,13 +153,13 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
     const found = fieldNamed(schema, field.name)
     if (found !== null && found.name !== field.name)
       throw refusal(
-        `it is a former name of field '${found.name}'; choose another, or declare both in collections.rebuild()`,
+        `it is a former name of field '${found.name}'; choose another, or declare both in db.tables.rebuild()`,
       )
     if (found !== null && hasSameType(found, field)) return ignoredChanges(name, found, field)
     if (found !== null)
-      throw refusal(`it exists as '${declaredType(found)}'; collections.rebuild() changes a type`)
+      throw refusal(`it exists as '${declaredType(found)}'; db.tables.rebuild() changes a type`)
     if (dynamicFieldOf(schema) !== null)
-      throw refusal('the collection has no schema; collections.rebuild() gives it one')
+      throw refusal('the table has no schema; db.tables.rebuild() gives it one')
     if (!isOptional(field))
       throw refusal('existing rows have no value, so it must be optional or have a default')
     await addField(call, target, withStringLimit(field, call.clusterVersion()))
@@ -173,7 +173,7 @@ function ignoredChanges(name: string, found: Field, { defaultValue, isNullable }
     ...(isNullable === found.isNullable ? [] : [`optional: ${isNullable}`]),
   ].join(', ')
   if (changes === '') return undefined
-  return `addField() did not change the existing field '${found.name}'; call collections.alterField('${name}', '${found.name}', { ${changes} })`
+  return `addField() did not change the existing field '${found.name}'; call db.tables.alterField('${name}', '${found.name}', { ${changes} })`
 }
 
 export function hasSameType(left: Field, right: Field): boolean {
@@ -186,7 +186,7 @@ async function dropField(call: Call, collection: Collection, name: string): Prom
   if (field === null && !isDropped(schema, name)) {
     if (dynamicFieldOf(schema) === null) return false
     throw invalidArgument(
-      `collection '${collection.name}' has no schema; remove '${name}' with collections.rebuild()`,
+      `table '${collection.name}' has no schema; remove '${name}' with db.tables.rebuild()`,
     )
   }
   if (field !== null && field.name !== name)

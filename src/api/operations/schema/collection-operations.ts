@@ -227,7 +227,7 @@ async function ensureIndexes(
     .map((fields) => JSON.stringify(fields))
     .map(
       (text) =>
-        `the ${kind} ${text} of collection '${name}' was dropped; remove it from ${option}, or call createIndex(${text}${flag})`,
+        `the ${kind} ${text} of table '${name}' was dropped; remove it from ${option}, or call createIndex(${text}${flag})`,
     )
 }
 
@@ -252,7 +252,7 @@ function requireSame(
 ): void {
   if (found === wanted) return
   throw mismatchError(
-    `collection '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted ?? 'unset'}`,
-    `Change it with collections.rebuild('${name}', options), or open it as it is with collections.get().`,
+    `table '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted ?? 'unset'}`,
+    `Change it with db.tables.rebuild('${name}', options), or open it as it is with db.tables.get().`,
   )
 }

@@ -128,7 +128,7 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
         // A truncation has no guards, so the fence does not stop it.
         if ((await raiseFence(found, FenceLevel.sealed)) !== sequence)
           throw storageError('rebuildAborted', {
-            message: `collection '${name}' was truncated during its rebuild`,
+            message: `table '${name}' was truncated during its rebuild`,
           })
         await propose(found, { kind: 'switch', key, ...floor })
       }
@@ -270,7 +270,7 @@ function refuseFormerNames(source: Collection, wanted: Schema): void {
     const current = fieldNamed(source.schema, name)?.name ?? name
     if (fieldNamed(wanted, current) === null)
       throw invalidArgument(
-        `field '${name}' of collection '${source.name}' was renamed; declare it as '${current}', or rename it back before the rebuild`,
+        `field '${name}' of table '${source.name}' was renamed; declare it as '${current}', or rename it back before the rebuild`,
       )
   }
 }

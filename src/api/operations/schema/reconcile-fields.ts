@@ -82,7 +82,7 @@ async function addDefault(
   await alterOperations(caller).alterField(name, field.name, { default: value })
   if (count === 0) return []
   return [
-    `the new default of field '${field.name}' of collection '${name}' replaced null in ${count === null ? 'any existing row' : `${count} of the rows`}; to keep nulls, call collections.alterField('${name}', '${field.name}', { default: value, keepNulls: true }) before create()`,
+    `the new default of field '${field.name}' of table '${name}' replaced null in ${count === null ? 'any existing row' : `${count} of the rows`}; to keep nulls, call db.tables.alterField('${name}', '${field.name}', { default: value, keepNulls: true }) before create()`,
   ]
 }
 
@@ -92,8 +92,8 @@ function refuseSharedFields(name: string, schema: Schema, declared: readonly str
     const [first, second] = namesOf(field).filter((one) => declared.includes(one))
     if (second !== undefined)
       throw mismatchError(
-        `schema declares '${first}' and '${second}', which name one field of collection '${name}' since it was renamed`,
-        `Declare only '${first}', or separate them with collections.rebuild('${name}', options).`,
+        `schema declares '${first}' and '${second}', which name one field of table '${name}' since it was renamed`,
+        `Declare only '${first}', or separate them with db.tables.rebuild('${name}', options).`,
       )
   }
 }
@@ -107,11 +107,11 @@ function lacksDefault({ defaultValue, backfill }: Field, wanted: Field): boolean
 function compare(name: string, schema: Schema, wanted: Field, declared: string): string | null {
   const found = fieldNamed(schema, wanted.name)
   if (found === null) return compareMissing(name, schema, wanted, declared)
-  const subject = `field '${wanted.name}' of collection '${name}'`
+  const subject = `field '${wanted.name}' of table '${name}'`
   const difference = `${subject} is '${declaredType(found)}', but schema declares '${declared}'`
   const alter = (change: string): string => `db.tables.alterField('${name}', '${found.name}', { ${change} })`
   if (!hasSameType(found, wanted))
-    throw mismatchError(difference, `Convert it with collections.rebuild('${name}', options, transform).`)
+    throw mismatchError(difference, `Convert it with db.tables.rebuild('${name}', options, transform).`)
   if (found.isNullable !== wanted.isNullable) {
     const call = alter(`optional: ${wanted.isNullable}`)
     if (found.hasChangedNullability !== true) throw mismatchError(difference, `Call ${call} first.`)
@@ -129,7 +129,7 @@ function compare(name: string, schema: Schema, wanted: Field, declared: string):
 
 function compareMissing(name: string, schema: Schema, wanted: Field, declared: string): string | null {
   const add = `db.tables.addField('${name}', '${wanted.name}', '${declared}'${wanted.isNullable ? '' : ', { default: value }'})`
-  const missing = `collection '${name}' has no field '${wanted.name}', which schema declares as '${declared}'`
+  const missing = `table '${name}' has no field '${wanted.name}', which schema declares as '${declared}'`
   if (isDropped(schema, wanted.name)) {
     if (wanted.isNullable) return `${missing}: it was dropped; remove it from schema, or call ${add}`
     throw mismatchError(`${missing}: it was dropped`, `Remove it from schema, or call ${add}.`)
@@ -138,12 +138,12 @@ function compareMissing(name: string, schema: Schema, wanted: Field, declared: s
   if (dynamicFieldOf(schema) !== null)
     throw mismatchError(
       missing,
-      `The collection has no schema. Give it one with collections.rebuild('${name}', options), or use collections.get().`,
+      `The table has no schema. Give it one with db.tables.rebuild('${name}', options), or use db.tables.get().`,
     )
   if (isOptional(wanted)) return null
   throw mismatchError(
     missing,
-    `Declare it as '${declared}?', give it a constant in defaults, or call collections.renameField('${name}', oldName, '${wanted.name}') first.`,
+    `Declare it as '${declared}?', give it a constant in defaults, or call db.tables.renameField('${name}', oldName, '${wanted.name}') first.`,
   )
 }
 
@@ -152,7 +152,7 @@ function undeclaredFields(name: string, schema: Schema, { columns, analyzer }: D
   if (columns === null)
     return dynamicFieldOf(schema) === null
       ? [
-          `collection '${name}' has a schema, so rows can have no other fields; declare it, or remove it with collections.rebuild('${name}', options)`,
+          `table '${name}' has a schema, so rows can have no other fields; declare it, or remove it with db.tables.rebuild('${name}', options)`,
         ]
       : []
   const declared = new Set(columns.map((column) => fieldNamed(schema, column.name)))
@@ -164,9 +164,9 @@ function undeclaredFields(name: string, schema: Schema, { columns, analyzer }: D
     .map((field) => {
       const remedy =
         field.analyzerParams === undefined
-          ? `declare it, or call collections.alterField('${name}', '${field.name}', { optional: true })`
-          : `set analyzer, or call collections.rebuild('${name}', options)`
-      return `collection '${name}' requires the field '${field.name}' ('${declaredType(field)}'), so inserts without it fail; ${remedy}`
+          ? `declare it, or call db.tables.alterField('${name}', '${field.name}', { optional: true })`
+          : `set analyzer, or call db.tables.rebuild('${name}', options)`
+      return `table '${name}' requires the field '${field.name}' ('${declaredType(field)}'), so inserts without it fail; ${remedy}`
     })
 }
 
@@ -181,7 +181,7 @@ async function reconcileExpiry(
   if (!(EXPIRY_FIELD_PROPERTY in found.properties)) await alterOperations(caller).setExpiry(name, expiryField)
   else if (current === null || current !== fieldNamed(found.schema, expiryField))
     return [
-      `the rows of collection '${name}' do not expire by '${expiryField}'; update expiryField, or call collections.setExpiry('${name}', '${expiryField}')`,
+      `the rows of table '${name}' do not expire by '${expiryField}'; update expiryField, or call db.tables.setExpiry('${name}', '${expiryField}')`,
     ]
   return []
 }
