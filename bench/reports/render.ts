@@ -44,6 +44,12 @@ function describeHosts(runs: readonly RunRecord[]): string {
   return `Measured on ${hosts}. The load average at the start of a run was at most ${load.toFixed(1)}.\n`
 }
 
+/** Function counts help to profile a change, but tell a user nothing. */
+function withoutFunctionCalls(run: RequestRun): RequestRun {
+  const cells = Object.entries(run.cells).map(([name, { functionCalls: _, ...cell }]) => [name, cell] as const)
+  return { ...run, cells: Object.fromEntries(cells) }
+}
+
 function fillPage(file: string, blocks: Readonly<Record<string, string>>): void {
   let page = readFileSync(join(ROOT, file), 'utf8')
   for (const [name, text] of Object.entries(blocks)) page = fillBlock(page, name, text)
@@ -79,7 +85,7 @@ const targets = targetTable([
 ])
 fillPage('bench/targets.md', { targets })
 fillPage('docs/reference/performance.md', {
-  request: request.map((run) => renderRequest(run)).join(''),
+  request: request.map((run) => renderRequest(withoutFunctionCalls(run))).join(''),
   application: application.map(renderApplication).join(''),
   queues: queues.map(renderQueues).join(''),
   searches: renderConnectSearches(vectors),
