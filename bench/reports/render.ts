@@ -46,7 +46,9 @@ function describeHosts(runs: readonly RunRecord[]): string {
 
 /** Function counts help to profile a change, but tell a user nothing. */
 function withoutFunctionCalls(run: RequestRun): RequestRun {
-  const cells = Object.entries(run.cells).map(([name, { functionCalls: _, ...cell }]) => [name, cell] as const)
+  const cells = Object.entries(run.cells).map(
+    ([name, { functionCalls: _, ...cell }]) => [name, cell] as const,
+  )
   return { ...run, cells: Object.fromEntries(cells) }
 }
 

@@ -198,7 +198,7 @@ function rowResults(results: readonly unknown[] | undefined): { inserted?: Id[][
   }
 }
 
-export function nameOf(handle: Named, kind: string = 'collection'): string {
+export function nameOf(handle: Named, kind: string = 'table'): string {
   const name: unknown = typeof handle === 'string' ? handle : (handle as { name: unknown } | null)?.name
   if (typeof name !== 'string') throw invalidArgument(`a ${kind} is given as its name or its handle`)
   return name

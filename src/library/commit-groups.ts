@@ -26,7 +26,10 @@ const NO_CHECKS = [] as const
  */
 const FINAL_CODES: readonly unknown[] = ['outcomeUnknown', 'internalError', 'closed', 'deadlineExceeded']
 
-/** The number of commits that stay out of groups after one has failed. It doubles with each failure and halves with each success. */
+/**
+ * After a group has failed, the next commits are sent one by one. Their number doubles with each failed group and halves
+ * with each successful one, within these bounds.
+ */
 const BACKOFF_COMMITS_MIN = 8
 const BACKOFF_COMMITS_MAX = 4_096
 
@@ -80,8 +83,10 @@ export function canJoinGroup([checks, commands, changes]: CommitArguments): bool
 }
 
 /**
- * Divides commits by Raft group. They stay together if a table is unknown, because two parts might otherwise write one row, and
- * if the queue commands of two parts depend on their order.
+ * Divides commits into one part per Raft group, so that the parts can be sent concurrently. It returns a single part in
+ * two cases where their order could matter:
+ * - The Raft group of a table is unknown, so two parts might write the same row.
+ * - A queue command in one part depends on a command in another.
  */
 export function divideCommits<Item>(
   routes: GroupRoutes,
@@ -100,7 +105,10 @@ function namesIn(members: readonly CommitArguments[]): string[] {
   return members.flatMap(([, , changes]) => changes.map(([, name]) => name))
 }
 
-/** Resolves with the result of each member, or with null if nothing was written and they must be sent separately. */
+/**
+ * Sends `members` as one commit, and resolves with the result of each. Resolves with null if the group wrote nothing, in
+ * which case the caller must send them separately.
+ */
 export async function commitGroup(
   transport: Pick<Transport, 'call'>,
   backoff: GroupBackoff,

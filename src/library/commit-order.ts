@@ -1,13 +1,16 @@
 /**
- * Orders the commits of one `Database` among its key calls, and sends consecutive commits as a group (commit-groups.ts).
+ * The commits and key calls of one `Database` must apply in the order in which the application made them. Consecutive
+ * commits are cheaper as a group (commit-groups.ts), but the members of a refused group are sent again, and a later call
+ * could overtake them.
  *
- * A group runs alone, because its members must keep their place in the call order if they are resent separately. Commits wait to
- * form a group only while no other call is behind them, so a mix of calls stays pipelined.
+ * No key call or commit is therefore in flight beside a group. Commits wait to form a group only while no other call is
+ * queued behind them, so a mix of commits and key calls is still pipelined.
  *
- * Nodes of release 0.4 do not order commits. During an upgrade from it, each kind of call waits until the earlier calls of the
- * other kind have ended.
+ * Nodes of release 0.4 do not keep commits in order with key calls. During an upgrade from it, a commit waits for the
+ * earlier key calls to end, and a key call for the earlier commits.
  */
 
+import assert from 'node:assert/strict'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { IN_CALL_ORDER } from '../api/write-arguments.ts'
 import { Queue } from '../base/containers/queue.ts'
@@ -24,6 +27,7 @@ import { CLOSED, type Transport } from './transport.ts'
 
 /** Only calls of one kind are in flight at a time. */
 type Kind = 'ordered' | 'unorderedCommit' | 'group'
+/** A call that waits in the queue for its turn. */
 type Held = {
   readonly kind: Kind
   readonly call: () => Promise<unknown>
@@ -35,7 +39,10 @@ type Held = {
 
 const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', 'wait', 'revision'])
 const ROW_WRITES: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change'])
-/** A smaller group saves too little to delay other calls. Up to this many concurrent commits never wait for each other. */
+/**
+ * The size of the smallest group. Fewer commits are sent separately, because they would save too little to delay other
+ * calls.
+ */
 const GROUP_COMMITS_MIN = 3
 
 export function orderCommits(transport: Transport): Transport {
@@ -58,7 +65,7 @@ export function orderCommits(transport: Transport): Transport {
   const attempt: Transport['attempt'] = (args, keepsWaiting) =>
     new Promise((resolve, reject) => {
       if (isClosing) throw new HoldfastError(CLOSED)
-      // An attempt that outlives its deadline stops holding later calls, which could otherwise never reach their own.
+      // Let later calls start once this attempt is overdue. Otherwise they would wait behind it, and never time out.
       void order.run('ordered', () => {
         const ended = Promise.withResolvers<void>()
         const onOverdue = (): boolean => {
@@ -129,7 +136,10 @@ class CommitOrder {
     return new Promise((resolve, reject) => this.#held.push({ kind, call, member, resolve, reject }))
   }
 
-  /** Resolves when every call made so far has been sent for the last time. Null if they all have. */
+  /**
+   * Resolves once every call made so far has been sent, and none can be sent again as part of a refused group. Returns
+   * null if that is already so.
+   */
   started(): Promise<unknown> | null {
     const last = this.#held.at(this.#held.length - 1)
     if (last === undefined && (this.#kind !== 'group' || this.#running === 0)) return null
@@ -140,6 +150,7 @@ class CommitOrder {
     return this.#running === 0 || kind === this.#kind
   }
 
+  /** Starts held calls from the front of the queue, until one must wait for the running calls or for a group to form. */
   readonly #advance = (): void => {
     this.#isScheduled = false
     const held = this.#held
@@ -156,6 +167,7 @@ class CommitOrder {
   }
 
   #start(kind: Kind, call: () => Promise<unknown>, onEnd = this.#onEnd): Promise<unknown> {
+    assert(this.#mayStart(kind), 'only calls of one kind are in flight')
     this.#kind = kind
     this.#running += 1
     const result = call()

@@ -105,10 +105,12 @@ async function backfill(
   const keyOf = (id: unknown): string => `backfill ${name} ${JSON.stringify(id)} ${step.scope} ${target}`
   const key = keyOf(entry.number ?? label)
   const position = await journal.position(key)
-  // Release 0.7 wrote positions but no entries. Its backfill must not restart under a name. If it has finished, it is
-  // sealed, because the calls that followed it are unknown.
+  // Stop if release 0.7 began a backfill of this table, and the step now has only named ones. That release stored the
+  // position under a number and wrote no entry, so a named backfill would convert the same rows again.
   const hasUnnamed = record.entries.some((one) => one.call === 'backfill' && one.name === name && one.number)
   if (!hasUnnamed && (await journal.hasStarted(keyOf(1)))) throw changedStep(step, { ...entry, number: 1 })
+  // A sealed backfill never runs again, even for new rows. One that release 0.7 finished (its entry has no target yet) is
+  // sealed too, because the journal does not show what the step wrote afterwards.
   const isSealed = position.isDone && (entry.isSealed === true || entry.target === null)
   if (isSealed) step.warn(`skips a finished backfill of '${name}', also for the rows that were added since`)
   const isResumed = entry.sample !== undefined || (await journal.hasStarted(key))
@@ -117,7 +119,8 @@ async function backfill(
       position.after === null ? 'its first rows' : `${position.rows} rows, up to ID ${position.after}`
   await record.save(entry, { target, isSealed })
 
-  // A finished backfill takes newer rows too, unless the step went on to drop or rebuild what its function may read.
+  // Run a finished backfill again for the rows that were added since, unless the step has later dropped or rebuilt data
+  // that the function may read.
   const later = record.appliedAfter(entry).filter((one) => one.name === name && record.unclaimed.has(one))
   const request = { handle, change, conditions, renamed: [], hasNamedPartitions: false, ...history }
   const mayRun = !isSealed && !(position.isDone && hasLostFields(entry, request, later))
@@ -135,7 +138,10 @@ async function backfill(
   await finish(context, request, entry, isResumed && mayRun && !isOverwritten ? { rows } : null)
 }
 
-/** The fields that the backfill's values come from. `*` stands for all: with the ID, a function can look up the whole row. */
+/**
+ * Returns the fields from which the backfill computes its values, or `*` for all. A function that reads the ID counts as
+ * reading all of them, because it can look up the whole row.
+ */
 function sourcesOf({ sources }: Entry, { conditions }: Request): string[] {
   return sources === undefined || sources.includes('id') ? ['*'] : [...sources, ...wordsOf(conditions)]
 }
@@ -191,7 +197,7 @@ async function finish(
   const { counts = { total, unfilled } } = entry
   const hasNewUnfilled = unfilled > counts.unfilled && total !== counts.total
   if (resumed && unfilled > 0) {
-    // A result that leaves the row lacking may have been applied in the first pass, so it is discarded.
+    // Discard a result that would leave the row unfilled. The first pass may already have applied it to this row.
     const change = async (row: Row): Promise<unknown> => {
       const result = (await request.change(row)) as Row | null
       return lacking.some(([field, value]) => result?.[field] !== undefined && result[field] !== value)

@@ -26,7 +26,7 @@ export type Position = {
   readonly after: Id | null
   readonly rows: number
   readonly isDone: boolean
-  /** The collection that holds the later positions, after `relocate`. */
+  /** The journal table to which `relocate` has moved this position. Later positions are stored there. */
   readonly journal?: string
 }
 type JournalRow = { readonly id: string; readonly value: string; readonly count: number }
@@ -52,7 +52,10 @@ export class Journal {
   /** The state of another process's lock, and when this process first saw it. */
   #seen = { state: '', sinceMs: 0 }
 
-  /** `nodeId` identifies one start of an embedded node that is not shared. */
+  /**
+   * `nodeId` is set for an embedded node that is not shared, and differs each time that node starts. A lock that was
+   * taken under another ID has no live holder, so it can be taken at once.
+   */
   constructor(db: MigratedDatabase, env: ClientEnv, nodeId?: string) {
     this.#db = db
     this.#env = env
@@ -188,7 +191,7 @@ export class Journal {
     return this.#db.collections.create(`${MIGRATION_JOURNAL}_${suffix}`, { ...OPTIONS, hashTag })
   }
 
-  /** Whether a backfill has stored a position. One of a sharded table stores its shard key first. */
+  /** Whether a backfill has started: it has stored a position or, on a sharded table, the name of the shard key. */
   async hasStarted(key: string): Promise<boolean> {
     return (await this.#rows.get([key, `${key} shardBy`])).length > 0
   }

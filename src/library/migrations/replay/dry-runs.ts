@@ -18,8 +18,11 @@ type Request = {
 }
 
 /**
- * Whether `change` sets other fields in the entry's sample row than the entry's function did. Null if that is unknown. Equal
- * code is checked only if it does not name its fields, as in a loop over field names.
+ * Tests whether `change` is another function than the one that the entry records. It calls `change` on the entry's sample
+ * row, and returns true if it sets none of the recorded fields. Returns null if the test cannot tell.
+ *
+ * The test is skipped if the code is the same and names a recorded field. Code that names none, as in a loop over field
+ * names, can set other fields in each call.
  */
 export async function setsOtherFields(
   table: Collection,
@@ -36,8 +39,10 @@ export async function setsOtherFields(
 }
 
 /**
- * Releases 0.7 and 0.8 recorded only how many rows a backfill has `passed`, and not how many it left unfilled. Finds a row
- * in which the function would still fill a null, and returns the fields from which it would do so.
+ * Looks for a row that a finished backfill has missed: one in which its function would still replace a null. Returns the
+ * fields that the function reads in that row, which the step must not drop, or null if there is no such row.
+ *
+ * The journals of releases 0.7 and 0.8 need this scan, because they record only the number of rows that were `passed`.
  */
 export async function missedSources(
   table: Collection,

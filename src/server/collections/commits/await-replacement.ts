@@ -1,7 +1,10 @@
 /**
- * A rebuild freezes a collection for as long as it copies, so its writers get an error. A restore in place uses the same fence for
- * only a few log entries, so the gateway waits for the switch and plans the refused write again. The lease of the staging collection
- * bounds the wait.
+ * A frozen shard refuses writes, and two operations freeze one. A rebuild does so for as long as it copies rows, so its
+ * writers get an error. A replacement, which is a restore in place, does so for only a few log entries, so its writers
+ * should not fail.
+ *
+ * After a refusal, the gateway therefore reads the catalog to find the cause. If it is a replacement, the gateway waits
+ * for its end and plans the write again. The wait is bounded, because a replacement is aborted when its lease expires.
  */
 
 import {
@@ -16,33 +19,38 @@ import type { Call } from '../service/call.ts'
 
 const POLL_MS = 20
 
-/** The cause of a `partlyWritten` that no retry of the request can complete, because its receipts tie it to the sealed shards. */
+/**
+ * Marks a `partlyWritten` error as final. Some shards applied the write before the table was replaced. A retry would find
+ * their receipts and return to the old table, whose other shards accept no more writes.
+ */
 export class CollectionReplaced extends Error {}
 
 /**
- * Call after a frozen shard has refused a write that was planned on the collections `planned`. Resolves with true once their
- * replacement has ended, and with false if a rebuild has frozen the shard.
+ * Waits until none of the collections `planned` is being replaced. Resolves with true if a replacement has ended, so that
+ * the caller can plan its write again. Resolves with false if there was none, as when a rebuild has frozen the shard.
  */
 export async function awaitReplacement(call: Call, planned: readonly Collection[]): Promise<boolean> {
   for (; ; await sleep(call.clock, POLL_MS)) {
     const catalog = await call.catalog.read()
-    // A client that has disconnected retries through another node.
+    // Stop waiting if the client has disconnected. It retries through another node.
     call.signal?.throwIfAborted()
     const states = planned.map((collection) => replacementOf(catalog, collection))
     if (!states.includes('running')) return states.includes('ended')
   }
 }
 
+/** Returns the state of any replacement of `planned`, which is the collection as it was when the write was planned. */
 function replacementOf(catalog: Collections, planned: Collection): 'none' | 'running' | 'ended' {
   const current = collectionWithId(catalog, planned.id)
   if (current === null) return 'none'
   if (current.stagingId !== undefined)
     return isRestored(collectionWithId(catalog, current.stagingId)) ? 'running' : 'none'
+  // After a switch, the old collection is temporary, and another collection has its name.
   if (current.temporary !== undefined) {
     const successor = collectionNamed(catalog, planned.database, planned.name)
     return successor?.id !== planned.id && isRestored(successor) ? 'ended' : 'none'
   }
-  // An abort raises the revision, with which a new plan passes the fence.
+  // An aborted replacement raises the collection's revision. The shard accepts a write that is planned with the new one.
   return constraintsOf(current).revision > constraintsOf(planned).revision ? 'ended' : 'none'
 }
 

@@ -28,7 +28,8 @@ export function observeCommit(
     ])
     return
   }
-  // The rows of several members may have been joined, so a collection counts with only one of its shards.
+  // Report one shard for each table of a member. The members' rows may have been joined into one statement, which no
+  // longer shows the shards that each member wrote.
   const shards = new Map(
     statements.flatMap((one) => shardsOf(one).map((use) => [one.request.collection_name, use] as const)),
   )
@@ -40,9 +41,10 @@ function keysOf(commands: Commit['commands']): readonly SlotUse[] {
   return commands.flatMap(({ info, args }) => commandKeys(info, args))
 }
 
+/** Returns the statement's shards that are stored in key slots. A sharded table has none, because it uses buckets. */
 function shardsOf({ collection, shards }: PlannedStatement): readonly SlotUse[] {
   if (isBucketed(collection.id)) return []
-  // A migration moves its journal to the group of the table when it has to.
+  // Ignore the migration journal. It need not stay in a table's Raft group, because a migration can relocate it.
   if (collection.name.startsWith(MIGRATION_JOURNAL)) return []
   return shards.map((number) => ({
     collection: collection.name,

@@ -8,6 +8,7 @@
  * Failure model: rejects with a `StorageError`. The messages then stay in their bucket.
  */
 
+import assert from 'node:assert/strict'
 import { showBytes } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import {
@@ -81,6 +82,7 @@ export class OutboxRelay {
       const page: Delivery[] = []
       for (const [queueSlot, sequence, text] of await this.#ask<Listed>(lane.bucket, step, false)) {
         if (queueSlot !== lane.queueSlot || sequence > last) break
+        assert(sequence > previous, 'a lane lists its messages in ascending order')
         page.push({ ...lane, sequence, previous, message: JSON.parse(text) as Message })
         previous = sequence
       }
