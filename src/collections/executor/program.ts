@@ -125,7 +125,10 @@ export type ProgramStatement = {
   readonly unchanged?: Watches | undefined
 }
 
-/** A commit, a transaction or a single call. If it `isAborted`, its results are compared and its rows discarded. */
+/**
+ * The statements of one commit, transaction or single call. A transaction `isAborted` if its callback threw. The executor
+ * then discards its writes, but still checks its reads, because the error may have come from a stale result.
+ */
 export type ProgramMember = { readonly statements: readonly ProgramStatement[]; readonly isAborted: boolean }
 
 export type Program = {
@@ -186,7 +189,9 @@ export type Execution = { readonly conclusion: Conclusion; readonly shards: read
 export interface RowStore {
   readonly table: Table
   readonly nowMs: number
-  /** Repeating the reads so far would cost more than checking a guard. */
+  /**
+   * Whether the reads so far were so costly that a commit should check for conflicting writes instead of repeating them.
+   */
   readonly isCostly: boolean
   /** Returns the rows in the order of `keys`, and skips absent keys. `fields` must include the primary key. */
   get(keys: readonly Key[], fields: readonly number[], needsPartitions: boolean): Task<RowVersion[]>

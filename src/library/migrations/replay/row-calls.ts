@@ -43,7 +43,7 @@ export class StepRows {
   readonly #touched = new Set<string>()
   /** The entries of an earlier run that made this run skip a call, such as a drop of the table that the call reads. */
   readonly #relied = new Set<Entry>()
-  /** Those of `#relied` that `#compareSources` has yet to check. */
+  /** The entries that made this run skip a call, and for which it has yet to compare its values with the earlier run's. */
   readonly #unchecked = new Set<Entry>()
   /** The fields that this run has used, for each table that it has read. */
   readonly #used = new Map<string, Set<string>>()

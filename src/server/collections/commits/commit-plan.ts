@@ -30,7 +30,10 @@ export type Verdict = {
   readonly results?: readonly unknown[]
   readonly rejection?: RejectionFields
   readonly isStale?: true
-  /** The transactions of a group that have written nothing, because a result differs. */
+  /**
+   * The positions of the group's stale transactions: those with a statement whose result has changed since the callback
+   * saw it. Their writes are discarded.
+   */
   readonly staleMembers?: readonly number[]
 }
 
@@ -116,7 +119,8 @@ export class CommitPlan {
       guardIn(planned),
       operations[0] as RowOperation,
     ]
-    // A field that was added since the statement was planned is not in its rows.
+    // If the schema has changed since the statement was planned, compare the fields of the new schema. Otherwise use the
+    // planned collection, because the rows lack any field that was added since.
     const isReplanned = attempt.table.schema.revision !== planned.collection.schema.revision
     return {
       operations,

@@ -1,7 +1,10 @@
 /**
- * Lets a commit skip a costly read whose result cannot have changed since its preview (docs/internals/design/collections/transactions.md).
+ * A commit repeats each read of its transaction, to check that the result is still the one that the callback saw in the
+ * preview. For a costly read, such as a count over many rows, that doubles the work.
  *
- * Failure model: a guard that cannot be checked fails, and the read is executed again.
+ * The preview of such a read therefore returns a guard, which records when the read ran and which rows it depends on. The
+ * commit skips the read if no write since then matches the guard (docs/internals/design/collections/transactions.md). If
+ * the guard cannot be checked, the commit repeats the read.
  */
 
 import assert from 'node:assert/strict'
@@ -15,19 +18,25 @@ import type { Watch, Watches } from '../../../collections/shard/watches.ts'
 import type { PlannedShard, ShardAttempt } from '../statements/shard-attempt.ts'
 import { parsed } from '../statements/shard-routing.ts'
 
-/** The read saw this version of the catalog, and every record batch below `sequence`. The client returns it unchanged. */
+/**
+ * Records that a read saw this version of the catalog and every record batch below `sequence`, and depends on the rows
+ * that match `watches`. The client receives it with the preview, and sends it back with the commit.
+ */
 export type ReadGuard = readonly [catalogVersion: number, sequence: number, watches: Watches]
 
 /** Beyond this many hashes or written rows, checking the guard of a read costs more than most reads. */
 const GUARDED_ROWS_MAX = 2_048
 
-/** For a read that has seen no row of its transaction. Undefined if no guard can cover it. */
+/**
+ * Builds the guard of a previewed read, or returns undefined if the commit must repeat the read. The read must not have
+ * seen a row that its own transaction wrote.
+ */
 export function guardOf(
   { call, collection, sequence }: Pick<PlannedShard, 'call' | 'collection'> & Pick<ShardAttempt, 'sequence'>,
   { watches, narrowed }: ShardOutput,
   catalogVersion: number,
 ): ReadGuard | undefined {
-  // Rows expire without a write.
+  // A guard detects only writes, so it cannot cover a table whose rows expire.
   if (
     sequence === null ||
     lifeSecondsOf(collection.properties) !== null ||
@@ -39,12 +48,15 @@ export function guardOf(
     sequence,
     narrowed === null || narrowed === 'all' ? watches : narrowed.watches,
   ]
-  // An earlier release would not add the predicate of the filter.
+  // Narrowed watches are complete only with the filter's predicate, which the committing node adds. Older nodes do not.
   if (narrowed !== null && call.clusterVersion() < FEATURE_VERSIONS.executor) return undefined
   return isGuard(guard, collection) ? guard : [catalogVersion, sequence, 'all']
 }
 
-/** The watches come from a client and reach the state machine, which can hash only some types of columns. */
+/**
+ * Validates a guard. A client can send any value, and the watches go on to the state machine, which can hash only integer
+ * and string fields.
+ */
 export function isGuard(guard: unknown, { schema }: Collection): guard is ReadGuard {
   const isListOf = (list: unknown, max: number, isValid: (item: never) => boolean): boolean =>
     Array.isArray(list) && list.length <= max && (list as never[]).findIndex((item) => !isValid(item)) < 0
@@ -68,7 +80,10 @@ export function isGuard(guard: unknown, { schema }: Collection): guard is ReadGu
   )
 }
 
-/** The watches of the guard, unless a stored write before the attempt's sequence affects the read. The shard checks the later ones. */
+/**
+ * Checks a guard against the writes between the preview and this attempt. If none affects the read, returns the guard's
+ * watches, with which the shard checks any later write. Returns undefined if the read must be repeated.
+ */
 export function unchangedWatches(
   guard: unknown,
   { call, collection, shard, sequence: next }: ShardAttempt,

@@ -1,10 +1,14 @@
 /**
- * Executes one insert, upsert, update or delete. A retry of the request returns the original result. Unlike a commit, the write
- * may span groups, and is then atomic only within each shard.
+ * Executes one insert, upsert, update or delete. A client that loses the reply sends the request again, and the write
+ * must not apply twice. The write therefore carries a tag that identifies its request. Each shard stores the result under
+ * that tag, as a receipt, and answers a retry from it.
+ *
+ * Unlike a commit, the write may span Raft groups, and is then atomic only within each shard.
  *
  * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
  */
 
+import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
@@ -40,10 +44,14 @@ import { explicitTag, inferredTag, requestIdOf } from './request-tags.ts'
 
 export type Written = StatementResult & { readonly time: HybridTime; readonly collection: Collection }
 
-/** A rejected write has no effect. */
+/** The write for one shard. `effect` is null if the executor has rejected the statement, as for a duplicate value. */
 type Planned = { readonly write: ShardWrite; readonly effect: Effect | null }
 
-/** Runs on the former target of the name that has applied the request, or else on the current one, which `accept` may reject. */
+/**
+ * Plans and applies a write to the collection that `target` names; `accept` can throw to refuse that collection. If the
+ * name referred to another collection when an earlier attempt was applied, the write goes there to get its original
+ * result.
+ */
 export async function writeOnce(
   call: Call,
   target: OfCollection,
@@ -77,7 +85,10 @@ function isFrozen(error: unknown): boolean {
   return error instanceof StorageError && error.name === 'collectionRebuilding'
 }
 
-/** Returns `error`, or a final one if a replacement sealed some shards of the write and then switched the collection. */
+/**
+ * Returns the error to report for a failed write, which is usually `error`. If a restore replaced the table after only
+ * some shards had applied the write, no retry can complete it, and the returned error says so.
+ */
 async function explainPartialWrite(call: Call, collection: Collection, error: unknown): Promise<unknown> {
   if (!(error instanceof StorageError && error.name === 'partlyWritten' && isFrozen(error.cause)))
     return error
@@ -93,14 +104,20 @@ async function explainPartialWrite(call: Call, collection: Collection, error: un
   })
 }
 
-/** The tag covers the rows as the collection encodes them. Undefined if the request is invalid for that collection. */
+/**
+ * Returns the ID under which `collection` would have stored this request's receipt. The ID depends on how that collection
+ * encodes the rows, so it is undefined if they are invalid there.
+ */
 async function receiptIn(call: Call, collection: Collection, planner: Planner): Promise<string | undefined> {
   const plan = planIfValid(call, collection, planner)
   if (plan === null) return undefined
   return (await explicitTag(call, ...taggedContent(call, collection, planner, plan)))?.id
 }
 
-/** All shards are planned before any is written, so an invalid request changes nothing. */
+/**
+ * Applies the write to each of its shards. It plans all of them before it writes any, so an invalid request changes
+ * nothing.
+ */
 async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffect[]> {
   const {
     call,
@@ -150,12 +167,16 @@ async function applyToShards(request: SingleWrite): Promise<readonly AppliedEffe
   const others = parts.filter(
     ({ effect, write }) => effect !== null && (write.batches.length > 0 || tag !== null),
   )
+  // Send the rejections first. Each throws, unless its shard has the receipt of an earlier attempt that succeeded.
   if (rejected.length > 0) await apply(rejected)
   await apply(others)
-  return parts.map(({ time, effect }) => ({ time, ...(effect as Effect) }))
+  return parts.map(({ time, effect }) => ({
+    time,
+    ...(effect ?? assert.fail('a rejected write has neither thrown nor found its receipt')),
+  }))
 }
 
-/** Makes the next plan see the catalog and the rows that caused the failure of the last one. */
+/** Reads the catalog again, so that the next plan sees the schema change or the write that made the last plan fail. */
 function prepareRetry({ call, collection: { database, name } }: SingleWrite): Promise<unknown> {
   return readCatalogForWrite(call, [{ db_name: database, collection_name: name }])
 }
@@ -184,7 +205,8 @@ async function planShard(request: SingleWrite, number: number, isSlow = false): 
   const isRejected = effect instanceof Rejection
   const note = isRejected ? { rejection: effect } : tag && noteOf(attempt.table.schema, effect)
   const guards = {
-    // A write that changes nothing takes effect at its read.
+    // A write that changes nothing needs no conflict check. Like a read, it takes effect at the moment when it read the
+    // rows.
     ...(isRejected || write.batches.length > 0 ? write.guards : { keyField: write.guards.keyField }),
     ...(tag !== null && { request: { ...tag, result: isRejected ? 0 : effect.result } }),
     ...(plan.countDeleted !== undefined && { returnsSequence: true }),
@@ -196,7 +218,10 @@ async function planShard(request: SingleWrite, number: number, isSlow = false): 
   }
 }
 
-/** Throws the rejection that the shard has recorded. */
+/**
+ * Converts a shard's reply to the effect of the write. For a retry, the effect comes from the receipt of the first
+ * attempt. If the shard has recorded a rejection, this throws it.
+ */
 function settle(
   { write, effect }: Planned,
   outcome: ShardResult,

@@ -28,7 +28,7 @@ export function planStatement(call: Call, collection: Collection, planner: Plann
   const summarize: RowPlan['summarize'] = (effects) => latest.summarize(effects)
   const adapted = { ...first }
   adapted.summarize = summarize
-  // All shards must use the same keys, whichever schema each of them sees.
+  // Generate the primary keys once, from the first plan, so that shards which see different schemas agree on them.
   adapted.operationIn =
     sharedFirstKey === undefined
       ? (attempt) => planFor(attempt).operationIn(attempt)
@@ -37,7 +37,10 @@ export function planStatement(call: Call, collection: Collection, planner: Plann
   return adapted
 }
 
-/** What the request tag covers: the rows as they were encoded before any change, so that a retry keeps its tag. */
+/**
+ * Returns the collection and the content from which the request's tag is computed. It encodes the rows as if no field had
+ * been dropped or altered, so that a retry after a schema change gets the same tag.
+ */
 export function taggedContent(
   call: Call,
   collection: Collection,
@@ -51,7 +54,7 @@ export function taggedContent(
   return [original, (planIfValid(call, original, planner) ?? plan).content()]
 }
 
-/** Null if the request is invalid for the collection. */
+/** Plans the statement, or returns null if it is invalid for this collection. */
 export function planIfValid<Context, Plan>(
   call: Context,
   collection: Collection,
