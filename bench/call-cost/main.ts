@@ -35,10 +35,10 @@ type Subject = AsyncDisposable & { readonly pids: number[]; readonly run: (task:
 const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, promises: number]>> = {
   get: { open: [1_550, 41], connect: [2_150, 45] },
   getBy: { open: [1_900, 44], connect: [2_450, 47] },
-  query: { open: [6_500, 44], connect: [7_100, 47] },
-  insert: { open: [7_250, 128], connect: [7_950, 143] },
-  update: { open: [6_950, 136], connect: [7_950, 157] },
-  transaction: { open: [10_650, 248], connect: [12_000, 263] },
+  query: { open: [5_900, 41], connect: [6_450, 45] },
+  insert: { open: [7_250, 128], connect: [7_950, 135] },
+  update: { open: [6_750, 134], connect: [7_300, 143] },
+  transaction: { open: [10_100, 240], connect: [11_300, 250] },
 }
 const COUNTED_CALLS = 400
 /** Background work can only add to a count, so a count above its budget is repeated. */

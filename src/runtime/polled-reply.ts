@@ -10,6 +10,8 @@ import assert from 'node:assert/strict'
 
 /** The longest time for which a poll blocks the node's event loop. */
 const POLL_MS = 0.25
+/** Reading the clock costs several function calls, whereas loading the shared word costs none. */
+const LOADS_PER_CLOCK_READ = 2_048
 /** While every poll times out, this many reads pass between two polls. */
 const SKIPPED_READS_MAX = 255
 /** The shared word is one of these, or the number of the awaited slot plus one. */
@@ -42,8 +44,9 @@ export class PolledReply {
 
   /** For the node. Returns true if the reply is in its slot, and false if it takes the port. */
   collect(mayPoll: boolean): boolean {
-    const untilMs = mayPoll ? performance.now() + POLL_MS : 0
-    while (Atomics.load(this.#word, 0) !== DELIVERED) if (performance.now() >= untilMs) break
+    const untilMs = performance.now() + POLL_MS
+    for (let loads = 1; mayPoll && Atomics.load(this.#word, 0) !== DELIVERED; loads++)
+      if (loads % LOADS_PER_CLOCK_READ === 0 && performance.now() >= untilMs) break
     // This exchange and the one in `deliver` decide the race, so a reply arrives by exactly one way.
     const state = Atomics.exchange(this.#word, 0, IDLE)
     assert(state !== IDLE, 'no reply was expected')
