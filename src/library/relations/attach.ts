@@ -7,8 +7,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
-import { and, BATCH_ROWS_MAX, type Matcher } from './matcher.ts'
-import { type Attachment, LIMIT_MAX, type Output } from './parse-options.ts'
+import { BATCH_ROWS_MAX, type Matcher } from './matcher.ts'
+import { type Attachment, and, LIMIT_MAX, type Output } from './parse-options.ts'
 import type { Table } from './relation-graph.ts'
 
 /** The related rows of one key, up to the limit. `count` is their number without the limit, or null if that is unknown. */

@@ -13,8 +13,9 @@ import type { Collection, Row } from '../../api/api.ts'
 import { isPlainObject } from '../../api/arguments.ts'
 import type { OrderBy, PageOptions } from '../../api/schema-types.ts'
 import type { Matching, Where } from '../../api/where-types.ts'
+import { type Batch, readInTransaction, readPages } from './candidates.ts'
 import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
-import type { Condition, Test } from './parse-options.ts'
+import { and, type Condition, matching, type Test } from './parse-options.ts'
 import type { Relation, Table } from './relation-graph.ts'
 
 /** Where the reads of one call go: to a snapshot, to a transaction that can write, or each to the latest rows. */
@@ -37,7 +38,6 @@ type Scope = {
   readonly key: readonly string[]
   readonly fields: readonly string[]
 }
-type Batch = { readonly rows: Row[]; readonly isLast: boolean }
 
 /** The most rows in a batch of candidates, and the most keys in one read of a related table. */
 export const BATCH_ROWS_MAX = 4_096
@@ -46,17 +46,6 @@ const BATCH_ROWS_MIN = 64
 const UNLIMITED_PROBE_ROWS = 256
 /** A test is rewritten if fewer related rows than this match it. */
 const REWRITTEN_ROWS_MAX = 16_384
-
-export function and(condition: Condition, where: readonly Where[]): Condition {
-  return { ...condition, where: [...condition.where, ...where] }
-}
-
-/** The options for the part of `condition` that the node evaluates. */
-export function matching({ where, expression }: Condition): Matching {
-  const merged = Object.fromEntries(where.flatMap(Object.entries))
-  // One object keeps the positions in the node's errors as the application wrote them. Each conjunct has one entry.
-  return { ...expression, where: Object.keys(merged).length === where.length ? merged : { and: where } }
-}
 
 /** Serves one call of the application. */
 export class Matcher {
@@ -193,26 +182,14 @@ export class Matcher {
   /** Yields the rows that pass the tests, from each `limit` candidates. */
   async *#probe(scope: Scope, { orderBy, after }: Range, limit: number): AsyncGenerator<Batch> {
     const { table, condition, fields } = scope
-    const reader = this.reader(table)
-    const options = { ...matching(condition), ...(orderBy && { orderBy }), fields, limit }
-    let position: object | null = after === undefined ? {} : { after }
-    for (let offset = limit; position !== null; offset += limit) {
-      let rows: Row[]
-      if (this.#source.kind === 'transaction') {
-        // A transaction has no page(), so it continues after the last ID or at an offset.
-        rows = await reader.query({ ...options, ...position })
-        const rest = { id: { gt: rows.at(-1)?.['id'] } } as Where
-        position = rows.length < limit ? null : orderBy ? { offset } : matching(and(condition, [rest]))
-      } else {
-        const page: { rows: Row[]; next: string | null } = await reader.page({ ...options, ...position })
-        rows = page.rows
-        position = page.next === null ? null : { after: page.next }
-      }
-      yield {
-        rows: await this.#filter(scope, rows, { where: [], tests: condition.tests }),
-        isLast: position === null,
-      }
-    }
+    const read = this.#source.kind === 'transaction' ? readInTransaction : readPages
+    for await (const { rows, isLast } of read(
+      this.reader(table),
+      condition,
+      { ...(orderBy && { orderBy }), fields, limit },
+      after,
+    ))
+      yield { rows: await this.#filter(scope, rows, { where: [], tests: condition.tests }), isLast }
   }
 
   async #filter(scope: Scope, candidates: Row[], { where, tests }: Condition): Promise<Row[]> {

@@ -6,7 +6,7 @@
 import type { Filter, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { OrderBy } from '../../api/schema-types.ts'
-import type { Where } from '../../api/where-types.ts'
+import type { Matching, Where } from '../../api/where-types.ts'
 import { entriesOf, type Relation, type Table } from './relation-graph.ts'
 
 /** A conjunction. The node evaluates `where` and `expression`, and the handle evaluates `tests`. */
@@ -43,6 +43,17 @@ const DEPTH_MAX = 64
 const COUNT_OPTIONS = ['where', 'filter', 'values']
 const ONE_OPTIONS = ['fields', 'with']
 const MANY_OPTIONS = [...COUNT_OPTIONS, ...ONE_OPTIONS, 'orderBy', 'limit']
+
+export function and(condition: Condition, where: readonly Where[]): Condition {
+  return { ...condition, where: [...condition.where, ...where] }
+}
+
+/** The options for the part of `condition` that the node evaluates. */
+export function matching({ where, expression }: Condition): Matching {
+  const merged = Object.fromEntries(where.flatMap(Object.entries))
+  // One object keeps the positions in the node's errors as the application wrote them. Each conjunct has one entry.
+  return { ...expression, where: Object.keys(merged).length === where.length ? merged : { and: where } }
+}
 
 /** Whether `where` names a relation. The node refuses a `where` that is malformed or too deep. */
 export function namesRelation(table: Table, where: unknown, depth = 0): boolean {

@@ -12,8 +12,9 @@ import { toPlainData } from '../tables/row-inputs.ts'
 import { equalTo } from '../tables/strict-conditions.ts'
 import { attach, fieldsToRead } from './attach.ts'
 import { keysOf, textIn, whereKeyIn } from './join-keys.ts'
-import { and, type Matcher, type Range } from './matcher.ts'
+import type { Matcher, Range } from './matcher.ts'
 import {
+  and,
   LIMIT_MAX,
   namesRelation,
   parseCondition,

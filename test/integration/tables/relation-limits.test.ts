@@ -30,7 +30,7 @@ async function start(t: TestContext) {
       sharded: await db.tables.create('sharded', { shardBy: 'id', schema: {} }),
       comments: await db.tables.create('comments', { schema: { postId: 'integer' }, indexes: ['postId'] }),
     },
-    { posts: children, sharded: children },
+    { posts: children, sharded: children, comments: { self: { one: 'comments' } } },
   )
   await tables.posts.insert(range(801).map((id) => ({ id })))
   await tables.sharded.insert(range(9).map((id) => ({ id })))
@@ -71,6 +71,20 @@ test('relations through connect()', async (t) => {
       )
     }
   })
+
+  await t.test(
+    'a condition that matches too many rows for a rewrite is tested to the end of the table',
+    async () => {
+      const options = { where: { self: { isNot: { id: { gt: 1 } } } }, fields: [], limit: 5 } as const
+      const read = (table: Pick<typeof comments, 'query'>) =>
+        Promise.all([table.query(options), table.query({ ...options, orderBy: { postId: 'desc' } })])
+      for (const rows of [
+        ...(await read(comments)),
+        ...(await db.transaction((tx) => read(tx.table(comments)))),
+      ])
+        assert.deepEqual(rows, [{ id: 0 }, { id: 1 }])
+    },
+  )
 
   await t.test('a burst of calls holds a limited number of snapshots', async () => {
     let [open, most] = [0, 0]
