@@ -119,6 +119,21 @@ async function repliesOn(root: Database, call: RawCall, name: string): Promise<s
   return replies
 }
 
+/** Returns the row count or error code of each kind of read that reaches `filled` from `mine`. */
+async function relatedReadsAs(url: string): Promise<unknown[]> {
+  await using db = await connect(url)
+  const tables = { mine: db.tables.get('mine', OPTIONS), filled: db.tables.get('filled', OPTIONS) }
+  const { mine } = db.tables.relate(tables, { mine: { twins: { many: 'filled' } } })
+  const outcomes = await Promise.allSettled([
+    mine.query({ limit: 9, with: { twins: true } }),
+    mine.query({ limit: 9, with: { _count: { twins: true } } }),
+    mine.query({ where: { twins: { some: {} } } }),
+  ])
+  return outcomes.map((one) =>
+    one.status === 'fulfilled' ? one.value.length : (one.reason as HoldfastError).code,
+  )
+}
+
 test('a user without a grant on a table', async (t) => {
   const node = await startRbacNode(t)
   const { port } = (await readEndpointsJson(node.directory)).redis
@@ -156,28 +171,8 @@ test('a user without a grant on a table', async (t) => {
   await t.test('cannot read it through a relation, while a user with Query on both tables can', async () => {
     await root.tables.get('mine').insert(ROWS)
     const grants = ['mine', 'filled'].map((name): GrantSpec => ['Query', 'default', name])
-    for (const [user, expected] of [
-      [url, 'permissionDenied'],
-      [urlOf(await addUser(node, 'reader', grants)), 2],
-    ] as const) {
-      await using db = await connect(user)
-      const tables = { mine: db.tables.get('mine', OPTIONS), filled: db.tables.get('filled', OPTIONS) }
-      const { mine } = db.tables.relate(tables, { mine: { twins: { many: 'filled' } } })
-      for (const options of [
-        { with: { twins: true } },
-        { with: { _count: { twins: true } } },
-        { where: { twins: { some: {} } } },
-      ]) {
-        const read = mine.query({ limit: 9, ...(options as object) })
-        assert.equal(
-          await read.then(
-            ({ length }) => length,
-            ({ code }: HoldfastError) => code,
-          ),
-          expected,
-        )
-      }
-    }
+    assert.deepEqual(await relatedReadsAs(url), Array(3).fill('permissionDenied'))
+    assert.deepEqual(await relatedReadsAs(urlOf(await addUser(node, 'reader', grants))), [2, 2, 2])
   })
 
   await t.test('cannot turn its expiry off through the Milvus port', async (inner) => {

@@ -38,18 +38,17 @@ async function start(t: TestContext) {
   return { db, calls, ...tables }
 }
 
-test('relations through connect()', async (t) => {
-  const { calls, posts, sharded, comments, db: opened } = await start(t)
-  await using db = opened
-  t.afterEach(() => void (calls.before = null))
-  const beforeFirst = (isWanted: (call: unknown[]) => boolean, action: () => Promise<unknown>): void => {
-    calls.before = async (call) => {
-      if (!isWanted(call)) return
-      calls.before = null
-      await action()
-    }
-  }
+type Fixture = Awaited<ReturnType<typeof start>>
 
+test('relations through connect()', async (t) => {
+  const fixture = await start(t)
+  await using _db = fixture.db
+  t.afterEach(() => void (fixture.calls.before = null))
+  await testSizes(t, fixture)
+  await testFailures(t, fixture)
+})
+
+async function testSizes(t: TestContext, { db, calls, posts, comments }: Fixture): Promise<void> {
   await t.test('800 parents take as many reads as two, and a plain call takes one', async () => {
     const sent: unknown[] = []
     calls.before = ([operation]) => operation === 'closeRead' || sent.push(operation)
@@ -95,6 +94,16 @@ test('relations through connect()', async (t) => {
     await Promise.all(range(200).map((id) => posts.get([id], { with: { comments: true } })))
     assert(most > 1 && most <= 64, String(most))
   })
+}
+
+async function testFailures(t: TestContext, { db, calls, posts, sharded, comments }: Fixture): Promise<void> {
+  const beforeFirst = (isWanted: (call: unknown[]) => boolean, action: () => Promise<unknown>): void => {
+    calls.before = async (call) => {
+      if (!isWanted(call)) return
+      calls.before = null
+      await action()
+    }
+  }
 
   await t.test('a call that loses its snapshot starts again', async () => {
     beforeFirst(
@@ -144,4 +153,4 @@ test('relations through connect()', async (t) => {
     const read = () => related.get([{ tenant: 'a', id: 1 }], { with: { parent: { fields: [] } } })
     read satisfies () => Promise<{ parent: { tenant: string; id: number } | null }[]>
   })
-})
+}
