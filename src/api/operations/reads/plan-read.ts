@@ -11,11 +11,10 @@ import type { RowOperation } from '../../../collections/executor/program.ts'
 import { planOrReject } from '../../../server/collections/statements/replanning.ts'
 import {
   type PlanContext,
-  type PlannedRead,
   type PurePlan,
   programOf,
 } from '../../../server/collections/statements/row-plan.ts'
-import type { ReadPlanner } from '../../../server/collections/view-host/run-program.ts'
+import type { PlannedRead, ReadPlanner } from '../../../server/collections/view-host/run-program.ts'
 import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
 import { decodeByteString, encodeIfPortable } from '../../wire/value-codec.ts'
 import { type EarlierWrites, planPreview } from '../preview-plan.ts'

@@ -5,11 +5,9 @@
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Comparison } from '../../../collections/executor/execute.ts'
 import type {
   Compared,
   Effect,
-  Execution,
   Program,
   ProgramStatement,
   RowOperation,
@@ -92,18 +90,6 @@ export type ShapedStatement = {
   readonly collection: Collection
   readonly request: ResultShape
   readonly plan: RowPlan
-}
-
-/** A read of the library that is ready to run, beside the views or on the gateway. */
-export type PlannedRead = {
-  readonly shards: readonly number[]
-  /** The read's operation in each shard. `program` ends with them, after any earlier writes of a transaction. */
-  readonly operations: readonly RowOperation[]
-  readonly program: Program
-  /** If this is set, pass it to `runStatements`. */
-  readonly compare: Comparison | undefined
-  /** Builds the client's reply. `sequence` is the read index of the first shard. */
-  resultOf(execution: Execution, sequence: number | null): unknown
 }
 
 /** A program of one member with these statements. */

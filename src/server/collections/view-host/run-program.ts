@@ -9,7 +9,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors/errors.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import { executeProgram } from '../../../collections/executor/execute.ts'
+import { type Comparison, executeProgram } from '../../../collections/executor/execute.ts'
 import type { Execution, Program, RowOperation } from '../../../collections/executor/program.ts'
 import type { Table } from '../../../collections/executor/table.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
@@ -26,7 +26,6 @@ import { aggregateBytes } from '../../../collections/view/group-table.ts'
 import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { shapeKeyOf } from '../../activity/query-shape.ts'
-import type { PlannedRead } from '../statements/row-plan.ts'
 import { DECLINED, type ForwardedRequest, type ProgramRequest, type ViewReply } from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
 import { type Run, ViewStore } from './view-store.ts'
@@ -36,6 +35,18 @@ const CELL_BYTES_MAX = 2_048
 /** The rows of a forwarded read up to this size are encoded for the client here, without a memory lease. */
 const ANSWERED_BYTES_MAX = 16 * 1024
 const DECLINED_ERRORS = [RequestError, FilterError, AnswerTooLarge, LanguageLibraryError, TextIndexTooLarge]
+
+/** A read of the library that is ready to run, beside the views or on the gateway. */
+export type PlannedRead = {
+  readonly shards: readonly number[]
+  /** The read's operation in each shard. `program` ends with them, after any earlier writes of a transaction. */
+  readonly operations: readonly RowOperation[]
+  readonly program: Program
+  /** If this is set, pass it to `runStatements`. */
+  readonly compare: Comparison | undefined
+  /** Builds the client's reply. `sequence` is the read index of the first shard. */
+  resultOf(execution: Execution, sequence: number | null): unknown
+}
 
 /** The library's part of a forwarded read. Each method returns null to leave its work to the gateway. */
 export type ReadPlanner = {
