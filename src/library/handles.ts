@@ -15,6 +15,7 @@ import { batchAdds } from './queues/add-batches.ts'
 import { createQueues } from './queues/queues.ts'
 import { ReadBatches } from './read-batches.ts'
 import { createRelate } from './relations/relate.ts'
+import { RelatedCalls } from './relations/related-calls.ts'
 import { createSnapshots } from './snapshots.ts'
 import { subscribe } from './subscription.ts'
 import { createCollections } from './tables/collections.ts'
@@ -46,11 +47,13 @@ export function createDatabase(
     return transport.close()
   }
   const { queues, stopWorkers } = createQueues(transport, node)
+  const relatedCalls = new RelatedCalls(policy)
+  const drain = (): Promise<void> => relatedCalls.drain()?.then(release) ?? release()
   // Stop the workers first, because their handlers still use the database.
-  const close = (): Promise<void> => stopWorkers()?.then(release) ?? release()
+  const close = (): Promise<void> => stopWorkers()?.then(drain) ?? drain()
   const keys = createKeys(transport)
   const transact = createTransactions(transport, keys, reads, gate)
-  const tables = { ...createCollections(transport), relate: createRelate(transport, transact) }
+  const tables = { ...createCollections(transport), relate: createRelate(transport, transact, relatedCalls) }
   const db: Database = guardOptions<Database>(policy, 'db', {
     endpoints,
     keys: traced(

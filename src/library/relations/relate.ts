@@ -8,7 +8,6 @@
 
 import type { Collection, Database, Row } from '../../api/api.ts'
 import type { DeclaresRelations } from '../../api/relation-types.ts'
-import { CallSlots } from '../../env/call-slots.ts'
 import { abortable, unlessAborted } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createCollection, withDeclaration } from '../tables/collections.ts'
@@ -16,24 +15,18 @@ import type { ReadScope } from '../tables/declaration.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
 import { Matcher, type Source } from './matcher.ts'
+import type { RelatedCalls } from './related-calls.ts'
 import { type Runner, withRelatedReads } from './related-reads.ts'
 import { linkTables } from './relation-graph.ts'
 
-/** A node holds a limited number of snapshots, so further reads of one `Database` wait. */
-const SNAPSHOTS_MAX = 64
 const ATTEMPTS_MAX = 3
 
 export function createRelate(
   transport: HandleTransport,
   transact: Database['transaction'],
+  calls: RelatedCalls,
 ): DeclaresRelations['relate'] {
   const { policy } = transport
-  // With `maxWaitMs`, the handle's gate limits the transactions, and also bounds their wait.
-  const slots = new CallSlots(
-    'snapshot',
-    policy.maxWaitMs === undefined ? SNAPSHOTS_MAX : Number.POSITIVE_INFINITY,
-    Number.POSITIVE_INFINITY,
-  )
 
   const matcherOn = (
     kind: Source['kind'],
@@ -56,7 +49,7 @@ export function createRelate(
       )
     for (let attempt = 1; ; attempt++) {
       try {
-        return await unlessAborted(signal, (derived) => slots.run(inSnapshot, derived))
+        return await unlessAborted(signal, (derived) => calls.enqueue(inSnapshot, derived))
       } catch (error) {
         const code = (error as Row | null)?.['code']
         if (code === 'crossShard' || code === 'crossGroup')
@@ -74,7 +67,8 @@ export function createRelate(
   return (handles, relations) => {
     const related = Array.from(linkTables(handles, relations), ([key, table]) => {
       const { handle, declaration } = table
-      const observe: Runner['observe'] = (method, call) => trace(`collection.${method}`, handle.name, call)
+      const observe: Runner['observe'] = (method, call) =>
+        trace(`collection.${method}`, handle.name, () => calls.track(call))
       const extended = withDeclaration(withRelatedReads(table, handle, { run: runAlone, observe }), {
         ...declaration,
         withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
