@@ -116,7 +116,11 @@ class CommitOrder {
 
   /** Queues a commit that may join a group. If it joins none, `call` sends it on its own. */
   commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
-    if (this.#backoff.skips() || this.#transport.acceptsGroups === false || !canJoinGroup(member))
+    if (
+      this.#backoff.skips() ||
+      this.#transport.acceptsGroups === false ||
+      !canJoinGroup(member, this.#transport)
+    )
       return this.run('ordered', call)
     // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and
     // `queueMicrotask`.

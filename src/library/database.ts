@@ -182,6 +182,9 @@ function attach(node: OpenNode, handle: Handle): Transport {
     get isOrderEnforced() {
       return transport.isOrderEnforced !== false
     },
+    get acceptsUpsertBy() {
+      return transport.acceptsUpsertBy !== false
+    },
     get acceptsReadBatches() {
       return transport.acceptsReadBatches !== false
     },

@@ -25,6 +25,8 @@ export interface Transport {
   readonly isOrderEnforced?: boolean
   /** False while the cluster may have nodes that take a group of commits for an ordinary commit. Absent: true. */
   readonly acceptsGroups?: boolean
+  /** False while the cluster may have nodes without the option `by` of an upsert. Absent: true. */
+  readonly acceptsUpsertBy?: boolean
   /** False while the cluster may have nodes without `readBatch`. Absent: true. */
   readonly acceptsReadBatches?: boolean
   /** Resolves when a blocking command should be retried, when `signal` aborts, or on `close`. The wait delays no other call. */

@@ -90,6 +90,10 @@ export class SharedTransport extends RemoteTransport {
     return this.#thread !== null || super.isOrderEnforced
   }
 
+  override get acceptsUpsertBy(): boolean {
+    return this.#thread !== null || super.acceptsUpsertBy
+  }
+
   override get acceptsReadBatches(): boolean {
     return this.#thread !== null || super.acceptsReadBatches
   }

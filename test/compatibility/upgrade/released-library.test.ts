@@ -75,6 +75,25 @@ test('a node of release 0.8.0 refuses an upsert with update in every call form',
   assert.deepEqual([await table.count(), await table.first()], [1, ...stored])
 })
 
+test('a node of release 0.7.0 refuses by and update in a commit that follows a plain upsert', async (t) => {
+  const [node] = (await createNodes(t, RELEASE_0_7, 1)) as [UpgradeNode]
+  await node.start('previous')
+  for (const options of [{ by: 'id' }, { update: {} }] as const) {
+    await using db = await current.connect(`holdfast://127.0.0.1:${node.ports.redis}`)
+    // The node joins only changes that list the same required fields, so this table has none.
+    const table = await db.tables.create('counters', { schema: { n: 'integer?' } })
+    const plain = db.atomic().upsertRows(table, [{ id: 1, n: 5 }])
+    const matching = db.atomic().upsertRows(table, [{ id: 1, n: 0 }], options)
+    // A group has at least three commits.
+    await Promise.all([
+      plain.commit(),
+      plain.commit(),
+      assert.rejects(matching.commit(), /has no option 'by'/),
+    ])
+    assert.deepEqual(await table.first(), { id: 1, n: 5 })
+  }
+})
+
 test('a node of release 0.4.0 refuses queues with clusterVersionTooLow', async (t) => {
   const [node] = (await createNodes(t, RELEASE_0_4, 1)) as [UpgradeNode]
   await node.start('previous')
