@@ -5,7 +5,7 @@
  *
  * The signal travels through the layers of a handle as an extra last argument, which the transport removes.
  */
-import { setMaxListeners } from 'node:events'
+import { getMaxListeners, setMaxListeners } from 'node:events'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
 import type { Transport } from './transport.ts'
@@ -23,12 +23,16 @@ export function sourceOf(signal: AbortSignal): AbortSignal {
 }
 
 /**
- * Returns a signal that aborts with `given`, and takes any number of listeners. Listeners on the application's own signal would
- * exceed its limit. Deriving a signal is costly, so the calls of a request share one.
+ * Returns a signal that aborts with `given`, and takes any number of listeners. Deriving a signal is costly, so the
+ * first calls use `given` itself, unless it has a listener limit. Later calls share derived signals.
  */
 function derive(given: AbortSignal): AbortSignal {
   const latest = latestDerived.get(given)
   if (latest !== undefined && !given.aborted && latest.uses++ < DERIVED_USES_MAX) return latest.signal
+  if (latest === undefined && getMaxListeners(given) === 0) {
+    latestDerived.set(given, { signal: given, uses: 1 })
+    return given
+  }
   const signal = AbortSignal.any([given])
   setMaxListeners(0, signal)
   latestDerived.set(given, { signal, uses: 1 })
