@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
+import { batchesOf, type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { BATCH_ROWS_MAX, type Matcher } from './matcher.ts'
 import { type Attachment, and, LIMIT_MAX, type Output } from './parse-options.ts'
 import type { Table } from './relation-graph.ts'
@@ -172,9 +172,7 @@ async function inBatches<Value>(
   size: number,
   read: (keys: readonly JoinKey[]) => Promise<Map<string | null, Value>>,
 ): Promise<Map<string | null, Value>> {
-  const reads = Array.from({ length: Math.ceil(keys.length / size) }, (_, at) =>
-    read(keys.slice(at * size, (at + 1) * size)),
-  )
+  const reads = batchesOf(keys, size).flatMap(splitByBranches).map(read)
   return new Map((await allEnded(reads)).flatMap((batch) => [...batch]))
 }
 

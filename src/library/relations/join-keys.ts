@@ -6,6 +6,8 @@ import type { Where } from '../../api/where-types.ts'
 
 export type JoinKey = readonly unknown[]
 
+const BRANCHES_MAX = 128
+
 /** Equal keys have equal texts, also if one table declares an integer and the other a bigint. */
 export function textOf(key: JoinKey): string | null {
   if (key.includes(null)) return null
@@ -33,20 +35,43 @@ export function keysOf(rows: readonly Row[], fields: readonly string[]): JoinKey
  * chooses buckets and an index. If several fields vary, a further conjunct lists their valid combinations.
  */
 export function whereKeyIn(fields: readonly string[], keys: readonly JoinKey[]): Where[] {
-  const columns = fields.map((field, at) => ({ field, at, values: [...new Set(keys.map((key) => key[at]))] }))
-  const conjuncts: Row[] = columns.map(({ field, values }) => ({
-    [field]: values.length === 1 ? values[0] : { in: values },
-  }))
-  const [widest, ...others] = columns
-    .filter(({ values }) => values.length > 1)
-    .sort((left, right) => right.values.length - left.values.length)
-  if (widest !== undefined && others.length > 0) {
-    const groups = Map.groupBy(keys, (key) => textOf(others.map(({ at }) => key[at])))
-    const or = Array.from(groups.values(), (group) => ({
-      ...Object.fromEntries(others.map(({ field, at }) => [field, group[0]?.[at]])),
-      [widest.field]: { in: group.map((key) => key[widest.at]) },
-    }))
-    conjuncts.push({ or })
-  }
+  const eachFieldIn = (some: readonly JoinKey[]): [string, unknown][] =>
+    fields.map((field, at) => {
+      const values = valuesAt(some, at)
+      return [field, values.length === 1 ? values[0] : { in: values }]
+    })
+  const conjuncts: Row[] = eachFieldIn(keys).map(([field, test]) => ({ [field]: test }))
+  const branches = branchesOf(keys)
+  if (branches.length > 1)
+    conjuncts.push({ or: branches.map((branch) => Object.fromEntries(eachFieldIn(branch))) })
   return conjuncts as Where[]
+}
+
+/**
+ * Splits `keys` into lists that suit one read each. The node tests every candidate row against every branch of an `or`,
+ * so one read for thousands of branches would take quadratic time.
+ */
+export function splitByBranches(keys: readonly JoinKey[]): (readonly JoinKey[])[] {
+  const branches = branchesOf(keys)
+  return branches.length <= BRANCHES_MAX
+    ? [keys]
+    : batchesOf(branches, BRANCHES_MAX).map((some) => some.flat())
+}
+
+export function batchesOf<Item>(items: readonly Item[], size: number): Item[][] {
+  return Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
+    items.slice(at * size, (at + 1) * size),
+  )
+}
+
+/** Groups the keys that differ only in the field with the most values. One `in` on that field matches such a group. */
+function branchesOf(keys: readonly JoinKey[]): (readonly JoinKey[])[] {
+  if (keys[0] === undefined || keys[0].length === 1) return [keys]
+  const counts = keys[0].map((_, at) => valuesAt(keys, at).length)
+  const widest = counts.indexOf(Math.max(...counts))
+  return [...Map.groupBy(keys, (key) => textOf(key.toSpliced(widest, 1))).values()]
+}
+
+function valuesAt(keys: readonly JoinKey[], at: number): unknown[] {
+  return [...new Set(keys.map((key) => key[at]))]
 }

@@ -14,7 +14,7 @@ import { isPlainObject } from '../../api/arguments.ts'
 import type { OrderBy, PageOptions } from '../../api/schema-types.ts'
 import type { Matching, Where } from '../../api/where-types.ts'
 import { type Batch, readInTransaction, readPages } from './candidates.ts'
-import { type JoinKey, keysOf, textIn, textOf, whereKeyIn } from './join-keys.ts'
+import { type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { and, type Condition, matching, type Test } from './parse-options.ts'
 import type { Relation, Table } from './relation-graph.ts'
 
@@ -214,8 +214,10 @@ export class Matcher {
       return without(rows, failing)
     }
     const { relation, condition } = test
-    const counts = await this.countRelated(relation, condition, keysOf(rows, relation.from), true)
-    return rows.filter((row) => counts.has(textIn(row, relation.from)))
+    const matched = new Set<string | null>()
+    for (const keys of splitByBranches(keysOf(rows, relation.from)))
+      for (const text of (await this.countRelated(relation, condition, keys, true)).keys()) matched.add(text)
+    return rows.filter((row) => matched.has(textIn(row, relation.from)))
   }
 
   /** Moves the tests that can be rewritten into `where`. Every candidate satisfies `known`. */
@@ -266,10 +268,8 @@ export class Matcher {
       limit: REWRITTEN_ROWS_MAX,
     })
     if (rows.length === REWRITTEN_ROWS_MAX) return null
-    return whereKeyIn(
-      from,
-      keysOf(await this.#filter(scope, rows, { where: [], tests: condition.tests }), to),
-    )
+    const keys = keysOf(await this.#filter(scope, rows, { where: [], tests: condition.tests }), to)
+    return splitByBranches(keys).length > 1 ? null : whereKeyIn(from, keys)
   }
 }
 

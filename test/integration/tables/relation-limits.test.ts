@@ -45,8 +45,33 @@ test('relations through connect()', async (t) => {
   await using _db = fixture.db
   t.afterEach(() => void (fixture.calls.before = null))
   await testSizes(t, fixture)
+  await testCompositeKeys(t, fixture)
   await testFailures(t, fixture)
 })
+
+async function testCompositeKeys(t: TestContext, { db, calls }: Fixture): Promise<void> {
+  await t.test('no read lists more than 128 combinations of a composite key', async () => {
+    const { pairs } = db.tables.relate(
+      { pairs: await db.tables.create('pairs', { schema: { a: 'integer', b: 'integer' } }) },
+      { pairs: { mirrors: { many: 'pairs', from: ['a', 'b'], to: ['b', 'a'] } } },
+    )
+    // Only the first 400 rows have a mirror image.
+    await pairs.insert(range(600).map((id) => ({ id, a: id, b: id < 400 ? id ^ 1 : id + 1 })))
+    let widest = 0
+    calls.before = (call) =>
+      JSON.stringify(call, (name, value: unknown[]) => {
+        if (name === 'or') widest = Math.max(widest, value.length)
+        return value
+      })
+    assert.equal(await pairs.count({ where: { mirrors: { some: {} } } }), 400)
+    const rows = await pairs.query({ limit: 600, with: { mirrors: true } })
+    assert.deepEqual(
+      rows.map(({ mirrors }) => mirrors.map(({ id }) => id)),
+      range(600).map((id) => (id < 400 ? [id ^ 1] : [])),
+    )
+    assert.equal(widest, 128)
+  })
+}
 
 async function testSizes(t: TestContext, { db, calls, posts, comments }: Fixture): Promise<void> {
   await t.test('800 parents take as many reads as two, and a plain call takes one', async () => {
