@@ -6,8 +6,9 @@ import { Mailbox } from './mailbox.ts'
 test('the mailbox takes only the message for which the worker waits', ({ mock }) => {
   const sender = new Mailbox()
   const worker = new Mailbox(sender.buffer)
+  const wait = mock.method(Atomics, 'wait', () => {})
   const takeDuring = (act: () => void): number | null => {
-    mock.method(Atomics, 'wait', act)
+    wait.mock.mockImplementation(act)
     return worker.take(1)
   }
   assert.equal(sender.offer(0), false)
