@@ -123,8 +123,7 @@ async function count({ label, subject, load, cell }: Measurement): Promise<void>
   console.error(`${label}: counting function calls`)
   const calls = await countCalls(subject.probed, () => subject.run({ ...taskOf(load), calls: COUNTED_CALLS }))
   cell.functionCalls = totalOf(calls) / COUNTED_CALLS
-  if (values.top !== undefined)
-    console.log(`${label}: calls per operation\n${renderTally(calls, COUNTED_CALLS, top)}\n`)
+  console.log(`${label}: calls per operation\n${renderTally(calls, COUNTED_CALLS, top)}\n`)
 }
 
 try {
@@ -156,7 +155,7 @@ try {
   }
   const probed = measurements.filter(({ subject }) => subject.probed.length > 0)
   if (values.profile !== undefined) for (const one of probed) await profile(one, values.profile)
-  for (const one of probed) await count(one)
+  if (values.top !== undefined) for (const one of probed) await count(one)
   const targets = requestTargets(run).filter(({ measured }) => measured !== null)
   console.log(`${renderRequest(run, before)}\n${targetTable(targets)}`)
   const isSmoke =
