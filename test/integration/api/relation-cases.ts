@@ -100,8 +100,8 @@ export const RELATION_CASES: Cases = {
       () => posts.count({ where: { coments: { some: {} } } }),
       // @ts-expect-error An operator for children.
       () => posts.count({ where: { author: { some: {} } } }),
-      // @ts-expect-error A missing condition must not match every row.
-      () => posts.count({ where: { comments: { some: undefined } } }),
+      // A missing condition must not match every row. Only exactOptionalPropertyTypes makes this a compile error.
+      () => posts.count({ where: { comments: { some: undefined as never } } }),
       // @ts-expect-error A write cannot test a relation.
       () => posts.delete({ where: { id: 0, comments: { none: {} } } }),
       // @ts-expect-error A write cannot test a relation.
