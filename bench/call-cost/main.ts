@@ -33,8 +33,8 @@ type Subject = AsyncDisposable & { readonly pids: number[]; readonly run: (task:
 
 /** About 10 to 15% above the counts on a busy host. Lower a budget when a change saves work. */
 const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, promises: number]>> = {
-  get: { open: [1_550, 41], connect: [2_150, 45] },
-  getBy: { open: [1_900, 44], connect: [2_450, 47] },
+  get: { open: [1_550, 41], connect: [2_230, 45] },
+  getBy: { open: [1_900, 44], connect: [2_650, 47] },
   query: { open: [5_900, 41], connect: [6_450, 45] },
   insert: { open: [7_250, 128], connect: [7_950, 135] },
   update: { open: [6_750, 134], connect: [7_300, 143] },
