@@ -40,7 +40,7 @@ import {
   outsideStep,
   type RunningStep,
 } from './running-step.ts'
-import { codeOf, DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
+import { DISPLACING, digestOf, type Entry, FIELDS_MAX, isInDoubt } from './step-record.ts'
 
 type Context = {
   readonly transport: HandleTransport
@@ -94,7 +94,7 @@ async function backfill(
   if (label !== undefined) reserveName(step, 'backfill', label, name)
   const table = 'get' in handle ? (handle as Collection) : db.collections.get(name)
   const differsFrom = setsOtherFields.bind(null, table, change)
-  const given = { call: 'backfill', name, label, code: codeOf(change), options: filter, differsFrom } as const
+  const given = { call: 'backfill', name, label, code: String(change), options: filter, differsFrom } as const
   const [entry, isEdited] = await entryOf(step, given)
   if (entry.isDone && label === undefined)
     step.warn(`skips the rows that backfill ${entry.number} of '${name}' has already passed`)

@@ -23,7 +23,7 @@ import { afterOtherRebuilds } from './rebuild.ts'
 import { resolveInterrupted } from './replay/recorded-calls.ts'
 import { StepRows } from './replay/row-calls.ts'
 import { currentStep, POLL_MS, type RunningStep, runningStep, whileRenewing } from './running-step.ts'
-import { codeOf, type StepRecord } from './step-record.ts'
+import type { StepRecord } from './step-record.ts'
 
 type Run = {
   readonly transport: HandleTransport
@@ -130,7 +130,7 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
   const step: RunningStep = {
     name,
     scope: await journal.scopeOf(name),
-    source: codeOf(migration.run),
+    source: String(migration.run),
     block: '',
     names: new Set(),
     unnamed: { count: 0 },

@@ -34,7 +34,7 @@ import {
   type RunningStep,
   whileRenewing,
 } from './running-step.ts'
-import { codeOf, digestOf } from './step-record.ts'
+import { digestOf, withFormerNames } from './step-record.ts'
 
 type Transform = (row: Row) => unknown
 type Request = {
@@ -105,7 +105,7 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
 /** Records the rebuild in its step. Without a key, it gets one from the step's name, so a repeated step skips it. */
 async function rebuildInStep(request: Request, key: string | undefined, step: RunningStep): Promise<void> {
   const [{ name, options, transform, token }, { record }, call] = [request, step, 'rebuild' as const]
-  const code = codeOf(transform ?? 'no transform')
+  const code = String(transform ?? 'no transform')
   const [entry] = await entryOf(step, { call, name, label: key, code, options: toWideJson([options]) })
   if (entry.isDone && key === undefined)
     step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
@@ -124,10 +124,12 @@ async function rebuildInStep(request: Request, key: string | undefined, step: Ru
 async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<void> {
   const { transport, get, name, options, transform, rules, settings, token } = request
   const { onProgress, allowLoss } = settings
-  const key = digestOf(named ?? toWideJson([options, codeOf(transform)]))
+  const keyOf = (code: string): string => digestOf(named ?? toWideJson([options, code]))
+  const key = keyOf(String(transform))
+  const formerKey = keyOf(withFormerNames(String(transform)))
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
   const plan = await afterOtherRebuilds(transport, signal, () =>
-    transport.call('rebuild.begin', name, token, options, key, named !== undefined),
+    transport.call('rebuild.begin', name, token, options, key, named !== undefined, formerKey),
   )
   if (plan === null) {
     if (named === undefined)

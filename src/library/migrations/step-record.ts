@@ -166,11 +166,12 @@ export function isInDoubt(error: unknown): boolean {
 }
 
 /**
- * Returns the source code by which the journal recognizes a function. It spells `db.tables` and `tx.table()` with their other
- * names, so that a function does not count as a new one, and run again, when its author changes between the two.
+ * Rewrites `db.tables` and `tx.table()` in a function's code to their former names. The journal stores the digest of the code
+ * as it is written, and looks this spelling up as well. A function therefore does not count as a new one, and run again, when
+ * its author adopts the new names.
  */
-export function codeOf(callback: unknown): string {
-  return String(callback)
+export function withFormerNames(code: string): string {
+  return code
     .replaceAll(/\bdb\.tables(?=\s*\.get\b)/g, 'db.collections')
     .replaceAll(/\btx\.table(?=\s*\()/g, 'tx.collection')
 }

@@ -119,3 +119,35 @@ for (const [release, stopped] of STOPPED)
         })
     }
   })
+
+test('0.8.0: either release recognizes a function that calls table() on an object of the application', async () => {
+  const previous = (await importFromRelease(RELEASE_0_8, 'src/index.ts')) as typeof current
+  await using db = await current.open({ dataDir: ':memory:', listen: { redis: 0 }, onLog: () => {} })
+  await using old = await previous.connect(`holdfast://127.0.0.1:${db.endpoints.redis?.port}`)
+  const options = { schema: { price: 'integer' } } as const
+  const tx = { table: () => 100 }
+  const cents = ({ price }: Record<string, unknown>) => ({ price: Number(price) * tx.table() })
+  for (const [name, first, second] of [
+    ['upgraded', old, db],
+    ['downgraded', db, old],
+  ] as const) {
+    const table = await db.tables.create(name, options)
+    await table.insert([{ id: 1, price: 5 }])
+    for (const by of [first, second]) await by.collections.rebuild(name, options, cents)
+    assert.deepEqual(await table.countBy('price'), [{ value: 500, count: 1 }], name)
+
+    const deploy = (by: current.Database) =>
+      by.migrate([
+        {
+          name,
+          async run({ backfill }) {
+            await backfill(name, cents)
+            assert(by === second, 'interrupted')
+          },
+        },
+      ])
+    await assert.rejects(deploy(first), /interrupted/)
+    await deploy(second)
+    assert.deepEqual(await table.countBy('price'), [{ value: 50_000, count: 1 }], name)
+  }
+})

@@ -80,6 +80,17 @@ test('a call is not repeated when its author writes table for collection', async
   assert.deepEqual(await counts(), { 500: 100 })
 })
 
+test('a rebuild outside a step is not repeated when its author writes table for collection', async () => {
+  const { name, counts } = await setUp()
+  await db.tables.rebuild(name, { id: 'string' }, (row) =>
+    db.collections.get(name).name === name ? cents(row) : row,
+  )
+  await db.tables.rebuild(name, { id: 'string' }, (row) =>
+    db.tables.get(name).name === name ? cents(row) : row,
+  )
+  assert.deepEqual(await counts(), { 500: 100 })
+})
+
 test('a name cannot be used twice, and does not restart an unnamed backfill', async () => {
   const { deploy, interrupt, pass, counts } = await setUp()
   await interrupt(pass(breaks))

@@ -64,13 +64,17 @@ export type RebuildPlan = {
 export type RebuildOperations = {
   /** Digits that hash to the slot of the collection's first shard. */
   hashTagOf(name: string): Promise<string>
-  /** Null if the rebuild `key` has been applied: as the latest one, or with `isNamed` at any time. */
+  /**
+   * Starts a rebuild. Returns null if the rebuild `key` has been applied: as the latest one, or with `isNamed` at any time.
+   * `formerKey` is another key under which it may have been applied. A node before release 0.9 ignores it.
+   */
   'rebuild.begin'(
     name: string,
     token: string,
     options: CreateOptions,
     key: string,
     isNamed: boolean,
+    formerKey?: string,
   ): Promise<RebuildPlan | null>
   /** Stops the writes to the source. Returns the sum of its shards' sequence numbers. */
   'rebuild.freeze'(name: string, token: string): Promise<number>
@@ -111,10 +115,11 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
       // Every slot has a tag below 110,000.
       for (let tag = 0; ; tag++) if (slotOf(String(tag)) === slot) return String(tag)
     },
-    'rebuild.begin'(name, token, options, key, isNamed) {
+    'rebuild.begin'(name, token, options, key, isNamed, formerKey) {
       const step = async (found: Found): Promise<RebuildPlan | null> => {
         const { rebuildKeys = [] } = found.source
-        return rebuildKeys.slice(isNamed ? 0 : -1).includes(key) ? null : begin(found, token, options)
+        const isApplied = rebuildKeys.slice(isNamed ? 0 : -1).some((one) => one === key || one === formerKey)
+        return isApplied ? null : begin(found, token, options)
       }
       return run(name, token, step, true)
     },

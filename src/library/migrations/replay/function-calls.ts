@@ -6,7 +6,7 @@
  */
 import { countUnnamed } from '../named-changes.ts'
 import { type RunningStep, stepError } from '../running-step.ts'
-import { digestOf, type Entry, hasProgress } from '../step-record.ts'
+import { digestOf, type Entry, hasProgress, withFormerNames } from '../step-record.ts'
 
 type FunctionCall = {
   readonly call: 'backfill' | 'rebuild'
@@ -38,13 +38,15 @@ export async function entryOf(step: RunningStep, given: FunctionCall): Promise<[
 }
 
 async function unnamedEntryOf(step: RunningStep, given: FunctionCall): Promise<[Entry, boolean]> {
-  const [{ record, block }, { call, name, code, options, differsFrom }] = [step, given]
+  const [{ record, block }, { call, name, options, differsFrom }] = [step, given]
   countUnnamed(step, `${call}('${name}')`)
-  const codeDigest = `${code.length} ${digestOf(code)} `
+  const peers = record.entries.filter((one) => one.call === call && one.name === name && one.number)
+  const isRecorded = (text: string): boolean => peers.some((one) => one.digest.startsWith(codeDigestOf(text)))
+  const code = [given.code, withFormerNames(given.code)].find(isRecorded) ?? given.code
+  const codeDigest = codeDigestOf(code)
   const digest = codeDigest + digestOf(options)
   // A function has two fingerprints: its exact code, and its shape, which survives bundling.
   const fingerprints = [digest, digestOf(shapeOf(code).join() + options)]
-  const peers = record.entries.filter((one) => one.call === call && one.name === name && one.number)
   const claim = (matches: (entry: Entry) => boolean): Entry | undefined =>
     record.claim((one) => peers.includes(one) && matches(one))
   const number = 1 + Math.max(0, ...peers.map((one) => one.number ?? 0))
@@ -94,6 +96,11 @@ export function refuseSecondPass(step: RunningStep, entry: Entry, fields: readon
   }
 }
 
+/** Returns the part of an entry's digest that identifies the function. The digest of the options follows it. */
+function codeDigestOf(code: string): string {
+  return `${code.length} ${digestOf(code)} `
+}
+
 /** Returns the shape of a function: its property names, numbers and arithmetic operators, which a minifier keeps. */
 function shapeOf(code: string): string[] {
   const tokens =
@@ -113,9 +120,11 @@ function shapeOf(code: string): string[] {
  */
 function occurrences(source: string, { digest }: Entry): number {
   const [length, wanted] = digest.split(' ')
-  return [...source.matchAll(/\(|\b\w|\$/g)].filter(
-    ({ index }) => digestOf(source.slice(index, index + Number(length))) === wanted,
-  ).length
+  const count = (text: string): number =>
+    [...text.matchAll(/\(|\b\w|\$/g)].filter(
+      ({ index }) => digestOf(text.slice(index, index + Number(length))) === wanted,
+    ).length
+  return Math.max(count(source), count(withFormerNames(source)))
 }
 
 export function changedStep(step: RunningStep, { call, name, number, digest }: Entry): Error {
