@@ -7,7 +7,7 @@
  * the library offers. Code that only the library reaches writes such messages itself.
  *
  * Released clients match on parts of some messages (see `rebuild.ts` and `backfill.ts` in library/migrations), so a rule
- * keeps every name in its message, and does not add the word "dropped".
+ * keeps every name in its message, and does not add "dropped", "split it" or "result size limit".
  */
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 
@@ -64,7 +64,7 @@ const RULES: readonly Rule[] = [
       `user '${user}' lacks the privilege ${privilege}${inDatabase(database)}${advice || '; ask an administrator to grant it'}`,
   ],
   [/^(field '[^']*') \(\w+\)( has no values)/, (field, problem) => field + problem],
-  [/, more than max_(?:length|capacity) (\d+)$/, (max) => `, but the limit is ${max}; shorten or split it`],
+  [/, more than max_(?:length|capacity) (\d+)$/, (max) => `, but the limit is ${max}; shorten the value`],
   [/: send one with the request; /, () => ': pass it in the option values; '],
   [
     /' cannot compare (.+?) with (.+?)(?= \(at character)/,
@@ -78,11 +78,11 @@ const RULES: readonly Rule[] = [
   ],
 ]
 
-/** A quoted name or value. */
-const QUOTED = /"(?:[^"\\]|\\.)*"|(?<!\w)'[^']*'/
+/** A quoted name or value. An apostrophe inside a word does not end it. */
+const QUOTED = /"(?:[^"\\]|\\.)*"|(?<!\w)'(?:[^']|'(?=\w))*'/
 /** "Collection" as a noun. A table or a field can have that name too, so the neighbouring words decide. */
 const NOUN =
-  /(?<=\b(?:[Tt]he|[Aa]|another|valid|no|in|replacing|\d+) )collection(?=s?\b)|\bcollection(?= ')|^collection(?= (?!is )\w)/
+  /(?<=\b(?:[Tt]he|[Aa]|another|valid|no|in|replacing|loaded|keys and|IDs for|\d+) )collection(?=s?\b)|\bcollection(?= ')|^collection(?= (?!is )\w)/
 const QUOTED_OR_NOUN = new RegExp(`${QUOTED.source}|${NOUN.source}`, 'g')
 
 /** Rewords a message for the library. The names and values in it are unchanged. */

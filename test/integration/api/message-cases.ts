@@ -62,6 +62,7 @@ export const MESSAGE_CASES: Cases = {
         'parameterInvalid',
         /^'a collection' is not a valid table name/,
       ],
+      [() => db.tables.create("it's a collection", {}), 'parameterInvalid', /^'it's a collection' is not/],
       [() => db.tables.rename('worded', 'worded'), 'collectionExists', /^a table or alias named 'worded'/],
       [
         () => table.release().then(() => table.get([1])),

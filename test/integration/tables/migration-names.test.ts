@@ -91,6 +91,15 @@ test('a rebuild outside a step is not repeated when its author writes table for 
   assert.deepEqual(await counts(), { 500: 100 })
 })
 
+test('a backfill does not mistake an oversized value for an oversized batch', async () => {
+  const table = await db.tables.create('tagged', { schema: { tags: 'string[]?' } })
+  await table.insert([0, 1, 2, 3].map((id) => ({ id })))
+  const run: Call = ({ backfill }) =>
+    backfill(table, ({ id }) => ({ tags: Array.from({ length: id === 3 ? 5_000 : 1 }, () => 'tag') }))
+  await assert.rejects(db.migrate([{ name: 'tagged', run }]), /the limit is 4096/)
+  assert.equal(await table.count({ filter: 'tags is null' }), 4)
+})
+
 test('a name cannot be used twice, and does not restart an unnamed backfill', async () => {
   const { deploy, interrupt, pass, counts } = await setUp()
   await interrupt(pass(breaks))
