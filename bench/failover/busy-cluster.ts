@@ -2,7 +2,7 @@
  * `connect()` on three busy but healthy nodes, beside the latest release with its own client. It measures the updates of one row
  * through all addresses and through the leader alone, and the nodes' CPU time for concurrent scans with and without hedges.
  *
- *   node bench/busy-cluster.ts [--rounds 3] [--seconds 2] [--only row|scans] [--no-previous]
+ *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--only row|scans] [--no-previous]
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
@@ -10,16 +10,16 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connect } from '../src/connect.ts'
-import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
-import { type RealCluster, startCluster } from '../test/faults/nemesis/real-cluster.ts'
-import { numberOption } from '../tools/number-option.ts'
-import { checkoutOf, LATEST_RELEASE } from '../tools/previous-release.ts'
-import { PROJECT_ROOT } from '../tools/source-files.ts'
-import type { BusyResult, BusyTask } from './load/busy-process.ts'
-import { cpuMicroseconds } from './probes/process-usage.ts'
-import { summarize } from './reports/rounds.ts'
-import { printRows, type Row } from './stores/own-node.ts'
+import { connect } from '../../src/connect.ts'
+import type { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
+import { type RealCluster, startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { numberOption } from '../../tools/number-option.ts'
+import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { cpuMicroseconds } from '../probes/process-usage.ts'
+import { summarize } from '../reports/rounds.ts'
+import { printRows, type Row } from '../stores/own-node.ts'
+import type { BusyResult, BusyTask } from './busy-process.ts'
 
 const CALLERS = 16
 const PROCESSES = 4
@@ -127,7 +127,7 @@ for (const name of [PROJECT_ROOT, ...(values.previous ? [LATEST_RELEASE.name] : 
   const checkout = checkoutOf(name)
   const cluster = await startCluster({ nodes: 3, program: join(checkout, 'src/cli/main.js') })
   const children = Array.from({ length: PROCESSES }, () =>
-    fork(join(import.meta.dirname, 'load/busy-process.ts'), [checkout]),
+    fork(join(import.meta.dirname, 'busy-process.ts'), [checkout]),
   )
   for (const child of children) child.on('exit', (code) => assert(!code, 'a load process failed'))
   try {
