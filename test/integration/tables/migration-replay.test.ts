@@ -185,3 +185,24 @@ for (const unsent of ['dropField', 'rename'] as const)
     await migrate(startProcess([]))
     assert.deepEqual(await root.collections.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
   })
+
+test('a restore that completes while the repeated step looks for it is not started again', async (t) => {
+  await root.collections.create('racing', TABLE)
+  await root.snapshots.create('racing', 's')
+  const migrate = (db: Database, last = (): void => {}): Promise<string[]> => {
+    const run = () => db.snapshots.restore({ table: 'racing', snapshot: 's' }, 'raced').then(last)
+    return db.migrate([{ name: 'racing', run }])
+  }
+  await assert.rejects(
+    migrate(root, () => assert.fail('interrupted')),
+    /interrupted/,
+  )
+  // The restored table appears just before the step lists the jobs.
+  await root.collections.rename('raced', 'unpublished')
+  const call = node.call.bind(node)
+  t.mock.method(node, 'call', async (operation: 'snapshots.jobs', ...args: []) => {
+    if (operation === 'snapshots.jobs') await call('rename', 'unpublished', 'raced')
+    return call(operation, ...args)
+  })
+  assert.deepEqual(await migrate(startProcess([])), ['racing'])
+})

@@ -369,7 +369,8 @@ async function isApplied(
       entry.target === null &&
       job !== undefined &&
       job.state !== 'Failed' &&
-      (job.state !== 'Completed' || target !== null)
+      // Look the table up again, because the job may have completed since `target` was read.
+      (job.state !== 'Completed' || (await targetOf(transport, name)) !== null)
     )
   }
   if (isDone) return !isReset(record, entry)
