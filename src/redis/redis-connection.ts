@@ -376,7 +376,8 @@ class Connection implements RedisConnection {
       intervalMs,
       setTimer,
       isBusy: () => this.#state !== 'closed' && (this.#replies.owed > 0 || this.#isPaused),
-      hasPartialRequest: () => this.#state === 'open' && this.#parser.heldBytes > 0,
+      hasPartialRequest: () =>
+        this.#state === 'open' && (this.#parser.heldBytes > 0 || this.#admission.isDiscarding),
       send: () => this.#replies.writeIfQuiet(HEARTBEAT),
     })
     return true

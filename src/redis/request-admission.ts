@@ -35,6 +35,11 @@ export class RequestAdmission {
     return this.#isWaiting
   }
 
+  /** Whether the rest of a refused request has yet to arrive. The parser holds none of its bytes. */
+  get isDiscarding(): boolean {
+    return this.#refusal !== null
+  }
+
   /** Call for each chunk of input. No lease covers the chunks of a refused request. */
   received(bytes: number): void {
     if (this.#refusal !== null) this.#leases.charge(bytes)

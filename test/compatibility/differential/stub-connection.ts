@@ -133,7 +133,7 @@ export type TransactionExecutor = (transaction: ParsedTransaction, respond: (rep
 
 type StubConnectionOptions = Pick<
   RedisConnectionOptions,
-  'maxPipelined' | 'maxOutputBytes' | 'immediateReads'
+  'maxPipelined' | 'maxOutputBytes' | 'immediateReads' | 'setTimer' | 'workingMemory'
 > & {
   readonly transact?: TransactionExecutor
 }
