@@ -35,8 +35,8 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
   ]),
   bug('rebuild-repeated', 'a step that runs again skips the rebuild that has switched', [
     OPERATIONS,
-    '.includes(key)',
-    ".includes('')",
+    'one === key || one === formerKey',
+    "one === ''",
   ]),
   bug('receipts-forgotten', 'a retried write finds its receipt in the replaced collection', [
     'src/server/collections/commits/former-targets.ts',
