@@ -236,6 +236,8 @@ export interface Machine<Command, Reply> {
   hasDivisibleWrites?(command: Command): boolean
   /** Whether the reply to a query contains none of the values that it reads, so that the host need not admit copies of them. */
   omitsValues?(command: Command): boolean
+  /** Whether a query reads only a few small records, so that the host need not reserve memory for a large value before it. */
+  readsOnlyMetadata?(command: Command): boolean
   /**
    * For a key that commands look up before they write it, the prefix for which the host may keep a Bloom filter; otherwise null.
    * The byte after the prefix must be below 0xff.

@@ -4,7 +4,7 @@ import type { ByteString } from '../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId } from '../base/ids.ts'
 import { readJson } from '../base/json/read-json.ts'
 import { writeJson } from '../cluster/cluster-machine.ts'
-import { executeShardStep, makesShardGrow } from '../collections/shard/execute-shard.ts'
+import { executeShardStep, isMetadataRead, makesShardGrow } from '../collections/shard/execute-shard.ts'
 import { epochPrefixOf } from '../collections/shard/request-receipts.ts'
 import type { KvCommand } from '../kv/command.ts'
 import { kvCommands } from '../kv/command-table.ts'
@@ -68,6 +68,7 @@ export function makeMachines(maxValueBytes: number, v1MaxValueBytes = (): number
   const cluster = { ...createControlMachine(), minimumVersion: controlCommandVersion }
   const keys = {
     ...createKvMachine({ maxValueBytes, v1MaxValueBytes, shards: executeShardStep }),
+    readsOnlyMetadata: (command: KvCommand) => command.kind === 'shard' && isMetadataRead(command.args),
     minimumVersion: dataCommandVersion,
     filterPrefixOf: receiptPrefixOf,
   }

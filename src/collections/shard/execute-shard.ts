@@ -275,6 +275,11 @@ export function parseDropped(reply: ByteString): number | null {
   return reply === PINNED ? null : Number(readU64(reply, 0))
 }
 
+/** Whether the step reads the shard's metadata and none of its record batches. */
+export function isMetadataRead([step]: readonly ByteString[]): boolean {
+  return step === ShardStep.head || step === ShardStep.givenKeys || step === ShardStep.merges
+}
+
 /** Whether the step inserts rows. Tombstones do not count: a full disk must accept them. */
 export function makesShardGrow(args: readonly ByteString[]): boolean {
   if (args[0] === ShardStep.import) return true

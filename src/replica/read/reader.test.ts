@@ -8,13 +8,14 @@ import { emptyStore, ManualClock, recordingLogger } from '../../../test/support/
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { Reader } from './reader.ts'
 
 const machine = createTinyMachine()
 
-function makeWorld(engine: Engine, readsMax = 1_000) {
+function makeWorld(engine: Engine, readsMax = 1_000, workingMemory = UNLIMITED_LEASES) {
   const world = {
     asked: [] as number[],
     canAsk: true,
@@ -44,9 +45,11 @@ function makeWorld(engine: Engine, readsMax = 1_000) {
     clock: world.clock,
     logger: recordingLogger(world.lines),
     random: createSimRandom(1),
+    space: { workingMemory },
   }
   const watched: typeof machine = {
     ...machine,
+    readsOnlyMetadata: (command) => JSON.stringify(command).includes('"head"'),
     query: (view, command, context) => {
       world.seeds.push(context.seed)
       return machine.query(view, command, context)
@@ -189,6 +192,35 @@ test('cold data is fetched, and reads over the limit are rejected until earlier 
   await gated.releaseAll()
   assert.deepEqual(world.outcomes.sort(), ['1: nothing', '2: '])
   assert.equal(world.read('4'), true)
+})
+
+test('a metadata read does not wait for memory behind the reads of large values', async () => {
+  const large = 'v'.repeat(3 * 2 ** 20)
+  const { engine } = createGatedEngine(await openEngine())
+  const getMany = async (keys: readonly string[]) => keys.map((key) => (key.endsWith('large') ? large : null))
+  const neverGranted = new Promise<void>(() => {})
+  const world = makeWorld({ ...engine, getMany }, 1_000, {
+    ...UNLIMITED_LEASES,
+    open: (costs) => ({
+      ...UNLIMITED_LEASES.open(costs),
+      offer: () => 0,
+      hold: (_, bytes) => (bytes > 0 ? neverGranted : null),
+    }),
+  })
+  const runRound = async (round: number) => {
+    world.reader.askRound()
+    world.reader.settleRound(round, makeLogIndex(0))
+    world.clock.endTurn()
+    await settled()
+  }
+  world.read('large', { kind: 'get', key: 'large' })
+  await runRound(1)
+  for (let read = 0; read < 20; read++) world.read('range', { kind: 'list', prefix: 'a', limit: 5 })
+  world.read('value')
+  world.read('batched', { kind: 'get', key: 'head' })
+  world.read('alone', { kind: 'list', prefix: 'head', limit: 1 })
+  await runRound(2)
+  assert.deepEqual(world.outcomes.sort(), ['alone: ', 'batched: nothing'])
 })
 
 test('cache misses in one event loop turn share a few engine calls', async () => {

@@ -79,6 +79,12 @@ type Round<Command, Reply> = {
 /** A read that missed the cache, with the reader's clock when it began. */
 type FetchingRead<Command, Reply> = { readonly read: PendingRead<Command, Reply>; readonly clockMs: number }
 
+/** Batches the engine fetches of one kind of read, and admits their memory. */
+type FetchPath<Command, Reply> = {
+  readonly memory: ReadMemory
+  readonly ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
+}
+
 type TimedRead<Command, Reply> = { readonly timeMs: number; readonly read: PendingRead<Command, Reply> }
 
 export type ReaderWorld = {
@@ -106,11 +112,16 @@ export class Reader<Command, Reply> {
   readonly #callbacks: ReaderCallbacks
   /** The view that all reads served from memory share. Sharing is safe because this view never fetches from the engine. */
   readonly #memoryView: ExecutionView
-  readonly #memory: ReadMemory
+  readonly #values: FetchPath<Command, Reply>
+  /**
+   * Metadata reads have their own path, because a fetch first leases the size of the largest recent record of its path. A search
+   * reads its shard's head while it holds the lease for its result. If that read had to lease memory for a large value, it would
+   * wait for the search, and the search for it.
+   */
+  readonly #metadata: FetchPath<Command, Reply>
   /** Shared with the immediate reads of the group. */
   readonly copyLimit: CopyLimit
   readonly #walker: LongReadRunner<Command, Reply>
-  readonly #ioBatches: ReadBatcher<FetchingRead<Command, Reply>>
   readonly #lanes = new ReadLanes<PendingRead<Command, Reply>>((read, view) => {
     view?.refresh()
     if (view === null) this.#run(read, this.#context())
@@ -150,17 +161,10 @@ export class Reader<Command, Reply> {
     this.#callbacks = callbacks
     this.#lastSeed = world.random.u32()
     this.#memoryView = new ExecutionView(store)
-    this.#memory = new ReadMemory(world.space?.workingMemory ?? UNLIMITED_LEASES)
-    this.copyLimit = new CopyLimit(this.#memory)
-    this.#ioBatches = new ReadBatcher(store, world.clock, this.#memory, {
-      onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
-      // Each read of a batch that does not fit may fit alone.
-      onFailed: ({ read, clockMs }, error, wasAlone) =>
-        isMemoryRefusal(error) && (!wasAlone || machine.omitsValues?.(read.command) === true)
-          ? void this.#runWithFetches(read, clockMs)
-          : this.#failRead(read, error),
-    })
-    this.#walker = new LongReadRunner(machine, store, world.clock, this.#memory, {
+    this.#values = this.#createFetchPath()
+    this.#metadata = this.#createFetchPath()
+    this.copyLimit = new CopyLimit(this.#values.memory)
+    this.#walker = new LongReadRunner(machine, store, world.clock, this.#values.memory, {
       onEnd: (read, end) =>
         end.kind === 'error' ? this.#failRead(read, end.error) : this.#settle(read, end),
     })
@@ -292,6 +296,24 @@ export class Reader<Command, Reply> {
     this.failUntilTime(failure)
   }
 
+  #createFetchPath(): FetchPath<Command, Reply> {
+    const { clock, space } = this.#world
+    const memory = new ReadMemory(space?.workingMemory ?? UNLIMITED_LEASES)
+    const ioBatches = new ReadBatcher<FetchingRead<Command, Reply>>(this.#store, clock, memory, {
+      onFetched: ({ read, clockMs }, view) => this.#runFetched(read, clockMs, view),
+      // Each read of a batch that does not fit may fit alone.
+      onFailed: ({ read, clockMs }, error, wasAlone) =>
+        isMemoryRefusal(error) && (!wasAlone || this.#machine.omitsValues?.(read.command) === true)
+          ? void this.#runWithFetches(read, clockMs)
+          : this.#failRead(read, error),
+    })
+    return { memory, ioBatches }
+  }
+
+  #fetchPathOf({ command }: PendingRead<Command, Reply>): FetchPath<Command, Reply> {
+    return this.#machine.readsOnlyMetadata?.(command) === true ? this.#metadata : this.#values
+  }
+
   #notLeader(): Failure {
     return { kind: 'notLeader', leader: this.#raft.leader }
   }
@@ -363,7 +385,7 @@ export class Reader<Command, Reply> {
     if (outcome.kind === 'walk') this.#walk(read, context.clockMs)
     else if (outcome.kind !== 'need') this.#settle(read, outcome)
     else if (outcome.ranges.length > 0) void this.#runWithFetches(read, context.clockMs)
-    else this.#ioBatches.add({ read, clockMs: context.clockMs }, outcome.keys)
+    else this.#fetchPathOf(read).ioBatches.add({ read, clockMs: context.clockMs }, outcome.keys)
   }
 
   #runFetched(read: PendingRead<Command, Reply>, clockMs: number, view: ExecutionView): void {
@@ -377,21 +399,29 @@ export class Reader<Command, Reply> {
 
   /** Never rejects. */
   async #runWithFetches(read: PendingRead<Command, Reply>, clockMs: number): Promise<void> {
+    const path = this.#fetchPathOf(read)
+    // A metadata read skips the queue, because the running range reads may all be waiting for memory.
+    if (path === this.#metadata) return this.#runLeased(read, clockMs, path.memory)
     if (this.#rangeReads >= RANGE_READS_MAX) {
       this.#waitingForRanges.push({ read, clockMs })
       return
     }
     this.#rangeReads += 1
+    await this.#runLeased(read, clockMs, path.memory)
+    this.#rangeReads -= 1
+    const next = this.#waitingForRanges.shift()
+    if (next !== undefined) void this.#runWithFetches(next.read, next.clockMs)
+  }
+
+  /** Never rejects. */
+  async #runLeased(read: PendingRead<Command, Reply>, clockMs: number, memory: ReadMemory): Promise<void> {
     // A timeout would start a second attempt, which competes with this one for the same memory.
-    const lease = this.#memory.open(this.#machine.omitsValues?.(read.command), () => {
+    const lease = memory.open(this.#machine.omitsValues?.(read.command), () => {
       read.responder.begun?.()
       this.#lanes.suspendTimeouts(read)
     })
     await this.#fetchAndRun(read, clockMs, lease)
     lease.release()
-    this.#rangeReads -= 1
-    const next = this.#waitingForRanges.shift()
-    if (next !== undefined) void this.#runWithFetches(next.read, next.clockMs)
   }
 
   /**
