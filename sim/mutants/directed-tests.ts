@@ -45,6 +45,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/seeds/archive-scenarios.test.ts',
     title: 'the only clock was wrong',
   },
+  'promises-of-an-earlier-term-leave': {
+    file: 'src/raft/raft-paper.test.ts',
+    title: 'replaced before it is written',
+  },
   'atomic-rollback-skipped': {
     file: 'src/kv/transactions/execute-atomic.test.ts',
     title: 'a failed command discards the rows',

@@ -319,6 +319,18 @@ test('§5.3 an acknowledgement covers only durable entries, even if the log was 
   assert.equal(find(harness.sent, 'appendReply').at(-1)?.index, 3)
 })
 
+test('§5.3 an entry that is replaced before it is written is never acknowledged', () => {
+  const harness = new RaftHarness({ term: 1, entries: logOf(1) })
+  const append = { kind: 'append', to: id(1), previous: position(1, 1), commit: at(0) } as const
+  harness.raft.step({ ...append, from: id(2), term: term(1), entries: [entry(2, 1)] })
+  harness.raft.step({ ...append, from: id(3), term: term(2), entries: [entry(2, 2)] })
+  harness.persist(harness.take())
+  assert.deepEqual(
+    find(harness.sent, 'appendReply').map(({ to, index }) => ({ to, index })),
+    [{ to: 3, index: 2 }],
+  )
+})
+
 test('§5.4.1 a candidate whose log is behind gets no vote', () => {
   const cases: [LogPosition, boolean][] = [
     [position(2, 2), true],
