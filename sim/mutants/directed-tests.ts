@@ -104,7 +104,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/redis/redis-connection.test.ts',
     title: 'is not quiescent while a reply awaits its flush',
   },
-  'library-redirected-write-overtaken': { file: PINNED, title: 'no pipelined write fails' },
+  'library-redirected-write-overtaken': { file: PINNED, title: 'a slot that has just returned' },
   'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
   'library-overtaken-write-applied': {
     file: 'sim/regressions/cluster/call-order.test.ts',
@@ -149,6 +149,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'log-written-again-behind-writes-that-are-under-way': {
     file: 'src/raft/raft-paper-extensions.test.ts',
     title: 'a WAL rewrite includes the entries',
+  },
+  'known-damage-not-written-again': {
+    file: 'src/replica/recovery/log-repair.test.ts',
+    title: 'overwritten entries do not reappear',
   },
   'loss-during-opening-untold': {
     file: 'src/replica/recovery/repair-faults.test.ts',
@@ -197,6 +201,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'sessions-stay-behind': {
     file: 'src/kv/slots/moves.test.ts',
     title: 'keeps its deduplication sessions, so the target does not repeat a command',
+  },
+  'waiter-keyed-by-index-only': {
+    file: 'src/replica/proposer.test.ts',
+    title: 'a locally overwritten entry that another leader commits',
   },
   'skipped-entry-taken-for-lost': {
     file: 'src/replica/proposer.test.ts',

@@ -22,7 +22,9 @@ async function begin() {
     onLine: (line) => lines.push(line),
   })
   const { cluster } = scenario
-  const [victim, peer, third] = cluster.nodes as [SimNode, SimNode, SimNode]
+  // Nodes receive their IDs in the order in which they join, and the IDs determine a leader's successor.
+  const byId = cluster.nodes.toSorted((left, right) => idOf(left) - idOf(right))
+  const [victim, peer, third] = byId as [SimNode, SimNode, SimNode]
   for (const [group, node] of [victim, victim, peer].entries()) await moveLeader(scenario, group, node)
   const client = await connectScenarioClient(scenario, third)
   /** Writes to both data groups, and returns the longest wait. */
@@ -40,6 +42,7 @@ async function begin() {
   return { scenario, cluster, victim, peer, third, forMs: 60_000, write, lines }
 }
 
+const idOf = ({ replicas }: SimNode): number => replicas[0]?.raft.id ?? assert.fail('no replica')
 const leads = ({ replicas }: SimNode): boolean => replicas.some(({ raft }) => raft.role === 'leader')
 const electionsOn = ({ replicas }: SimNode): number => replicas.reduce((sum, { raft }) => sum + raft.term, 0)
 const isSlow = ({ running }: SimNode): boolean => running?.status().storage.slowDisk === true

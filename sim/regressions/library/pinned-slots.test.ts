@@ -41,6 +41,14 @@ async function prepare({ cluster, connect, wait }: ConnectScenario) {
   return { db, place, client, running: cluster.nodes[0]?.running ?? assert.fail() }
 }
 
+/** Returns a function that sets a key under a given sequence number of one ordered session. No reply is ever acknowledged. */
+function orderedWriter({ cluster }: ConnectScenario, client: RedisClient) {
+  const id = ORDERED_SESSION_PREFIX.padEnd(32, '0')
+  const startedMs = String(Math.floor(createSimClock(cluster.scheduler).wallMs()))
+  return async (sequence: string, key: string) =>
+    JSON.stringify(await client.call('HOLDFAST.ONCE', id, startedMs, sequence, '1', 'SET', key, 'x'))
+}
+
 const commit = (db: Database, table: string, key: string) =>
   db.atomic().upsertRows(table, ROW).set(key, 1).commit()
 const transact = (db: Database, table: string, key: string) =>
@@ -144,22 +152,19 @@ test('a rebalance of pinned slots moves half of the buckets, and keeps the call 
     const sent = mock.method(running.collections, 'commit').mock
     await together(db, commit, 'b')
     assert.equal(sent.callCount(), 1)
-    const startedMs = String(Math.floor(createSimClock(scenario.cluster.scheduler).wallMs()))
-    const write = async (sequence: string, key: string) =>
-      JSON.stringify(
-        await client.call(
-          'HOLDFAST.ONCE',
-          ORDERED_SESSION_PREFIX.padEnd(32, '0'),
-          startedMs,
-          sequence,
-          '1',
-          'SET',
-          key,
-          'x',
-        ),
-      )
+    const write = orderedWriter(scenario, client)
     assert.match(await write('2', 'a'), /OK/)
     assert.match(await write('1', 'b'), /SESSIONOVERTAKEN/)
+  }))
+
+test('a write to a slot that has just returned may arrive after a later write to another slot', () =>
+  runConnected({ seed: 'redirect', nodes: 1, node }, async (scenario) => {
+    const { place, client } = await prepare(scenario)
+    for (const command of ['ADDGROUP', `MOVE ${SLOT} ${SLOT} 2`, `MOVE ${SLOT} ${SLOT} 1`])
+      await place(command)
+    const write = orderedWriter(scenario, client)
+    assert.match(await write('2', 'b'), /OK/)
+    assert.match(await write('1', 'a'), /OK/)
   }))
 
 test('no pipelined write fails while a slot leaves and returns', () =>
