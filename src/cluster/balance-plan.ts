@@ -33,6 +33,11 @@ export type GroupView = {
   readonly voters: readonly ReplicaId[]
   /** The other voters that are caught up and may lead. */
   readonly successors: readonly ReplicaId[]
+  /**
+   * The other voters that are caught up, including those that may not lead because their disk is slow. A leader on a release
+   * before 0.9 omits this field, and lists all of them as `successors`.
+   */
+  readonly caughtUp?: readonly ReplicaId[]
   readonly dataBytes: number
 }
 
@@ -237,9 +242,9 @@ function balance(placement: Placement): BalancePlan {
     )
   if (best === undefined) return unusableTarget(placement) ?? { kind: 'balanced' }
   const { move, zoneGain } = best
-  const { voters, successors } = view.groups.get(move.group) as GroupView
+  const { voters, successors, caughtUp = successors } = view.groups.get(move.group) as GroupView
   // Wait for lagging voters, or the quorum during the membership change would depend on the newly added replica.
-  if (successors.length < voters.length - 1) return waiting(`a replica of group ${move.group} is lagging`)
+  if (caughtUp.length < voters.length - 1) return waiting(`a replica of group ${move.group} is lagging`)
   if (!view.isQuiet) return waiting('the balance interval has not passed since the last change')
   return { kind: 'move', move, cause: zoneGain > 0 ? 'zones' : 'replica count' }
 }

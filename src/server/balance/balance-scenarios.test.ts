@@ -87,6 +87,16 @@ async function place(cluster: SimCluster, { host }: SimNode, ...words: readonly 
   assert.equal((await reply).kind, 'bulk')
 }
 
+function hasSlowDisk({ running }: SimNode): boolean {
+  return running?.status().storage.slowDisk === true
+}
+
+/** Delays every call of the node's disk, and waits until the node has noticed. The cluster must be receiving writes. */
+async function slowDown(cluster: SimCluster, node: SimNode): Promise<void> {
+  node.disk.setFaults(() => ({ kind: 'delay', delayMs: 200 }))
+  await until(cluster, 'the disk counts as slow', () => hasSlowDisk(node))
+}
+
 function dataGroupsOf({ replicas }: SimNode): number {
   return replicas.length - 1
 }
@@ -127,6 +137,18 @@ test('four groups on three nodes spread onto five, and are rebuilt when a node i
     await stop()
   })
   assert.doesNotMatch(cluster.log.timeline(10_000), /corrupt/)
+})
+
+test('a voter with a permanently slow disk does not block balancing', async () => {
+  const cluster = await begin(8, 2)
+  const [n1, n2, n3, n4] = cluster.nodes as Nodes
+  const stop = count(cluster, n1)
+  await slowDown(cluster, n3)
+  n4.start()
+  await expectBalance(cluster, [n1, n2, n3, n4])
+  assert.ok(hasSlowDisk(n3))
+  assert.deepEqual(leaderCounts([n3]), [0])
+  await stop()
 })
 
 test('a replica that returns starts above its old term and does not vote while it is empty', async () => {

@@ -10,7 +10,7 @@ import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { allVoters } from '../../raft/membership.ts'
 import { groupEngineName } from '../../replica/open-group.ts'
-import { successorsOf } from '../control/membership-reconciler.ts'
+import { caughtUpVotersOf, successorsOf } from '../control/membership-reconciler.ts'
 import { askCluster } from '../control/placement-control.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
@@ -147,6 +147,7 @@ export class BalanceService {
         leader: group.raft.id,
         voters: allVoters(group.raft.membershipAt(group.raft.lastIndex)),
         successors: successorsOf(group),
+        caughtUp: caughtUpVotersOf(group),
         dataBytes: budget.latest?.engines.get(groupEngineName(group.id))?.dataBytes ?? 0,
       })),
     }

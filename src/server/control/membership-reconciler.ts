@@ -156,15 +156,16 @@ function isSame(left: readonly ReplicaId[], right: readonly ReplicaId[]): boolea
   return left.length === right.length && sorted(left).every((replica, at) => replica === sorted(right)[at])
 }
 
-/** The voters that could take over from this leader at once. */
+/** The voters that could take over from this leader at once. A voter with a slow disk would only give the leadership back. */
 export function successorsOf(group: AnyGroup): readonly ReplicaId[] {
-  const { raft } = group
+  return caughtUpVotersOf(group).filter((voter) => !group.isDiskSlowOn(voter))
+}
+
+/** The other voters that keep up with this leader and count towards its quorum. */
+export function caughtUpVotersOf({ raft }: AnyGroup): readonly ReplicaId[] {
   const status = raft.status()
   return status.membership.voters.filter(
     (voter) =>
-      voter !== raft.id &&
-      !group.isDiskSlowOn(voter) &&
-      isCaughtUp(status, voter) &&
-      status.progress?.get(voter)?.isRepairing !== true,
+      voter !== raft.id && isCaughtUp(status, voter) && status.progress?.get(voter)?.isRepairing !== true,
   )
 }
