@@ -236,7 +236,10 @@ export interface Machine<Command, Reply> {
   hasDivisibleWrites?(command: Command): boolean
   /** Whether the reply to a query contains none of the values that it reads, so that the host need not admit copies of them. */
   omitsValues?(command: Command): boolean
-  /** Whether a query reads only a few small records, so that the host need not reserve memory for a large value before it. */
+  /**
+   * Whether a query reads only a few small records, so that the host need not reserve memory for a large value before it.
+   * A query that exceeds `UNLEASED_BYTES_MAX` still takes a lease.
+   */
   readsOnlyMetadata?(command: Command): boolean
   /**
    * For a key that commands look up before they write it, the prefix for which the host may keep a Bloom filter; otherwise null.

@@ -275,7 +275,7 @@ export function parseDropped(reply: ByteString): number | null {
   return reply === PINNED ? null : Number(readU64(reply, 0))
 }
 
-/** Whether the step reads the shard's metadata and none of its record batches. */
+/** Whether the step is one of the metadata reads that a call makes while it holds a memory lease. They read no record batch. */
 export function isMetadataRead([step]: readonly ByteString[]): boolean {
   return step === ShardStep.head || step === ShardStep.givenKeys || step === ShardStep.merges
 }

@@ -400,7 +400,7 @@ export class Reader<Command, Reply> {
   /** Never rejects. */
   async #runWithFetches(read: PendingRead<Command, Reply>, clockMs: number): Promise<void> {
     const path = this.#fetchPathOf(read)
-    // A metadata read skips the queue, because the running range reads may all be waiting for memory.
+    // A metadata read is exempt from `RANGE_READS_MAX`, because the running range reads may all be waiting for memory.
     if (path === this.#metadata) return this.#runLeased(read, clockMs, path.memory)
     if (this.#rangeReads >= RANGE_READS_MAX) {
       this.#waitingForRanges.push({ read, clockMs })
