@@ -57,6 +57,12 @@ export const RELEASE_0_8: PreviousRelease = {
   clusterVersion: 8,
   extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
+export const RELEASE_0_9: PreviousRelease = {
+  name: '0.9.0',
+  commit: '2a80b9ff8ec3237fae74431a787d35ea88b677af',
+  clusterVersion: 9,
+  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+}
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
   RELEASE_0_3,
@@ -65,6 +71,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_6,
   RELEASE_0_7,
   RELEASE_0_8,
+  RELEASE_0_9,
 ]
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
