@@ -40,7 +40,7 @@ export const AMPLE_OFFER_BYTES: number = 8 * RESERVE_BYTES_MAX
 export const LOW_BYTES: number = 2 * RESERVE_BYTES_MAX
 /** With less available memory, a garbage collection also returns free pages to the system. */
 export const TRIM_BELOW_BYTES: number = 1.5 * RESERVE_BYTES_MAX
-/** Node.js, RocksDB, the log tail and the index builder's thread, under load. */
+/** Node.js, RocksDB with a full block cache, the log tail and the index builder's thread, under load. */
 const PROCESS_BYTES = 4 * RESERVE_BYTES_MAX
 /** V8 aborts the process once repeated collections leave more than this share of the heap in use. */
 const HEAP_SHARE_MAX = 0.8
@@ -93,9 +93,20 @@ export function keyCacheBytes({ limitBytes }: MemorySizes, maxMemoryBytes: numbe
   return Math.min(maxMemoryBytes / 2, limitBytes / 4)
 }
 
-/** The memory for loaded collections that remains in a busy process. A very small container still gets an eighth of its limit. */
-export function plannedCollectionBytes(memory: MemorySizes, maxMemoryBytes: number): number {
-  const otherBytes = PROCESS_BYTES + keyCacheBytes(memory, maxMemoryBytes) + reserveBytesFor('write', memory)
+/**
+ * The memory for loaded collections that remains in a busy process. A very small container still gets an eighth of its limit.
+ * `cacheOverflowBytes` is the memory by which the engines' index and filter blocks exceed their block caches.
+ */
+export function plannedCollectionBytes(
+  memory: MemorySizes,
+  maxMemoryBytes: number,
+  cacheOverflowBytes = 0,
+): number {
+  const otherBytes =
+    PROCESS_BYTES +
+    cacheOverflowBytes +
+    keyCacheBytes(memory, maxMemoryBytes) +
+    reserveBytesFor('write', memory)
   return Math.max(memory.limitBytes / 8, memory.limitBytes - otherBytes)
 }
 

@@ -1,4 +1,4 @@
-/** The disk usage of a node's open engines, and the compaction that returns deleted data to the filesystem. */
+/** The disk and memory usage of a node's open engines, and the compaction that returns deleted data to the filesystem. */
 
 export type EngineUsage = {
   /** Table files and the memtable, including deleted data that is not compacted yet. */
@@ -11,6 +11,11 @@ export type EngineUsage = {
   readonly temporaryBytes: number
   /** Data covered by range deletions since the engine was opened. Never decreases. */
   readonly rangeDeletedBytes: number
+  /**
+   * The memory by which the index and filter blocks exceed the block cache. They are never evicted, so this grows with the data.
+   * Absent if the engine has no block cache.
+   */
+  readonly cacheOverflowBytes?: number
 }
 
 /** `pinned`: an open snapshot still needs the deleted data. `noSpace`: the output would not fit. */

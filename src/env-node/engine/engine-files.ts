@@ -10,7 +10,6 @@
  * A witness that fails its own checksum is ignored with a warning and rewritten; a single fault is survivable
  * without it. docs/internals/design/storage-engine.md describes what a witness cannot detect.
  */
-import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { open, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -25,13 +24,16 @@ import { checkLogBytes } from './log-check.ts'
 const WITNESS = 'WITNESS'
 const WITNESS_VERSION = FORMAT_VERSIONS.engineWitness
 const REPLACEMENT_SUFFIX = '.new'
-const MANIFEST_BYTES_MAX = 1024 * 1024 * 1024
+const MANIFEST_CHUNK_BYTES = 16 * 1024
 
 export type TableSum = { readonly bytes: number; readonly crc: number }
-export type Witness = {
+/** The MANIFEST's name, and the length and checksum of its synced prefix. */
+type ManifestSum = {
   readonly manifest: string
   readonly manifestBytes: number
   readonly manifestCrc: number
+}
+export type Witness = ManifestSum & {
   readonly tables: ReadonlyMap<string, TableSum>
   /** Absent before release 0.7.0. */
   readonly largest?: SavedSizes
@@ -132,16 +134,26 @@ function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witn
 /**
  * Syncs and checksums the current MANIFEST. A compaction may be appending to it, and a witness must cover
  * only durable bytes.
+ *
+ * The MANIFEST grows with every flush until the engine is reopened. So this reads only the bytes after those that `known` covers,
+ * and continues its checksum. Corruption of the earlier bytes therefore never enters a later witness.
  */
-export async function sumManifest(folder: string): Promise<Omit<Witness, 'tables'>> {
+export async function sumManifest(folder: string, known?: ManifestSum): Promise<ManifestSum> {
   const current = await readFile(join(folder, 'CURRENT'), 'latin1')
   const manifest = current.replace(/\n$/, '')
   const handle = await open(join(folder, manifest), 'r+')
   try {
-    const bytes = await handle.readFile()
-    assert(bytes.length <= MANIFEST_BYTES_MAX)
+    let { manifestBytes, manifestCrc } =
+      known?.manifest === manifest ? known : { manifestBytes: 0, manifestCrc: 0 }
+    const buffer = Buffer.allocUnsafeSlow(MANIFEST_CHUNK_BYTES)
+    for (;;) {
+      const { bytesRead } = await handle.read(buffer, 0, buffer.length, manifestBytes)
+      if (bytesRead === 0) break
+      manifestCrc = crc32(buffer.subarray(0, bytesRead), manifestCrc)
+      manifestBytes += bytesRead
+    }
     await handle.datasync()
-    return { manifest, manifestBytes: bytes.length, manifestCrc: crc32(bytes) }
+    return { manifest, manifestBytes, manifestCrc }
   } finally {
     await handle.close()
   }

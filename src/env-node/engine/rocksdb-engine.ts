@@ -379,7 +379,7 @@ export class RocksEngine implements Engine {
 
   async #updateWitness(): Promise<void> {
     const { folder } = this.#options
-    const manifest = await sumManifest(folder)
+    const manifest = await sumManifest(folder, this.#witness)
     const witness = {
       ...manifest,
       tables: await sumTables(this.#options, this.#witness.tables),

@@ -108,11 +108,13 @@ export async function measureUsage(
       temporaryBytes += await allocatedBytes(join(folder, file))
   }
   const dataBytes = tables.reduce((sum, { bytes }) => sum + bytes, memtableBytes)
+  const pinnedBytes = await readCounter(database, 'block-cache-pinned-usage')
   return {
     dataBytes,
     flushBytes: memtableBytes + Math.ceil(writeBufferBytes * WAL_PREALLOCATION_FACTOR) - walBytes,
     compactionBytes: compactionHeadroom(dataBytes),
     temporaryBytes,
+    cacheOverflowBytes: Math.max(0, pinnedBytes - (await readCounter(database, 'block-cache-capacity'))),
   }
 }
 

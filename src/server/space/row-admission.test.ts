@@ -16,6 +16,7 @@ function createWorld() {
     reserved: 0,
     unloaded: 0,
     backlog: 0,
+    cacheOverflow: 0,
     isCgroup: true,
     isCompacting: false,
   }
@@ -46,6 +47,7 @@ function createWorld() {
     callBytes: () => 0,
     backlogBytes: () => now.backlog * MIB,
     storedBytes: () => Number.POSITIVE_INFINITY,
+    cacheOverflowBytes: () => now.cacheOverflow * MIB,
   })
   const insert = async (change: Partial<typeof now>, mib = 1, shard = feed.shard): Promise<string> => {
     await admission.update()
@@ -125,4 +127,13 @@ test('a large insert waits for a compaction that holds the memory', async () => 
   await insert({ held: 100, available: 50, isCompacting: true })
   assert.equal(await insert({ ms: 3_000 }, 11), 'delayed')
   assert.equal(await insert({ available: 250, isCompacting: false }, 11), 'admitted')
+})
+
+test("index and filter blocks beyond the engines' block caches reduce the budget", async () => {
+  const { admission, insert } = createWorld()
+  assert.equal(await insert({ held: 100, available: 120 }), 'admitted')
+  assert.equal(admission.budgetBytes, 160 * MIB)
+  assert.equal(await insert({ cacheOverflow: 70 }), 'delayed')
+  assert.equal(admission.budgetBytes, 90 * MIB)
+  assert.match(await insert({ ms: 3_000 }), /budget/)
 })

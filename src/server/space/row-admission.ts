@@ -55,6 +55,8 @@ export type RowAdmissionSources = {
   readonly backlogBytes: () => number
   /** The size of all engines. It bounds the estimates of running loads. */
   readonly storedBytes: () => number
+  /** The sum of `EngineUsage.cacheOverflowBytes`. */
+  readonly cacheOverflowBytes: () => number
 }
 
 export class RowAdmission {
@@ -96,7 +98,11 @@ export class RowAdmission {
   }
 
   get #plannedBytes(): number {
-    return plannedCollectionBytes(this.#memory, this.#sources.maxMemoryBytes)
+    return plannedCollectionBytes(
+      this.#memory,
+      this.#sources.maxMemoryBytes,
+      this.#sources.cacheOverflowBytes(),
+    )
   }
 
   /** Charges a write of `bytes` that adds rows to these shards. Released collections use no memory. */

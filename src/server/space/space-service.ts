@@ -6,6 +6,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
 import type { Timer } from '../../env/clock.ts'
+import type { EngineUsage } from '../../env/engine-space.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
@@ -83,6 +84,11 @@ export class SpaceService implements SpaceGate, DiskPressure {
     if (memory === undefined || measuredMemory === null) return
     measuredMemory.reclaimViews = async () => this.#rows?.reclaim()
     const leader = new UnloadedLeader({ clock, logger, feeds, reader })
+    const sumOfEngines = (field: keyof EngineUsage): number =>
+      [...(this.monitor.budget.latest?.engines.values() ?? [])].reduce(
+        (sum, usage) => sum + (usage[field] ?? 0),
+        0,
+      )
     this.#rows = new RowAdmission({
       clock,
       logger,
@@ -98,11 +104,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
           (sum, { backlogBytes, store }) => sum + Math.max(0, backlogBytes - store.unflushedBytes),
           0,
         ),
-      storedBytes: () =>
-        [...(this.monitor.budget.latest?.engines.values() ?? [])].reduce(
-          (sum, { dataBytes }) => sum + dataBytes,
-          0,
-        ),
+      storedBytes: () => sumOfEngines('dataBytes'),
+      cacheOverflowBytes: () => sumOfEngines('cacheOverflowBytes'),
     })
   }
 
