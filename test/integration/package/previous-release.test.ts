@@ -10,7 +10,7 @@ import { compile, run, withServer, writeSource } from './consumer-project.ts'
 import { installed, PINNED, scratch } from './installations.ts'
 
 const PAGES =
-  'deploying errors growing indexes keys library migrations queries queues reports schema-changes search sharded-tables tables testing transactions user-input'
+  'deploying errors growing indexes keys library migrations queries queues relations reports schema-changes search sharded-tables tables testing transactions user-input'
 
 after(() => rmSync(scratch, { recursive: true, force: true }))
 const release = checkoutOf(LATEST_RELEASE.name)
