@@ -24,6 +24,7 @@ import { type CollectionViews, createLocalViews } from '../../src/server/collect
 import { ViewHost } from '../../src/server/collections/view-host/view-host.ts'
 import { startNode } from '../../src/server/node.ts'
 import type { NodeOptions, RunningNode, World } from '../../src/server/node-options.ts'
+import { subStore } from '../../src/storage/objects/store-prefix.ts'
 import { createSimHasher } from '../access/sim-hasher.ts'
 import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
@@ -484,7 +485,10 @@ export class SimNode {
 
 function backupWorld({ bucket, archiveBucket }: SimNodeWorld, watch: CallWatch): Pick<World, 'backups'> {
   if (bucket === null) return {}
-  const open = async (url: string): Promise<ObjectStore> =>
-    watchStore(((url === ARCHIVE_URL && archiveBucket) || bucket).connect(), watch)
+  const open = async (url: string): Promise<ObjectStore> => {
+    const store = watchStore(((url === ARCHIVE_URL && archiveBucket) || bucket).connect(), watch)
+    const directory = /^sim:\/\/[^/]+\/(.+)$/.exec(url)?.[1]
+    return directory === undefined ? store : subStore(store, directory)
+  }
   return { backups: { stores: { open }, compression: SYNC_COMPRESSION } }
 }

@@ -40,6 +40,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'logical-time-stalls': { file: SOLE_CLOCK, title: 'also after a restart' },
   'clock-correction-counts-as-elapsed': { file: SOLE_CLOCK, title: 'no key expires early' },
+  'restore-ignores-clock-offset': {
+    file: 'sim/regressions/library/restored-ages.test.ts',
+    title: 'rows keep their age',
+  },
   'clock-offset-lost-at-restart': { file: SOLE_CLOCK, title: 'also after a restart' },
   'archive-ignores-clock-jump': {
     file: 'sim/seeds/archive-scenarios.test.ts',

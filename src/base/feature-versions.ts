@@ -153,4 +153,7 @@ export const FEATURE_VERSIONS = {
   upsertUpdates: 9,
   /** Queries beyond row 16,384. Any gateway may have to repeat one in a commit. */
   largeOffsets: 9,
+
+  /** Snapshots and restore jobs record the clock offset, and a restore converts the write times of its rows. */
+  rowAges: 10,
 } as const

@@ -140,7 +140,7 @@ function exportRange(
 
 /**
  * `head.next` is the cursor: a range that would leave a gap is ignored, and records below the cursor are never rewritten.
- * Records keep their timestamps, and therefore their TTLs.
+ * Records keep the timestamps that the restore sends, and therefore their TTLs.
  */
 function importRange(records: ShardRecords, head: ShardHead, args: readonly ByteString[]): ByteString {
   const [from, to, time = '0', rows, ...pairs] = args

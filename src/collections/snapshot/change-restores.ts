@@ -28,7 +28,7 @@ const ENDED_JOBS_MAX = 512
 const JOB_RETENTION_MS = 3 * 3_600_000
 
 export function beginRestore(
-  { state, collections, timeMs }: ChangeContext,
+  { state, collections, timeMs, clockOffsetMs }: ChangeContext,
   id: number,
   { source, sourceName, target, shardCount, slot, replaces }: ChangeOf<'restore'>,
 ): SnapshotOutcome {
@@ -56,6 +56,7 @@ export function beginRestore(
     collectionId,
     shardCount,
     ...(replaces && { replaces }),
+    ...(clockOffsetMs !== undefined && { clockOffsetMs }),
   }
   return {
     state: { ...state, jobs: [...state.jobs, job] },

@@ -90,7 +90,7 @@ function allocate(context: ChangeContext, change: ChangeOf<Allocation['kind']>):
 }
 
 function begin(
-  { state, collections, timeMs }: ChangeContext,
+  { state, collections, timeMs, clockOffsetMs }: ChangeContext,
   id: number,
   { name, description, collectionId }: ChangeOf<'begin'>,
 ): SnapshotOutcome {
@@ -113,6 +113,7 @@ function begin(
     isCaptured: false,
     pinsShards: true,
     createdMs: timeMs,
+    ...(clockOffsetMs !== undefined && { clockOffsetMs }),
     epoch: 0,
     heartbeat: 0,
     progress: 0,

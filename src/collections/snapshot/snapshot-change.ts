@@ -64,7 +64,10 @@ export type ChangeOf<Kind extends SnapshotChange['kind']> = Extract<SnapshotChan
 export type ChangeContext = {
   readonly state: CollectionSnapshotState
   readonly collections: Collections
+  /** Wall time, because users see the times of snapshots and jobs as dates. */
   readonly timeMs: number
+  /** Absent below `FEATURE_VERSIONS.rowAges`. */
+  readonly clockOffsetMs?: number
   /** See `FEATURE_VERSIONS.restoredFrom`. */
   readonly recordsSource?: boolean
   /** See `FEATURE_VERSIONS.loadsOnUse`. */

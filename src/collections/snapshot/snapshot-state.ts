@@ -35,6 +35,8 @@ export type CollectionSnapshot = {
   /** True while shards may still hold this snapshot's pin. */
   readonly pinsShards: boolean
   readonly createdMs: number
+  /** The clock offset at `createdMs`. Absent below cluster version 10. */
+  readonly clockOffsetMs?: number
   /** Numbers the export attempts. Only the latest may commit. */
   readonly epoch: number
   /** The progress of the latest export attempt, in percent. */
@@ -87,6 +89,8 @@ export type RestoreJob = Job & {
   readonly collectionId: number
   readonly shardCount: number
   readonly replaces?: Replacement
+  /** The clock offset at `startedMs`. Absent below cluster version 10. */
+  readonly clockOffsetMs?: number
 }
 
 export type CollectionSnapshotState = {

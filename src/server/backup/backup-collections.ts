@@ -96,7 +96,7 @@ async function readValue(
   return null
 }
 
-/** How far the deadlines in a backup are ahead of wall time. */
+/** How far the deadlines and write times in a backup are ahead of wall time. */
 export async function readClockOffsetMs(source: RunSource, manifest: Manifest): Promise<number> {
   const catalog = await readValue(source, runsOf(manifest, CONTROL_GROUP), CATALOG_KEY)
   return catalog === null ? 0 : (decodeCatalog(catalog).clock?.offsetMs ?? 0)

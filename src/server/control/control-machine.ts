@@ -82,7 +82,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
   const execute: Machine<ControlCommand, ControlReply>['execute'] = (view, command, context) => {
     if (isAccessCommand(command)) return executeAccess(view, command, context)
-    if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, inWallTime(context))
+    if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
     if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
     if (!isOfCollections(command)) return cluster.execute(view, command, context)
     return command.kind === 'changeCollections' ? change(view, command, inWallTime(context)) : MISDIRECTED
@@ -102,7 +102,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     },
     query: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
-      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, inWallTime(context))
+      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
       if (isHistoryCommand(command)) return executeHistoryCommand(view, { kind: 'readHistory' })
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       return command.kind === 'readCollections' ? readCatalog(view, command, context.scope) : MISDIRECTED
@@ -110,7 +110,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   }
 }
 
-/** The catalogs of collections and snapshots store wall times, because users see them as dates. */
+/** The catalog of collections stores wall times, because users see them as dates. */
 function inWallTime(context: Context): Context {
   return { ...context, timeMs: toWallMs(context.timeMs, context), clockOffsetMs: 0 }
 }

@@ -1,6 +1,7 @@
 /** The part of the control group's state machine that keeps snapshots and restore jobs (collections/snapshot). */
 
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
+import { toWallMs } from '../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { fromWideJson } from '../../base/json/wide-json.ts'
 import {
@@ -21,7 +22,7 @@ import {
 } from '../../collections/catalog/working-set.ts'
 import { changeReplacement } from '../../collections/snapshot/change-replacements.ts'
 import { changeSnapshots, markDropped, markRebuilt } from '../../collections/snapshot/change-snapshots.ts'
-import type { SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
+import type { ChangeContext, SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
   type CollectionSnapshotState,
@@ -94,13 +95,18 @@ function change(
   view: MachineView,
   before: CollectionSnapshotState,
   wanted: SnapshotChange,
-  { timeMs, machineVersion }: Context,
+  { timeMs, clockOffsetMs = 0, machineVersion }: Context,
 ): Done<CollectionSnapshotReply> | Need {
   const workingSet = readWorkingSet(view, referencesOf(before, wanted), machineVersion)
   if (workingSet.kind === 'need') return workingSet
-  const recordsSource = machineVersion >= FEATURE_VERSIONS.restoredFrom
-  const loadsOnUse = machineVersion >= FEATURE_VERSIONS.loadsOnUse
-  const context = { state: before, collections: workingSet.collections, timeMs, recordsSource, loadsOnUse }
+  const context: ChangeContext = {
+    state: before,
+    collections: workingSet.collections,
+    timeMs: toWallMs(timeMs, { clockOffsetMs }),
+    ...(machineVersion >= FEATURE_VERSIONS.rowAges && { clockOffsetMs }),
+    recordsSource: machineVersion >= FEATURE_VERSIONS.restoredFrom,
+    loadsOnUse: machineVersion >= FEATURE_VERSIONS.loadsOnUse,
+  }
   const outcome =
     wanted.kind === 'replace' ? changeReplacement(context, wanted) : changeSnapshots(context, wanted)
   if ('refusal' in outcome) return done({ kind: 'refusedChange', ...outcome })

@@ -8,6 +8,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { sequenceOfBatch } from '../../../collections/shard/shard-records.ts'
+import { shiftHead, shiftRecord } from '../../../collections/shard/shift-times.ts'
 import { formatImport, type PinnedHead, type RecordRange } from '../../../collections/shard/snapshot-steps.ts'
 import type { Task } from '../jobs/job-kind.ts'
 import type { InputSegment } from './restore-input.ts'
@@ -21,14 +22,17 @@ const PIPELINED_BYTES_MAX = 4 * 1024 * 1024
 type Router = SnapshotContext['router']
 type Import = { readonly range: RecordRange; readonly cursor: Promise<number> }
 
+/** Adds `shiftSeconds` to every write time. */
 export function copySegmentTask(
   router: Router,
   shard: ByteString,
   cut: PinnedHead,
   segment: InputSegment,
+  shiftSeconds: number,
 ): Task {
+  const head = shiftHead(cut, shiftSeconds)
   const send = async (range: RecordRange): Promise<number> =>
-    cursorOf(await router.ask(shard, formatImport(range, cut), true))
+    cursorOf(await router.ask(shard, formatImport(range, head), true))
   return {
     weight: segment.weight,
     async run(signal, onProgress) {
@@ -41,7 +45,7 @@ export function copySegmentTask(
         if ((await cursor) < range.to && (await send(range)) < range.to) throw incompleteTarget()
         await onProgress((range.to - segment.from) / (segment.to - segment.from))
       }
-      for await (const range of rangesOf(segment, first)) {
+      for await (const range of rangesOf(segment, first, shiftSeconds)) {
         signal.throwIfAborted()
         const cursor = send(range)
         // `settle` reports the failure, unless an earlier one has already ended the task.
@@ -61,7 +65,11 @@ export async function verifyShard(router: Router, shard: ByteString, cut: Pinned
   if ((await readCursor(router, shard)) < cut.next) throw incompleteTarget()
 }
 
-async function* rangesOf(segment: InputSegment, first: number): AsyncGenerator<RecordRange> {
+async function* rangesOf(
+  segment: InputSegment,
+  first: number,
+  shiftSeconds: number,
+): AsyncGenerator<RecordRange> {
   let next = first
   for await (const batch of segment.read(first)) {
     const from = next
@@ -72,7 +80,7 @@ async function* rangesOf(segment: InputSegment, first: number): AsyncGenerator<R
         'a record outside its segment',
       )
       next = sequence + 1
-      return { sequence, record: value }
+      return { sequence, record: shiftRecord(value, shiftSeconds) }
     })
     if (records.length > 0) yield { from, to: next, records }
   }

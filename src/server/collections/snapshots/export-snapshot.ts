@@ -94,15 +94,16 @@ class ExportAttempt {
 
   async run(): Promise<void> {
     const { catalog, stores } = this.#context
-    const { id, epoch, name, description, createdMs } = this.#snapshot
+    const { id, epoch, name, description, createdMs, clockOffsetMs } = this.#snapshot
     const { store, codec } = this.#target
     const { clusterId } = stores
     const shards = this.#shards
     const descriptor = await this.#retry(() => catalog.descriptor(id))
     for (const shard of shardsOf(this.#snapshot)) shards.push(await this.#exportShard(shard))
     const keyCheck = codec.key?.check ?? null
+    const created = { createdMs, ...(clockOffsetMs !== undefined && { clockOffsetMs }) }
     const bytes = encodeSnapshotManifest(
-      { clusterId, id, name, description, createdMs, keyCheck, descriptor, shards },
+      { clusterId, id, name, description, ...created, keyCheck, descriptor, shards },
       codec.key,
     )
     const digest = sha256Hex(bytes)

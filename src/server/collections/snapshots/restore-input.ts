@@ -17,7 +17,7 @@ import { checkKey, type Manifest } from '../../../storage/backup/manifest.ts'
 import { backupError } from '../../../storage/objects/backup-error.ts'
 import { type RunSource, readRun } from '../../../storage/objects/run-reader.ts'
 import type { RunRecord } from '../../../storage/objects/run-records.ts'
-import { openBackupShard, readBackupCollections } from '../../backup/backup-collections.ts'
+import { openBackupShard, readBackupCollections, readClockOffsetMs } from '../../backup/backup-collections.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import {
   asSnapshotError,
@@ -37,7 +37,17 @@ export type InputSegment = {
   read(first: number): AsyncIterable<readonly RunRecord[]>
 }
 type InputShard = { readonly cut: PinnedHead; readonly segments: readonly InputSegment[] }
+/** Relates the write times of the source's rows to wall time. */
+type InputClock = {
+  /** Wall time. */
+  readonly createdMs: number
+  /** The clock offset at `createdMs`. Undefined for a snapshot from below cluster version 10. */
+  readonly offsetMs: number | undefined
+  /** The write times are in this cluster's own logical time. */
+  readonly isOwn: boolean
+}
 export type RestoreInput = {
+  readonly clock: InputClock
   readonly descriptor: CollectionDescriptor
   readonly shards: readonly InputShard[]
 }
@@ -50,17 +60,25 @@ export async function openInput(
   source: RestoreSource,
   signal: AbortSignal,
 ): Promise<RestoreInput> {
-  if (source.kind === 'backup') return backupInput(await stores.open(source.url, signal), source)
+  if (source.kind === 'backup')
+    return backupInput(await stores.open(source.url, signal), source, stores.clusterId)
   if (source.kind === 'url')
-    return snapshotInput(await stores.open(source.url, signal), source.epoch, source.digest)
+    return snapshotInput(await stores.open(source.url, signal), source.epoch, source.digest, stores.clusterId)
   const snapshot = visibleSnapshot(catalog.known, source.snapshot)
   if (snapshot === null || snapshot.exported === null) throw storageError('snapshotNotFound')
   const { id, epoch, exported } = snapshot
   const root = await stores.open(stores.requireUrl(), signal)
-  return snapshotInput(inDirectory(root, snapshotDirectory(exported.clusterId, id)), epoch, exported.digest)
+  // An inherited snapshot counts as this cluster's own, because a cluster that is restored from a backup continues its source's logical time.
+  const { clusterId, digest } = exported
+  return snapshotInput(inDirectory(root, snapshotDirectory(clusterId, id)), epoch, digest, clusterId)
 }
 
-async function snapshotInput(source: RunSource, epoch: number, digest: string): Promise<RestoreInput> {
+async function snapshotInput(
+  source: RunSource,
+  epoch: number,
+  digest: string,
+  ownClusterId: string,
+): Promise<RestoreInput> {
   const stored = await readSnapshotManifest(source.store, epoch, digest)
   checkSnapshotKey(stored, source.codec.key)
   const toInput = ({ from, to, run }: Segment): InputSegment => ({
@@ -75,12 +93,20 @@ async function snapshotInput(source: RunSource, epoch: number, digest: string): 
       }
     },
   })
-  const { descriptor, shards } = stored.manifest
-  return { descriptor, shards: shards.map(({ cut, segments }) => ({ cut, segments: segments.map(toInput) })) }
+  const { clusterId, createdMs, clockOffsetMs, descriptor, shards } = stored.manifest
+  return {
+    clock: { createdMs, offsetMs: clockOffsetMs, isOwn: clusterId === ownClusterId },
+    descriptor,
+    shards: shards.map(({ cut, segments }) => ({ cut, segments: segments.map(toInput) })),
+  }
 }
 
 /** A backup is not divided by shard, so each shard is one segment. */
-async function backupInput(source: RunSource, selection: BackupSelection): Promise<RestoreInput> {
+async function backupInput(
+  source: RunSource,
+  selection: BackupSelection,
+  ownClusterId: string,
+): Promise<RestoreInput> {
   const { manifest, descriptor } = await findInBackup(source, selection)
   const { id, shardCount } = descriptor.collection
   const shards: InputShard[] = []
@@ -95,7 +121,9 @@ async function backupInput(source: RunSource, selection: BackupSelection): Promi
     }
     shards.push({ cut: pinnedHeadOf(saved.head), segments: [segment] })
   }
-  return { descriptor, shards }
+  const offsetMs = await readClockOffsetMs(source, manifest)
+  const clock = { createdMs: manifest.madeMs, offsetMs, isOwn: manifest.clusterId === ownClusterId }
+  return { clock, descriptor, shards }
 }
 
 export async function findInBackup(

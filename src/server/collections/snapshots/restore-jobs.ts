@@ -12,6 +12,7 @@ import {
   visibleSnapshot,
 } from '../../../collections/snapshot/snapshot-state.ts'
 import type { JobKind, Prerequisite } from '../jobs/job-kind.ts'
+import { ageShiftSeconds } from './age-shift.ts'
 import { copySegmentTask, verifyShard } from './copy-segment.ts'
 import { replaceCollection } from './replace-collection.ts'
 import { openInput } from './restore-input.ts'
@@ -30,16 +31,18 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
     },
     waitsFor: (job) => awaitedExport(catalog.known, job),
     async plan(job, signal) {
-      const { descriptor, shards } = await openInput(context, job.source, signal)
+      const source = await openInput(context, job.source, signal)
+      const { descriptor, shards } = source
       assert(shards.length === job.shardCount, 'the source of a restore has changed')
       const ids = shardsOf(job)
       const targets = shards.map((input, at) => ({ ...input, shard: ids[at] as ByteString }))
+      const shiftSeconds = ageShiftSeconds(job, source)
       const copy = { descriptor, restoredNext: shards.map(({ cut }) => cut.next) }
       const verify = (): Promise<unknown> =>
         Promise.all(targets.map(({ shard, cut }) => verifyShard(router, shard, cut)))
       return {
         lanes: targets.map(({ shard, cut, segments }) =>
-          segments.map((segment) => copySegmentTask(router, shard, cut, segment)),
+          segments.map((segment) => copySegmentTask(router, shard, cut, segment, shiftSeconds)),
         ),
         async publish() {
           if (isReplacing(job)) return replaceCollection(context, job, copy, verify, signal)

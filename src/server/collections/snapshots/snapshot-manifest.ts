@@ -17,6 +17,7 @@ import {
   matching,
   nullable,
   objectWith,
+  optional,
 } from '../../../base/json/json-shape.ts'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import { collectionVersion } from '../../../collections/catalog/required-version.ts'
@@ -48,6 +49,8 @@ export type CollectionSnapshotManifest = {
   readonly name: string
   readonly description: string
   readonly createdMs: number
+  /** The cluster's clock offset at `createdMs`. Absent below cluster version 10; earlier releases ignore it. */
+  readonly clockOffsetMs?: number
   readonly keyCheck: string | null
   readonly descriptor: CollectionDescriptor
   readonly shards: readonly ShardManifest[]
@@ -178,6 +181,7 @@ const hasManifestShape = objectWith({
   name: isString,
   description: isString,
   createdMs: isCount,
+  clockOffsetMs: optional(isCount),
   keyCheck: nullable(isString),
   descriptor: objectWith({ collection: isValidCollection, nextId: isPositive, nextRowId: isPositive }),
   shards: listOf(
