@@ -14,6 +14,7 @@ import { parseBoolean } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
 import { survivesDouble } from '../readers/numbers.ts'
 import { invalidInput } from '../source.ts'
+import { findDuplicate } from './duplicate-keys.ts'
 import { typeOption } from './notes.ts'
 import {
   type ColumnRead,
@@ -74,16 +75,16 @@ export async function convertColumn(
     return conversion(text, profile, argument, timeZone)
   }
   const read = { select: column.asText, convert }
-  // Of two rows whose converted keys are equal, the second would replace the first.
-  const keys = table.primaryKey.join() === column.name ? new Set<string>() : null
-  try {
+  const isKey = table.primaryKey.join() === column.name
+  // Reading converts each value, which checks it. Only the values of a primary key are needed afterwards.
+  async function* readKeys(): AsyncGenerator<readonly string[]> {
     for await (const block of readRows(database, table.from, [{ ...read, field: TEXT_FIELD }]))
-      for (const [value] of block) {
-        if (keys === null || value === null) continue
-        const key = String(value)
-        if (keys.has(key)) throw new BadValue(`two rows would have the primary key ${showValue(key)}`)
-        keys.add(key)
-      }
+      if (isKey) yield block.flatMap(([value]) => (value === null ? [] : String(value)))
+  }
+  try {
+    // Of two rows whose converted keys are equal, the second would replace the first.
+    const duplicate = await findDuplicate(readKeys)
+    if (duplicate !== null) throw new BadValue(`two rows would have the primary key ${showValue(duplicate)}`)
   } catch (error) {
     if (!(error instanceof BadValue)) throw error
     throw invalidInput(
