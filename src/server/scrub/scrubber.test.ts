@@ -22,6 +22,7 @@ async function withNode(
     readonly clock: SimClock
     readonly disk: ReturnType<typeof createSimDisk>
     readonly read: string[]
+    readonly log: ReturnType<typeof createSimLog>
     readonly corruption: Map<string, FoundCorruption | Error>
     readonly start: () => Scrubber
   }) => Promise<void>,
@@ -45,13 +46,14 @@ async function withNode(
         },
       }),
     )
-    const logger = createSimLog(scheduler).logger('n1')
+    const log = createSimLog(scheduler)
+    const logger = log.logger('n1')
     const start = (): Scrubber => {
       const scrubber = new Scrubber({ clock, disk: disk.disk(), logger }, OPTIONS, () => parts)
       scrubber.start()
       return scrubber
     }
-    await run({ clock, disk, read, corruption, start })
+    await run({ clock, disk, read, log, corruption, start })
   })
 }
 
@@ -102,6 +104,34 @@ test('runNow speeds up a scrub in progress, then scrubs everything again', () =>
     assert.deepEqual(read, ['log', 'engine', 'log', 'engine'])
     assert(clock.monotonicMs() < 400_000)
     await scrubber.stop()
+  }))
+
+test('only a scrub that has read every part is reported as completed', () =>
+  withNode({ identity: 0, log: 320, engine: 1 }, async ({ clock, log, corruption, start }) => {
+    const lastLine = (): unknown[] => {
+      const { message, fields } = log.lines.at(-1) ?? assert.fail()
+      return [message, fields['parts'], fields['unread']]
+    }
+    const interrupted = start()
+    await sleep(clock, 305_000)
+    await interrupted.stop()
+    assert.deepEqual(lastLine(), ['scrub interrupted', ['identity'], ['log', 'engine']])
+
+    const scrubber = start()
+    corruption.set('log', new Error('EMFILE'))
+    await scrubber.runNow()
+    assert.deepEqual(lastLine(), ['scrub incomplete', ['identity', 'engine'], ['log']])
+    await scrubber.runNow()
+    assert.deepEqual(lastLine(), ['scrub completed', ['identity', 'log', 'engine'], undefined])
+    await scrubber.stop()
+  }))
+
+test('runNow fails if a shutdown ends it before a part', () =>
+  withNode({ identity: 0 }, async ({ read, start }) => {
+    const scrubber = start()
+    const result = scrubber.runNow()
+    await scrubber.stop()
+    assert.deepEqual([(await result)?.name, read], ['cancelled', []])
   }))
 
 test('an invalid scrub record makes every part due', () =>

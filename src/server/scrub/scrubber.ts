@@ -125,12 +125,17 @@ export class Scrubber {
     const fromBytes = this.#pace.bytes
     const findings: ScrubFinding[] = []
     const failures: StorageError[] = []
+    const read: string[] = []
     for (const { name, check } of parts) {
-      if (this.#isStopped) break
+      if (this.#isStopped) {
+        failures.push(storageError('cancelled', { message: 'the scrub was stopped' }))
+        break
+      }
       this.#part = name
       try {
         const found = await check(this.#pace.step)
         for (const one of found) findings.push(this.#note({ part: name, atMs: clock.wallMs(), ...one }))
+        read.push(name)
         times.set(name, clock.wallMs())
         await this.#saveTimes(times)
       } catch (thrown) {
@@ -141,8 +146,10 @@ export class Scrubber {
     }
     const bytes = this.#pace.bytes - fromBytes
     const tookMs = Math.round(clock.monotonicMs() - fromMs)
-    const names = parts.map(({ name }) => name)
-    logger.info('scrub completed', { parts: names, bytes, tookMs, damages: findings.length })
+    const fields = { parts: read, bytes, tookMs, damages: findings.length }
+    const unread = parts.map(({ name }) => name).filter((name) => !read.includes(name))
+    if (unread.length === 0) logger.info('scrub completed', fields)
+    else logger.info(this.#isStopped ? 'scrub interrupted' : 'scrub incomplete', { ...fields, unread })
     return { findings, failures }
   }
 
