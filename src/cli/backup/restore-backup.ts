@@ -108,14 +108,15 @@ async function restoreCollection(
   }
   const plan = await findRestore(source, flags, atMs, usesArchive)
   await warnOfPlan(source, plan, atMs, context)
-  const { replay } = plan
+  const { replay, reachedMs } = plan
   if (replay === null) await restore(url, plan.manifest.name)
   else {
     // Fail before the replay if no node is reachable.
     await findNode(flags, context)
     const { stageCollection } = await import('./staged-backup.ts')
     const manifest = await openBackup(source, plan.manifest.name)
-    const staged = await stageCollection({ source, manifest, replay, context }, url, { database, collection })
+    const staging = { source, manifest, replay, reachedMs, context }
+    const staged = await stageCollection(staging, url, { database, collection })
     try {
       await restore(staged.url, staged.name)
     } catch (error) {
@@ -130,7 +131,7 @@ async function restoreCollection(
 
 async function writeKeys(
   source: RunSource,
-  { manifest, replay }: RestorePlan,
+  { manifest, replay, reachedMs }: RestorePlan,
   reached: string,
   flags: RestoreFlags,
   context: CommandContext,
@@ -153,7 +154,7 @@ async function writeKeys(
     replay === null
       ? await write(source, manifest)
       : await (await import('./staged-backup.ts')).withStagedKeys(
-          { source, manifest, replay, context },
+          { source, manifest, replay, reachedMs, context },
           write,
         )
   const origin = replay === null ? manifest.name : `${manifest.name} and the archive`

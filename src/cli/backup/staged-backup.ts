@@ -41,6 +41,8 @@ export type Staging = {
   readonly source: RunSource
   readonly manifest: Manifest
   readonly replay: ReplayPlan
+  /** The time that the replay reaches. It dates the temporary backup, whose name the restore job reports as its source. */
+  readonly reachedMs: number
   readonly context: CommandContext
 }
 
@@ -91,7 +93,7 @@ async function inScratch<Result>(work: (directory: string) => Promise<Result>): 
 }
 
 function stage(staging: Staging, store: ObjectStore, collection: QualifiedName | null): Promise<Manifest> {
-  const { source, manifest, replay, context } = staging
+  const { source, manifest, replay, reachedMs, context } = staging
   refuseNewerBackup(manifest)
   return inScratch((directory) =>
     inDataDirectory(directory, context, (world) =>
@@ -112,6 +114,8 @@ function stage(staging: Staging, store: ObjectStore, collection: QualifiedName |
             {
               ...{ holder: 'backup restore', clusterId, nodeId, version: HOLDFAST_VERSION },
               ...({ isFull: true, verifies: 'none', keepMs: null } as const),
+              // A clock that was ahead may have dated the end of the archive in the future.
+              madeMs: Math.floor(Math.min(reachedMs, world.clock.wallMs())),
               freeze: async () => ({ sources }),
               assertSound: async () => undefined,
               yieldLoop: async () => undefined,

@@ -71,6 +71,8 @@ export type BackupRequest = {
   readonly history?: HistoryStamp | null
   readonly nodeId: string
   readonly version: string
+  /** The date of the backup and of its name, if the state is that of an earlier time. Default: now. */
+  readonly madeMs?: number
   /** Forces a full backup even if an incremental one is possible. */
   readonly isFull: boolean
   readonly verifies: Verification
@@ -137,7 +139,7 @@ class Attempt {
     this.#world = world
     this.#request = request
     this.#lease = lease
-    this.#madeMs = world.clock.wallMs()
+    this.#madeMs = request.madeMs ?? world.clock.wallMs()
     this.#name = makeBackupName(this.#madeMs, world.random)
   }
 

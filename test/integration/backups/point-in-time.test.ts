@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect, open } from '../../../src/index.ts'
+import { timeOfName } from '../../../src/storage/backup/backup-name.ts'
 import { withClients, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { untilArchived } from '../../support/until-archived.ts'
 import {
@@ -84,7 +85,9 @@ test('a FLUSHALL and a collection drop are undone from an encrypted archive', OP
     '--collection',
     collection_name,
   )
-  assert.match(rows, /as collection \S*colors .*\nreached /)
+  const [, staged = '', reached = ''] =
+    /^restored (\S+) as collection \S*colors .*\nreached (\S+Z)/.exec(rows) ?? assert.fail(rows)
+  assert.equal(timeOfName(staged), Date.parse(reached), 'the temporary backup is dated at the restored time')
   await withClients(data, async (redis, milvus) => {
     assert.deepEqual([await redis.dbsize(), await redis.get('old:key:99')], [100, 'a secret value'])
     await succeeded(milvus.loadCollection({ collection_name }))
