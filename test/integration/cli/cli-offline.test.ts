@@ -8,10 +8,9 @@ import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promise
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { runProgram } from '../../../src/cli/program.ts'
-import { openForReading } from '../../../src/cli/target/open-for-reading.ts'
 import { open } from '../../../src/index.ts'
+import { CollectionSnapshotReconciler } from '../../../src/server/collections/snapshots/snapshot-reconciler.ts'
 import { runCli } from '../cli-node.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
@@ -96,19 +95,12 @@ test('a command on a closed directory leaves its snapshots and restores to the a
   await rm(at('store'))
   await rename(at('moved'), at('store'))
 
-  const context = {
-    environment: {},
-    processId: process.pid,
-    write() {},
-    writeError() {},
-    exit: () => assert.fail('exit'),
-  }
-  const node = await openForReading({ dataDir: at('data') }, context)
-  // A node looks for pending work once a second.
-  await sleep(1_500)
-  await node.close()
-  assert.equal(existsSync(at('data/snapshots')), false)
+  // All background work on snapshots runs in the reconciler. The call of `stop` shows that the spies observe the command's node.
+  const start = t.mock.method(CollectionSnapshotReconciler.prototype, 'start').mock
+  const stop = t.mock.method(CollectionSnapshotReconciler.prototype, 'stop').mock
   assert.match(await run(['snapshot', 'list']), /exported .*COMMITTED.*pending .*PENDING/s)
+  assert.deepEqual([start.callCount(), stop.callCount() > 0], [0, true])
+  assert.equal(existsSync(at('data/snapshots')), false)
 
   await using reopened = await open(options)
   assert.notEqual((await reopened.snapshots.job(job)).state, 'Failed')
