@@ -22,6 +22,7 @@ const EXPECTED_FILES = [
   /^v1-value-limit\.json$/,
   /^log\/\d+\.segment$/,
   /^log\/\d+\.preparing$/,
+  /^log-history\/[\d-]+\.v\d+$/,
   /^backup\/[^/]+$/,
   /^log\/evidence\/[^/]+$/,
 ] as const

@@ -11,6 +11,8 @@ import type { Membership } from '../../src/raft/membership.ts'
 import type { Message } from '../../src/raft/message.ts'
 import type {
   Conflict,
+  HistoryBatch,
+  HistoryRequest,
   ProposeResult,
   Raft,
   RaftSnapshotPosition,
@@ -228,6 +230,10 @@ class WatchedRaft implements Raft {
 
   offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean {
     return this.#observed(this.#raft.offerSnapshot(snapshot, from, term))
+  }
+
+  supplyHistory(request: HistoryRequest, batch: HistoryBatch | null): void {
+    this.#observed(this.#raft.supplyHistory(request, batch))
   }
 
   reportSnapshot(to: ReplicaId, index: LogIndex | null): void {

@@ -61,8 +61,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/progress.ts',
-        'this.toProbe(Math.max(Math.min(rejected, hint + 1), this.#match + 1) as LogIndex)',
-        'this.toProbe(Math.max(Math.min(rejected, hint - 2), this.#match + 1) as LogIndex)',
+        'let next = hint + 1',
+        'let next = hint - 2',
       ),
       edit(
         'src/raft/follower.ts',
@@ -154,7 +154,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/progress.ts',
-        'this.toProbe(Math.max(Math.min(rejected, hint + 1), this.#match + 1) as LogIndex)',
+        'this.toProbe(Math.max(next, this.#match + 1) as LogIndex)',
         'this.toProbe(this.#next)',
       ),
     ],

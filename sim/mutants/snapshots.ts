@@ -19,12 +19,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'snapshot-claims-more-than-it-holds',
     source: 'eRaft: a log gap after an installed snapshot',
     edits: [
-      edit(
-        SENDER,
-        'const [encoded] = await this.#view.getMany([APPLIED_KEY])',
-        'const encoded: ByteString | null | undefined = encodeApplied(this.#dependencies.store.applied)',
-      ),
-      edit(SENDER, '  APPLIED_KEY,\n', '  encodeApplied,\n'),
+      edit(SENDER, 'applied: this.#state.encoded }', 'applied: encodeApplied(this.#dependencies.store.applied) }'),
+      edit(SENDER, "import { bytesOf }", "import { encodeApplied } from '../state/engine-records.ts'\nimport { bytesOf }"),
     ],
   },
   {
@@ -71,11 +67,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'sessions-absent-from-snapshots',
     source: 'eRaft; MIT 6.824: the snapshot omits the deduplication table',
     edits: [
-      edit(
-        SENDER,
-        'this.#ranges = [metaEpochs(meta, meta + 1), dataEpochs(data, data + 1)]',
-        'this.#ranges = [metaEpochs(meta, meta), dataEpochs(data, data + 1)]',
-      ),
+      edit(SENDER, 'readonly #cursors: KeyBound[] = [FIRST_KEY]', "readonly #cursors: KeyBound[] = ['\\x01']"),
       edit(
         RECEIVER,
         'receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest',

@@ -19,7 +19,7 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/snapshot/snapshot-receiver.ts',
-        '        this.#dependencies.requireVersion(sent.machineVersion)\n',
+        '    this.#dependencies.requireVersion(sent.machineVersion)\n',
         '',
       ),
     ],

@@ -14,6 +14,7 @@ import { createRaft } from '../../src/raft/create-raft.ts'
 import type { Membership } from '../../src/raft/membership.ts'
 import type { Message } from '../../src/raft/message.ts'
 import type {
+  HistoryRequest,
   Raft,
   RaftOptions,
   RaftSnapshotRequest,
@@ -26,6 +27,9 @@ import type { RaftChecker } from './raft-checker.ts'
 const READYS_IN_A_ROW_MAX = 10_000
 /** The number of earlier hard states to keep, which is more than a single corruption can lose. */
 const HARD_STATES_KEPT = 8
+
+/** The number of compacted entries that a host with a log history keeps. A peer that lags further needs a snapshot. */
+const HISTORY_ENTRIES_MAX = 24
 
 /** The context of reads that are granted without contacting a peer. No ordinary read uses this value. */
 const IMMEDIATE_CONTEXT = -1
@@ -73,6 +77,8 @@ export class RaftHost {
   #log: Entry[] = []
   /** The log before the latest write that replaced entries. Recovery finds it if that write is lost. */
   #replacedLog: readonly Entry[] | null = null
+  /** The latest compacted entries, by index, each with the position of its predecessor. */
+  readonly #history = new Map<number, { readonly previous: LogPosition; readonly entry: Entry }>()
   #checkpoint: Checkpoint
   #mayVoteFrom: LogIndex | null = null
   #isVoteLost = false
@@ -81,6 +87,8 @@ export class RaftHost {
 
   // Volatile state.
   #writes: Ready[] = []
+  /** Answered at the next call of `takeReady`, so that other events come between a request and its answer. */
+  #historyRequests: HistoryRequest[] = []
   #state: Checkpoint
   /** Snapshots that were offered and accepted, until their Ready installs them. */
   readonly #offered = new Map<number, Checkpoint>()
@@ -151,6 +159,7 @@ export class RaftHost {
       this.#writeToDisk({ ...torn, entries: torn.entries.slice(0, survivingEntries) })
     }
     this.#writes = []
+    this.#historyRequests = []
     this.#offered.clear()
     this.#raft = null
     this.#checker.crashed(this.id)
@@ -252,6 +261,7 @@ export class RaftHost {
   /** Takes one Ready, if there is one, and starts to carry it out. `inspect` sees it first. */
   takeReady(inspect?: (ready: Ready) => void): boolean {
     const { raft } = this
+    for (const request of this.#historyRequests.splice(0)) this.#supplyHistory(request)
     if (!raft.hasReady()) return false
     const ready = raft.takeReady()
     inspect?.(ready)
@@ -262,6 +272,7 @@ export class RaftHost {
     for (const entry of ready.committed) this.#apply(entry)
     for (const grant of ready.reads) this.#grant(grant)
     for (const context of ready.droppedReads) this.#events.dropped?.(this.id, context)
+    this.#historyRequests.push(...ready.historyToRead)
     for (const request of ready.snapshotsToSend) this.#sendSnapshot(request)
     return true
   }
@@ -298,7 +309,13 @@ export class RaftHost {
     const point = this.raft.compactionPoint(this.#state.position.index, keepBytes)
     if (point === null || point.position.index > this.durableRange.last) return
     this.call((raft) => raft.compact(point.position.index))
-    this.#log.splice(0, point.position.index - this.#base.index)
+    let previous = this.#base
+    for (const entry of this.#log.splice(0, point.position.index - this.#base.index)) {
+      this.#history.set(entry.index, { previous, entry })
+      previous = { term: entry.term, index: entry.index }
+    }
+    for (const index of this.#history.keys())
+      if (index <= point.position.index - HISTORY_ENTRIES_MAX) this.#history.delete(index)
     this.#base = point.position
     this.#baseMembership = point.membership
   }
@@ -326,6 +343,17 @@ export class RaftHost {
   #grant(grant: ReadGrant): void {
     this.#checker.readGranted(this.id, grant)
     this.#events.granted?.(this.id, grant)
+  }
+
+  #supplyHistory(request: HistoryRequest): void {
+    const entries: Entry[] = []
+    const first = this.#history.get(request.after + 1)
+    // Batches have one to three entries.
+    for (let found = first; found !== undefined && entries.length <= request.after % 3; ) {
+      entries.push(found.entry)
+      found = this.#history.get(found.entry.index + 1)
+    }
+    this.call((raft) => raft.supplyHistory(request, first ? { previous: first.previous, entries } : null))
   }
 
   #sendSnapshot(request: RaftSnapshotRequest): void {

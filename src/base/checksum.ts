@@ -5,8 +5,10 @@
  * An unknown algorithm is an error.
  */
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import { createHash, hash } from 'node:crypto'
 import { crc32 as zlibCrc32 } from 'node:zlib'
+import type { ByteString } from './bytes.ts'
 import { storageError } from './errors/errors.ts'
 
 export const CHECKSUM_NAMES = ['CRC32', 'MD5', 'SHA256'] as const
@@ -65,6 +67,20 @@ function afterWord(mixed: number): number {
 
 export function sha256Hex(data: Uint8Array | string): string {
   return hash('sha256', data)
+}
+
+const scratch = Buffer.allocUnsafeSlow(16 * 1024)
+
+/** The SHA-256 of `head` followed by `tail`, as 32 bytes. A long `tail` is never copied whole. */
+export function sha256OfParts(head: ByteString, tail: ByteString): ByteString {
+  if (head.length + tail.length <= scratch.length) {
+    const length = scratch.latin1Write(head, 0) + scratch.latin1Write(tail, head.length)
+    return hash('sha256', scratch.subarray(0, length), 'latin1')
+  }
+  const hasher = createHash('sha256').update(head, 'latin1')
+  for (let at = 0; at < tail.length; at += scratch.length)
+    hasher.update(tail.slice(at, at + scratch.length), 'latin1')
+  return hasher.digest('latin1')
 }
 
 /** Returns lower-case hexadecimal. `name` is untrusted input from a file or a request. */

@@ -103,8 +103,6 @@ export const FEATURE_VERSIONS = {
   stagedWrites: 7,
   /** Maintenance, slot imports and the removal of a dropped shard read at most about 4 MiB per command. */
   smallBatches: 7,
-  /** A Raft snapshot may end with the records that changed during its transfer. */
-  snapshotUpdates: 7,
   /** Peer requests for the state of views and of copied records, and shard reads that need a warm view. */
   warmViews: 7,
   /** Changes to the fields of a collection, the library's defaults, and merges that erase dropped fields. */
@@ -156,4 +154,6 @@ export const FEATURE_VERSIONS = {
 
   /** Snapshots and restore jobs record the clock offset, and a restore converts the write times of its rows. */
   rowAges: 10,
+  /** Raft snapshots that survive leader changes and restarts, and reuse the receiver's records. */
+  resumableSnapshots: 10,
 } as const

@@ -25,6 +25,10 @@ export const FORMAT_VERSIONS = {
   identity: 1,
   /** WAL segment header and frames. */
   wal: 1,
+  /** The files of the log history. A cache: a node deletes the files of other versions. */
+  logHistory: 1,
+  /** The record of a partly received Raft snapshot. Written from cluster version 10; a node discards other versions. */
+  stagedSnapshot: 1,
   /** Raft membership, in WAL entries, snapshots and the applied record. */
   membership: 1,
   /** The serialized per-slot state hash. */

@@ -47,3 +47,7 @@ export type HardState = {
   readonly vote: ReplicaId | null
   readonly commit: LogIndex
 }
+
+export function payloadBytes(entries: readonly Entry[]): number {
+  return entries.reduce((sum, { payload }) => sum + payload.length, 0)
+}

@@ -15,6 +15,7 @@ import { MembershipHistory } from './membership-history.ts'
 import type { Message, PreVote } from './message.ts'
 import type { Progress } from './progress.ts'
 import type {
+  HistoryRequest,
   RaftOptions,
   RaftSnapshotPosition,
   RaftSnapshotRequest,
@@ -122,6 +123,7 @@ export type Core = {
   messagesAfterPersist: Message[]
   grants: ReadGrant[]
   droppedReads: number[]
+  historyToRead: HistoryRequest[]
   snapshotsToSend: RaftSnapshotRequest[]
 }
 
@@ -183,6 +185,7 @@ export function makeCore(options: RaftOptions, state: RaftState): Core {
     messagesAfterPersist: [],
     grants: [],
     droppedReads: [],
+    historyToRead: [],
     snapshotsToSend: [],
   }
   resetElectionTimer(core)

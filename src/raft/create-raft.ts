@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { Entry, LogIndex, Term } from '../base/log-entry.ts'
+import { supplyHistory } from './catch-up.ts'
 import { findConflict } from './conflicts.ts'
 import type { Core } from './core.ts'
 import { isRepairing, makeCore } from './core.ts'
@@ -23,6 +24,8 @@ import type { MembershipTarget } from './membership-change.ts'
 import type { Message } from './message.ts'
 import type {
   Conflict,
+  HistoryBatch,
+  HistoryRequest,
   PeerProgress,
   ProposeResult,
   Raft,
@@ -207,6 +210,10 @@ class Replica implements Raft {
 
   offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean {
     return offerSnapshot(this.#core, snapshot, from, term)
+  }
+
+  supplyHistory(request: HistoryRequest, batch: HistoryBatch | null): void {
+    supplyHistory(this.#core, request, batch)
   }
 
   reportSnapshot(to: ReplicaId, index: LogIndex | null): void {

@@ -33,6 +33,10 @@ export class Inflights {
     return this.#bytes
   }
 
+  get spareBytes(): number {
+    return Math.max(0, this.#maxBytes - this.#bytes)
+  }
+
   /** A message larger than the byte limit is allowed if nothing else is in flight. */
   hasCapacityFor(bytes: number): boolean {
     if (this.#count === 0) return true

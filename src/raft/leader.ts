@@ -86,10 +86,11 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   }
 }
 
-/** Once the logs match, resumes pipelining, unless the match point has been compacted away. */
+/** Once the logs match, resumes pipelining, unless the match point is compacted and the log history cannot continue from it. */
 function resumePipeline(core: Core, peer: Progress, isAgreed: boolean): void {
   if (!isAgreed || peer.state === 'replicate') return
-  if (peer.match < core.log.base.index) return
+  const mayUseHistory = core.options.hasHistory === true && peer.state === 'probe'
+  if (peer.match < core.log.base.index && !mayUseHistory) return
   peer.toReplicate()
 }
 

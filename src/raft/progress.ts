@@ -3,14 +3,14 @@
  *
  * - probe: the match point is unknown, so the leader sends one append and waits for the reply.
  * - replicate: the logs match, and appends are pipelined up to the in-flight limits.
- * - snapshot: the entries that the peer needs are compacted; nothing is sent until the host reports.
+ * - snapshot: the entries that the peer needs are neither in memory nor in the log history; nothing is sent until the host reports.
  *
  * `match` is the highest index that the peer has acknowledged as durable, and `next` is the next index to
  * send. Invariant: match < next.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
-import type { LogIndex } from '../base/log-entry.ts'
+import type { LogIndex, LogPosition } from '../base/log-entry.ts'
 import { INDEX_ZERO } from '../base/log-entry.ts'
 import { Inflights } from './inflights.ts'
 import type { PeerProgress } from './raft.ts'
@@ -43,6 +43,12 @@ export class Progress {
   isRepairing = false
   /** The latest heartbeat round that the peer answered. */
   ackedRound = 0
+  /** The host has been asked for compacted entries, and has not answered yet (catch-up.ts). */
+  isReadingHistory = false
+  /** The end of the last append from the log history. The log in memory does not know its term. */
+  historyPosition: LogPosition | null = null
+  /** In `probe` only: how many entries the next probe goes back if a rejection has no useful hint. */
+  #rewind = 1
 
   constructor(
     id: ReplicaId,
@@ -114,7 +120,14 @@ export class Progress {
       return true
     }
     if (!this.#hasProbed || rejected !== this.#next - 1) return false
-    this.toProbe(Math.max(Math.min(rejected, hint + 1), this.#match + 1) as LogIndex)
+    let next = hint + 1
+    // The leader cannot look up the terms of compacted entries, so the hint may be the rejected index itself. Doubling the
+    // distance passes a long conflicting tail in few probes. If a probe goes too far, the peer answers with its commit index.
+    if (hint >= rejected) {
+      next = rejected + 1 - this.#rewind
+      this.#rewind *= 2
+    }
+    this.toProbe(Math.max(next, this.#match + 1) as LogIndex)
     return true
   }
 
@@ -144,6 +157,7 @@ export class Progress {
   toReplicate(): void {
     assert(this.#state !== 'replicate')
     this.#state = 'replicate'
+    this.#rewind = 1
     this.#next = (this.#match + 1) as LogIndex
     this.#isWaiting = false
     this.inflights.clear()
@@ -151,6 +165,7 @@ export class Progress {
 
   toSnapshot(): void {
     this.#state = 'snapshot'
+    this.#rewind = 1
     this.#isWaiting = false
     this.isDue = false
     this.inflights.clear()

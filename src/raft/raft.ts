@@ -38,6 +38,8 @@ export type RaftOptions = {
    * yet.
    */
   readonly maxCampaignLagBytes: number
+  /** The host keeps compacted entries on disk and answers `Ready.historyToRead`. Otherwise a peer that needs them gets a snapshot. */
+  readonly hasHistory?: boolean
   /**
    * Uniform in [0, 1). Used for election timeouts, and to distinguish this incarnation's requests from
    * earlier ones.
@@ -92,7 +94,9 @@ export type Ready = {
    */
   readonly committed: readonly Entry[]
   readonly reads: readonly ReadGrant[]
-  /** Peers that need compacted entries. Stream each a snapshot, then call `reportSnapshot`. */
+  /** Peers that need compacted entries. Read some for each from the log history, then call `supplyHistory`. */
+  readonly historyToRead: readonly HistoryRequest[]
+  /** Peers that need entries that the log history lacks. Stream each a snapshot, then call `reportSnapshot`. */
   readonly snapshotsToSend: readonly RaftSnapshotRequest[]
   /** Reads that can no longer be granted, for example after a leader change. The caller retries them. */
   readonly droppedReads: readonly number[]
@@ -100,6 +104,10 @@ export type Ready = {
 
 export type RaftSnapshotPosition = { readonly position: LogPosition; readonly membership: Membership }
 export type RaftSnapshotRequest = { readonly to: ReplicaId; readonly minIndex: LogIndex }
+/** The peer `to` needs the entries that follow the index `after`. */
+export type HistoryRequest = { readonly to: ReplicaId; readonly after: LogIndex }
+/** At least one committed entry, and the position of the entry before the first. */
+export type HistoryBatch = { readonly previous: LogPosition; readonly entries: readonly Entry[] }
 
 /** The read requested with `context` may be served from any state at or after `index`. */
 export type ReadGrant = { readonly context: number; readonly index: LogIndex }
@@ -285,6 +293,8 @@ export interface Raft {
    * includes it.
    */
   offerSnapshot(snapshot: RaftSnapshotPosition, from: ReplicaId, term: Term): boolean
+  /** Answers a request of `Ready.historyToRead`. Pass null if the peer must get a snapshot instead. */
+  supplyHistory(request: HistoryRequest, batch: HistoryBatch | null): void
   /** Reports the end of a snapshot stream to `to`: the snapshot's index on success, or null on failure. */
   reportSnapshot(to: ReplicaId, index: LogIndex | null): void
   /** Messages to `to` are being dropped: probe instead of pipelining. */

@@ -4,7 +4,7 @@ import type { Entry, HardState, LogIndex } from '../base/log-entry.ts'
 import type { Core } from './core.ts'
 import { countOwnVote } from './election.ts'
 import type { Message } from './message.ts'
-import type { RaftSnapshotPosition, RaftSnapshotRequest, ReadGrant, Ready, WrittenState } from './raft.ts'
+import type { RaftSnapshotPosition, ReadGrant, Ready, WrittenState } from './raft.ts'
 import { forwardReads } from './read-index.ts'
 import { endRepair } from './repair.ts'
 import { advanceCommit, flushAppends } from './replication.ts'
@@ -13,7 +13,7 @@ const NO_ENTRIES: readonly Entry[] = []
 const NO_MESSAGES: readonly Message[] = []
 const NO_GRANTS: readonly ReadGrant[] = []
 const NO_CONTEXTS: readonly number[] = []
-const NO_REQUESTS: readonly RaftSnapshotRequest[] = []
+const NO_REQUESTS: readonly never[] = []
 
 export function hasReady(core: Core): boolean {
   flush(core)
@@ -26,6 +26,7 @@ export function hasReady(core: Core): boolean {
     core.snapshot !== null ||
     core.grants.length > 0 ||
     core.droppedReads.length > 0 ||
+    core.historyToRead.length > 0 ||
     core.snapshotsToSend.length > 0
   )
 }
@@ -49,12 +50,14 @@ export function takeReady(core: Core): Ready {
     messagesAfterPersist: core.messagesAfterPersist.length === 0 ? NO_MESSAGES : core.messagesAfterPersist,
     committed: takeCommitted(core),
     reads: core.grants.length === 0 ? NO_GRANTS : core.grants,
+    historyToRead: core.historyToRead.length === 0 ? NO_REQUESTS : core.historyToRead,
     snapshotsToSend: core.snapshotsToSend.length === 0 ? NO_REQUESTS : core.snapshotsToSend,
     droppedReads: core.droppedReads.length === 0 ? NO_CONTEXTS : core.droppedReads,
   }
   if (core.messages.length > 0) core.messages = []
   if (core.messagesAfterPersist.length > 0) core.messagesAfterPersist = []
   if (core.grants.length > 0) core.grants = []
+  if (core.historyToRead.length > 0) core.historyToRead = []
   if (core.snapshotsToSend.length > 0) core.snapshotsToSend = []
   if (core.droppedReads.length > 0) core.droppedReads = []
   return ready

@@ -9,6 +9,7 @@
 import assert from 'node:assert/strict'
 import type { Entry, LogIndex, LogPosition } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
+import { catchUp } from './catch-up.ts'
 import type { Core } from './core.ts'
 import { appendEntry, commitTo, send } from './core.ts'
 import { allMembers, isJoint } from './membership.ts'
@@ -111,7 +112,7 @@ function sendAppend(core: Core, peer: Progress, isForced: boolean): boolean {
   const previousIndex = (peer.next - 1) as LogIndex
   const previousTerm = log.termAt(previousIndex)
   if (previousTerm === null) {
-    requestSnapshot(core, peer)
+    catchUp(core, peer)
     return false
   }
   const last = lastToSend(core, peer)
@@ -143,13 +144,6 @@ function lastToSend(core: Core, peer: Progress): LogIndex {
   const bytes = log.bytesBetween(none, last)
   if (peer.state === 'probe' && bytes > PROBE_BYTES_MAX) return none
   return peer.inflights.hasCapacityFor(bytes) ? last : none
-}
-
-/** Snapshots are expensive, so only recently active peers get one. */
-function requestSnapshot(core: Core, peer: Progress): void {
-  if (!peer.isRecentlyActive) return
-  peer.toSnapshot()
-  core.snapshotsToSend.push({ to: peer.id, minIndex: core.log.base.index })
 }
 
 export function broadcastHeartbeat(core: Core): void {

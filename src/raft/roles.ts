@@ -52,6 +52,7 @@ export function leaveRole(core: Core, leader: ReplicaId | null): void {
   core.flushNeeded = false
   core.roundNeeded = false
   // Cancel the pending snapshot requests, because this replica is no longer the leader.
+  if (core.historyToRead.length > 0) core.historyToRead = []
   if (core.snapshotsToSend.length > 0) core.snapshotsToSend = []
   if (core.peers.length > 0) {
     core.peers = []

@@ -8,7 +8,6 @@ import {
   query,
   ReplicaCluster,
 } from '../../test/support/replica-cluster.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import { WholeState } from './state/whole-state.ts'
 
 const VALUE = 'v'.repeat(1_000)
@@ -40,10 +39,10 @@ test('a replica that receives a snapshot under heavy writes catches up without a
   })
 })
 
-test('a snapshot that outlasts the retained log is completed with the changed records', async () => {
+test('a snapshot that outlasts the log in memory is continued from the log history', async () => {
   for (let seed = 1; seed <= 3; seed++) {
     const cluster = new ReplicaCluster(seed, { logBytesMax: 10_000, logKeepBytes: 2_500 })
-    cluster.version = FEATURE_VERSIONS.snapshotUpdates
+    cluster.keepsHistory = true
     await cluster.run(async () => {
       await cluster.found(3)
       const leader = await cluster.leader()
@@ -51,6 +50,8 @@ test('a snapshot that outlasts the retained log is completed with the changed re
       cluster.crash(behind, false)
       for (let at = 0; at < 60; at++)
         await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE.repeat(100) })
+      // Without the entries that the replica missed, the leader must send a snapshot.
+      await groupOf(leader)?.history.purge()
       await cluster.start(behind)
       behind.engineDelayMs = 100
       const progress = () => groupOf(leader)?.raft.status().progress?.get(behind.id)

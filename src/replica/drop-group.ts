@@ -1,5 +1,5 @@
 /**
- * Deletes the replica of a group that was removed or has moved away: its engine, and its records in the WAL.
+ * Deletes the replica of a group that was removed or has moved away: its engine, its log history, and its records in the WAL.
  *
  * Order: write the tombstone (moved replicas only) → rename the engine as dropped → append `dropGroup` to the WAL →
  * destroy the engine. After the first step the deletion survives a crash: the next start completes it.
@@ -8,8 +8,9 @@ import type { GroupId } from '../base/ids.ts'
 import { type Clock, sleep } from '../env/clock.ts'
 import type { EngineStore } from '../env/engine.ts'
 import type { Logger } from '../env/logger.ts'
+import type { LogHistory } from '../storage/history/log-history.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
-import { droppedEngineName, groupEngineName, groupOfDroppedEngine } from './open-group.ts'
+import { droppedEngineName, groupEngineName, groupOfDroppedEngine, refillEngineName } from './open-group.ts'
 
 /** The delay between attempts while the disk rejects writes. */
 const PAUSE_MS = 1_000
@@ -19,6 +20,7 @@ export type DropWorld = {
   readonly logger: Logger
   readonly log: SharedLog
   readonly engines: EngineStore
+  readonly logHistory?: LogHistory
 }
 
 /** The group's engine must be closed and must not be reopened. Returns early if the node stops. */
@@ -57,9 +59,11 @@ export async function endDroppedGroups(world: DropWorld): Promise<ReadonlySet<Gr
   return dropped
 }
 
-async function endDropped({ log, engines }: DropWorld, group: GroupId): Promise<void> {
+async function endDropped({ log, engines, logHistory }: DropWorld, group: GroupId): Promise<void> {
   await new Promise<void>((resolve, reject) =>
     log.append([{ kind: 'dropGroup', group }], (error) => (error === undefined ? resolve() : reject(error))),
   )
+  await logHistory?.clear(group)
+  await engines.destroy(refillEngineName(group))
   await engines.destroy(droppedEngineName(group))
 }

@@ -10,12 +10,14 @@ import type { Engine } from '../env/engine.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
+import type { LogHistory } from '../storage/history/log-history.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
 import type { EventListener } from './apply/applier.ts'
 import type { SlowDisks } from './health/disk-watch.ts'
 import type { ReplicaFault } from './health/replica-fault.ts'
 import type { LogRetention } from './log-compactor.ts'
 import type { Preparer } from './preparation.ts'
+import type { CopyPacer } from './snapshot/copy-pacer.ts'
 import type { SpaceGate } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
@@ -35,6 +37,9 @@ export type GroupWorld = {
   readonly disks?: SlowDisks
   readonly space?: SpaceGate
   readonly retention?: LogRetention
+  /** Without it, a replica that needs compacted entries always gets a snapshot. */
+  readonly logHistory?: LogHistory
+  readonly pacer?: CopyPacer
   /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies

@@ -9,6 +9,7 @@ import type { Logger } from '../env/logger.ts'
 import type { Random } from '../env/random.ts'
 import { createRaft } from '../raft/create-raft.ts'
 import type { Raft, RaftOptions, RaftState } from '../raft/raft.ts'
+import type { LogHistory } from '../storage/history/log-history.ts'
 import type { RecoveredGroup, SharedLog } from '../storage/log/shared-log.ts'
 import type { EventListener } from './apply/applier.ts'
 import { Group } from './group.ts'
@@ -20,6 +21,7 @@ import type { ReplicaFault } from './health/replica-fault.ts'
 import type { LogRetention } from './log-compactor.ts'
 import { groupEngineName, type OpenedState } from './open-group.ts'
 import { placeholderState } from './recovery/recovered-state.ts'
+import type { CopyPacer } from './snapshot/copy-pacer.ts'
 import type { SpaceGate } from './space-gate.ts'
 import { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
@@ -42,6 +44,9 @@ export type GroupFactoryWorld = {
   readonly makeRaft?: MakeRaft
   readonly space?: SpaceGate
   readonly retention?: LogRetention
+  /** Without it, a replica that needs compacted entries always gets a snapshot. */
+  readonly logHistory?: LogHistory
+  readonly pacer?: CopyPacer
   /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
@@ -106,7 +111,12 @@ export class GroupFactory {
   #make(id: GroupId, engine: Engine, state: OpenedState, fault?: ReplicaFault): AnyGroup {
     const { machine, advanceTime, makesStateGrow, preparer } = this.#callbacks.machineOf(id)
     const groupOptions = shareOf(this.#options, this.#callbacks.dataGroups())
-    const options: RaftOptions = { id: this.#self, ...groupOptions, random: () => this.#world.random.next() }
+    const options: RaftOptions = {
+      id: this.#self,
+      ...groupOptions,
+      hasHistory: this.#world.logHistory !== undefined,
+      random: () => this.#world.random.next(),
+    }
     const raft = (this.#world.makeRaft ?? makeRaft)(id, options, state.raft)
     const { shortage, disks } = this.#callbacks
     return new Group(

@@ -7,7 +7,7 @@
  */
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
+import type { GroupId, ReplicaId } from '../base/ids.ts'
 import { makeLogIndex } from '../base/log-entry.ts'
 import { readGroupId } from '../base/read-group-id.ts'
 import { setPollTimer, sleep, type Timer } from '../env/clock.ts'
@@ -16,30 +16,22 @@ import type { Engine } from '../env/engine.ts'
 import { IDLE_TICK_MS } from '../env/idle-tick.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { decodeMessage } from '../raft/message-codec.ts'
-import { RETURNING_DETAIL, type RecoveredGroup } from '../storage/log/shared-log.ts'
-import { dropGroup, endDroppedGroups } from './drop-group.ts'
+import type { RecoveredGroup } from '../storage/log/shared-log.ts'
+import { dropGroup } from './drop-group.ts'
 import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
 import { DiskWatch } from './health/disk-watch.ts'
-import { toReplicaFault } from './health/replica-fault.ts'
 import { bestSuccessor, otherVoters } from './leadership.ts'
-import {
-  createGroupState,
-  createUnverifiedState,
-  hasNoPeers,
-  NO_MEMBERSHIP,
-  type OpenedState,
-  readApplied,
-  recoverGroupState,
-} from './open-group.ts'
+import { createGroupState, createUnverifiedState, NO_MEMBERSHIP, type OpenedState } from './open-group.ts'
+import type { EngineRepair } from './recovery/engine-repair.ts'
 import { LogConflicts, type OnStaleData } from './recovery/log-conflicts.ts'
 import { type CorruptionOf, LogReopener } from './recovery/log-reopener.ts'
-import { cleanUpEngines, explainCorruption, lostGroup } from './recovery/lost-groups.ts'
+import { recoverGroups } from './recovery/recover-groups.ts'
 import { type RecoveryContext, recoverReplica } from './recovery/recover-replica.ts'
 import { RecoveryScheduler, type RecoveryStatus } from './recovery/recovery-scheduler.ts'
-import type { StateTransfer } from './recovery/state-transfer.ts'
+import type { ReplicaRecovery } from './recovery/replica-recovery.ts'
 import { createReturningState, LOST_VOTE, readTombstone, writeTombstone } from './replica-tombstone.ts'
 import { NoticeKind } from './request-kinds.ts'
 import { routeRaftSnapshots } from './snapshot/snapshot-routes.ts'
@@ -84,8 +76,7 @@ export class GroupHost {
   readonly #busy = new Map<GroupId, Promise<unknown>>()
   /** The groups that the cluster has removed, which late messages must not recreate. Group numbers are never reused. */
   readonly #dropped = new Set<GroupId>()
-  /** Snapshot transfers into new engines, for replicas whose engine is corrupt. */
-  readonly #refills = new Map<GroupId, StateTransfer>()
+  readonly #repairs = new Map<GroupId, EngineRepair>()
   readonly #factory: GroupFactory
   readonly #disks: DiskWatch
   readonly #reopener: LogReopener
@@ -116,7 +107,8 @@ export class GroupHost {
       dataGroups: () => this.#dataGroups,
     })
     routeRaftSnapshots(world.transport, {
-      receiving: (id) => (this.#isStopped ? null : (this.#refills.get(id) ?? this.#groups.get(id) ?? null)),
+      receiving: (id) =>
+        this.#isStopped ? null : (this.#repairs.get(id)?.transfer ?? this.#groups.get(id) ?? null),
       hasSpace: (id) => world.space?.acceptsSnapshot(id) ?? true,
       sending: (id) => (this.#isStopped ? null : (this.#groups.get(id) ?? null)),
     })
@@ -141,15 +133,15 @@ export class GroupHost {
       self: this.#self,
       groups: this.#groups,
       factory: this.#factory,
-      limits: this.#options.store,
-      partitionOf: (id) => (key) => this.#callbacks.machineOf(id).machine.partitionOf(key),
+      options: this.#options,
+      machineOf: (id) => this.#callbacks.machineOf(id).machine,
       requireVersion: (id, machineVersion) => this.#requireVersion(id, machineVersion),
       isStopped: () => this.#isStopped,
       unreadable: this.#unreadable,
       shortage: () => this.#shortage,
-      onRefill: (id, refill) => {
-        if (refill === null) this.#refills.delete(id)
-        else this.#refills.set(id, refill)
+      onRepair: (id, repair) => {
+        if (repair === null) this.#repairs.delete(id)
+        else this.#repairs.set(id, repair)
       },
       onReopened: (id, replica) => {
         this.#add(replica, missed)
@@ -184,62 +176,19 @@ export class GroupHost {
    * Opens and returns the groups in the WAL; the caller then starts the ticks. Fails with `logDamaged` if the WAL has
    * lost a whole group.
    */
-  async recover(): Promise<readonly RecoveredGroup[]> {
-    const recovered = this.#world.log.takeRecovered()
+  recover(): Promise<readonly RecoveredGroup[]> {
     const missed = this.#reopener.watchCorruption()
-    const known = new Set(recovered.map((found) => found.group))
-    this.expectDataGroups(recovered.length - 1)
-    const { losses } = this.#world.log
-    // Every member hosts a replica of the control group, so if that group is missing, the WAL has lost it.
-    if (losses.length > 0 && !known.has(CONTROL_GROUP)) throw lostGroup(CONTROL_GROUP, losses)
-    const dropped = await endDroppedGroups(this.#world)
-    for (const group of dropped)
-      if ((await readTombstone(this.#world.disk, group)) === null) this.#dropped.add(group)
-    const isAlone = recovered.some((found) => found.group === CONTROL_GROUP && hasNoPeers(found, this.#self))
-    await cleanUpEngines(this.#world.engines, known, losses, isAlone)
-    for (const found of recovered) {
-      if (dropped.has(found.group)) continue
-      if (found.corruption !== null && found.corruption.detail !== RETURNING_DETAIL) {
-        this.#world.logger.error('WAL corruption detected; the replica will not vote until peers repair it', {
-          group: found.group,
-          path: found.corruption.path,
-          offset: found.corruption.offset,
-          error: storageError('logDamaged', { message: found.corruption.detail }),
-        })
-      }
-      await this.#open(found.group, (engine) => this.#recoverState(engine, found), missed).catch(
-        (error: unknown) => {
-          this.#add(this.#openCorrupt(found, error), missed)
-          this.#recoveryScheduler.onFault(found.group)
-        },
-      )
-    }
-    return recovered
-  }
-
-  /**
-   * Checks that this release supports the state machine version before it recovers the state, because recovery modifies the
-   * engine.
-   */
-  async #recoverState(engine: Engine, found: RecoveredGroup): Promise<OpenedState> {
-    const applied = await readApplied(engine)
-    if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)
-    return recoverGroupState(engine, found, this.#self, this.#world.logger)
-  }
-
-  /**
-   * Handles corruption found while opening an engine. A peer can supply the state, and the log keeps this replica a
-   * member meanwhile. Throws if there is no peer or the log is corrupt too: an operator must decide.
-   */
-  #openCorrupt(found: RecoveredGroup, error: unknown): AnyGroup {
-    const fault = toReplicaFault('the engine cannot be opened', error)
-    if (fault?.kind !== 'damaged' || found.corruption !== null || hasNoPeers(found, this.#self))
-      throw explainCorruption(found.group, error)
-    this.#world.logger.error('engine corruption detected; requesting a snapshot from a peer', {
-      group: found.group,
-      error: fault.error,
+    return recoverGroups(this.#world, {
+      self: this.#self,
+      expectDataGroups: (count) => this.expectDataGroups(count),
+      requireVersion: (id, machineVersion) => this.#requireVersion(id, machineVersion),
+      onDropped: (id) => this.#dropped.add(id),
+      open: (id, load) => this.#open(id, load, missed),
+      openStateless: (found, fault) => {
+        this.#add(this.#factory.openStateless(found, fault), missed)
+        this.#recoveryScheduler.onFault(found.group)
+      },
     })
-    return this.#factory.openStateless(found, fault)
   }
 
   /**
@@ -286,6 +235,12 @@ export class GroupHost {
 
   recoveryOf(group: GroupId): RecoveryStatus | null {
     return this.#recoveryScheduler.recoveryOf(group)
+  }
+
+  /** The replicas of a group that are catching up or being copied, as far as this node takes part. */
+  recoveriesOf(group: GroupId): readonly ReplicaRecovery[] {
+    const repair = this.#repairs.get(group)
+    return repair === undefined ? (this.#groups.get(group)?.recoveries() ?? []) : [repair.progress]
   }
 
   /** The WAL may have lost a whole group, so every replica created on demand assumes that it lost a vote. */
@@ -437,6 +392,7 @@ export class GroupHost {
 
   onPeerClosed(peer: ReplicaId): void {
     for (const group of this.#groups.values()) group.peerClosed(peer)
+    for (const { transfer } of this.#repairs.values()) transfer?.receiver.peerClosed(peer)
   }
 
   onPeerRestarted(peer: ReplicaId): void {

@@ -25,8 +25,10 @@ export type GroupOptions = {
   readonly readsMax: number
   /** Once the log holds more than this in memory, it is compacted down to `logKeepBytes`. */
   readonly logBytesMax: number
-  /** The size of the log tail that compaction retains, so that slightly lagging followers need no snapshot. */
+  /** The size of the log tail that compaction retains, so that slightly lagging followers are served from memory. */
   readonly logKeepBytes: number
+  /** The size at which a chunk of a snapshot ends. */
+  readonly snapshotChunkBytes: number
   readonly renewal: RecoveryLimits
   /** The interval between state checks. A check is skipped if nothing was applied since the last one. */
   readonly checkIntervalMs: number
@@ -56,8 +58,14 @@ export const DEFAULT_GROUP_OPTIONS: GroupOptions = {
   readsMax: 200_000,
   logBytesMax: 16 * MIB,
   logKeepBytes: 4 * MIB,
+  snapshotChunkBytes: MIB / 4,
   renewal: { pauseMsMax: 5_000, attemptsMax: 0 },
   checkIntervalMs: 2_000,
+}
+
+/** How much of an incoming snapshot a crash may leave unverified. It scales with the log, which bounds other replays too. */
+export function checkpointBytesOf({ logBytesMax }: Pick<GroupOptions, 'logBytesMax'>): number {
+  return 16 * logBytesMax
 }
 
 /** The options for one of `groups` data groups, given the total budget in `options`. */

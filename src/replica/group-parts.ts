@@ -4,15 +4,18 @@
  */
 
 import type { ReplicaId } from '../base/ids.ts'
-import type { LogIndex } from '../base/log-entry.ts'
+import type { LogIndex, Term } from '../base/log-entry.ts'
 import { decodeMembership } from '../raft/membership-codec.ts'
+import type { Raft, RaftSnapshotPosition } from '../raft/raft.ts'
 import { Admission } from './admission.ts'
 import { Applier } from './apply/applier.ts'
 import { ProposalStreams } from './forwarding/proposal-streams.ts'
 import { SentProposals } from './forwarding/sent-proposals.ts'
 import type { GroupHealth, GroupWorld, OpenedGroup } from './group-contract.ts'
-import type { GroupOptions } from './group-options.ts'
+import { checkpointBytesOf, type GroupOptions } from './group-options.ts'
 import { StateCheck } from './health/state-check.ts'
+import { HistorySender } from './history/history-sender.ts'
+import { ReplicaHistory } from './history/replica-history.ts'
 import { LogCompactor } from './log-compactor.ts'
 import { Persister } from './persister.ts'
 import type { PreparationHost } from './preparation.ts'
@@ -31,7 +34,7 @@ export type GroupHooks = {
   readonly isRunning: () => boolean
   readonly servesReads: () => boolean
   readonly isStopped: () => boolean
-  /** The replica may send snapshots to other members. */
+  /** The replica is running, and its state is not known to be corrupt. */
   readonly maySendState: () => boolean
   /** Schedules a run of the Raft core, which may have output to process. */
   readonly schedule: () => void
@@ -64,6 +67,8 @@ export type GroupParts<Command, Reply> = {
   readonly admission: Admission<Command, Reply>
   readonly receiver: RaftSnapshotReceiver
   readonly snapshots: RaftSnapshotDispatch
+  readonly history: ReplicaHistory
+  readonly historySender: HistorySender
   readonly stateCheck: StateCheck
   readonly compactor: LogCompactor
   readonly runner: ReadyRunner<Command, Reply>
@@ -129,11 +134,11 @@ export function makeGroupParts<Command, Reply>(
       ...spaceFacts(world, id),
     },
   )
-  const snapshots = makeDispatch(opened, store, world, hooks)
-  const logWorld = { ...world, heldAfter: () => world.retention?.heldAfter(id) ?? null }
+  const recovery = makeRecoveryParts(opened, store, world, options, hooks)
+  const { snapshots, history } = recovery
+  const logWorld = { ...world, history, heldAfter: () => world.retention?.heldAfter(id) ?? null }
   const compactor = new LogCompactor(raft, store, persister, snapshots, options, logWorld, hooks.schedule)
-  const receiver = makeReceiver(opened, store, world, hooks)
-  const parts = { store, persister, proposer, sent, applier, reader, receiver, snapshots }
+  const parts = { store, persister, proposer, sent, applier, reader, ...recovery }
   const runner = new ReadyRunner(id, raft, world, parts, hooks)
   return { ...parts, admission, stateCheck, compactor, runner }
 }
@@ -155,36 +160,58 @@ function preparationHost<Command, Reply>(
   }
 }
 
-function makeReceiver<Command, Reply>(
-  { raft, machine }: OpenedGroup<Command, Reply>,
+/** The components that bring a lagging replica up to date, on both sides. */
+function makeRecoveryParts<Command, Reply>(
+  { id, raft, machine }: OpenedGroup<Command, Reply>,
   store: StateStore,
   world: GroupWorld,
+  options: GroupOptions,
   hooks: GroupHooks,
-): RaftSnapshotReceiver {
-  return new RaftSnapshotReceiver({
-    store,
-    partitionOf: (key) => machine.partitionOf(key),
-    requireVersion: hooks.requireVersion,
-    logger: world.logger,
-    term: () => raft.term,
-    offer: (position, membership, from, term) => {
-      const snapshot = { position, membership: decodeMembership(membership) }
-      const isAccepted = raft.offerSnapshot(snapshot, from, term)
-      hooks.schedule()
-      return isAccepted
-    },
-  })
-}
-
-function makeDispatch<Command, Reply>(
-  { id, raft }: OpenedGroup<Command, Reply>,
-  store: StateStore,
-  world: GroupWorld,
-  hooks: GroupHooks,
-): RaftSnapshotDispatch {
-  return new RaftSnapshotDispatch(id, raft, store, world, {
+): Pick<GroupParts<Command, Reply>, 'history' | 'historySender' | 'snapshots' | 'receiver'> {
+  const history = new ReplicaHistory(id, raft, world.logHistory, options.maxMessageBytes)
+  const historySender = new HistorySender(id, raft, history, world, hooks)
+  const sending = { ...world, chunkBytes: options.snapshotChunkBytes }
+  const snapshots = new RaftSnapshotDispatch(id, raft, { store, history }, sending, {
     maySend: hooks.maySendState,
     onEnd: hooks.onSnapshotSent,
     onEngineFault: (error) => hooks.onError('reading the engine for a snapshot failed', error, false),
   })
+  const receiver = new RaftSnapshotReceiver({
+    store,
+    clock: world.clock,
+    partitionOf: (key) => machine.partitionOf(key),
+    requireVersion: hooks.requireVersion,
+    logger: world.logger,
+    term: () => raft.term,
+    checkpointBytes: checkpointBytesOf(options),
+    oldState: () => (store.applied.position.index === 0 ? null : store.readStored),
+    isObsolete: (index) => index <= raft.commit,
+    offer: (position, membership, from, term) => {
+      const isAccepted = offerSnapshot(
+        raft,
+        { position, membership: decodeMembership(membership) },
+        from,
+        term,
+      )
+      hooks.schedule()
+      return isAccepted
+    },
+  })
+  return { history, historySender, snapshots, receiver }
+}
+
+/**
+ * Offers a snapshot that `from` took as the leader of `term`. If that term has ended, the snapshot is offered in the name of the
+ * current leader: it holds only entries that were committed by then, which every later leader has too (Raft §5.4). Returns null
+ * while there is no leader to acknowledge it to.
+ */
+function offerSnapshot(
+  raft: Raft,
+  snapshot: RaftSnapshotPosition,
+  from: ReplicaId,
+  term: Term,
+): boolean | null {
+  if (term >= raft.term) return raft.offerSnapshot(snapshot, from, term)
+  if (raft.leader === null) return null
+  return raft.leader !== raft.id && raft.offerSnapshot(snapshot, raft.leader, raft.term)
 }

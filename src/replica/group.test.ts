@@ -66,6 +66,7 @@ function makeCore(isRepairing: boolean) {
         messagesAfterPersist: [],
         committed: [],
         reads: [],
+        historyToRead: [],
         snapshotsToSend: [],
         droppedReads: [],
       }

@@ -11,7 +11,7 @@
 import assert from 'node:assert/strict'
 import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
-import type { LogIndex } from '../base/log-entry.ts'
+import { INDEX_ZERO, type LogIndex } from '../base/log-entry.ts'
 import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'
 import { isVoter } from '../raft/membership.ts'
 import type { Message } from '../raft/message.ts'
@@ -30,6 +30,9 @@ import type { ReplicaFault } from './health/replica-fault.ts'
 import { ReplicaHealth } from './health/replica-health.ts'
 import { Stalls } from './health/stall.ts'
 import type { StateCheck } from './health/state-check.ts'
+import { HeldAppends } from './history/held-appends.ts'
+import type { HistorySender } from './history/history-sender.ts'
+import type { ReplicaHistory } from './history/replica-history.ts'
 import {
   canElect,
   isOnlyMember,
@@ -47,14 +50,13 @@ import type { Proposer } from './proposer.ts'
 import { ImmediateReads } from './read/immediate-reads.ts'
 import type { Reader } from './read/reader.ts'
 import type { ReadyRunner } from './ready-runner.ts'
+import { copyEngine } from './recovery/copy-engine.ts'
 import { LogRepair } from './recovery/log-repair.ts'
+import { describeCopy, describePeers, type ReplicaRecovery } from './recovery/replica-recovery.ts'
 import type { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { RaftSnapshotReceiver } from './snapshot/snapshot-receiver.ts'
 import { isOnlyNodeLow } from './space-gate.ts'
-import { EVERYTHING } from './state/engine-records.ts'
 import type { StateStore } from './state/state-store.ts'
-
-const COPY_PAGE = { limit: 256, bytesMax: 1024 * 1024 }
 
 /** Once its leader is silent, a follower that is unfit or has a slow disk ticks slower by this factor, so that others campaign first. */
 const DEGRADED_TICKS = 4
@@ -66,6 +68,9 @@ const TRANSFER_RETRY_TIMEOUTS = 4
  */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
+/** A follower that is catching up takes no further entries while it has this multiple of the log's size limit to apply. */
+const CATCH_UP_BACKLOG_FACTOR = 2
+
 /** With this many committed entries to apply, a leader appends no commands. They stay pending, where a timeout can withdraw them. */
 export const UNAPPLIED_ENTRIES_MAX = 64
 
@@ -74,6 +79,7 @@ export class Group<Command, Reply> {
   readonly raft: Raft
   readonly store: StateStore
   readonly receiver: RaftSnapshotReceiver
+  readonly history: ReplicaHistory
   readonly #engine: Engine
   readonly #world: GroupWorld
   readonly #callbacks: GroupCallbacks
@@ -94,6 +100,8 @@ export class Group<Command, Reply> {
   readonly #stateCheck: StateCheck
   readonly #runner: ReadyRunner<Command, Reply>
   readonly #snapshots: RaftSnapshotDispatch
+  readonly #historySender: HistorySender
+  readonly #heldAppends: HeldAppends
   readonly #electionTicks: number
   readonly #replicaHealth: ReplicaHealth
   readonly #failures: FailureHandler<Command, Reply>
@@ -145,6 +153,12 @@ export class Group<Command, Reply> {
     this.#stateCheck = parts.stateCheck
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
+    this.history = parts.history
+    this.#historySender = parts.historySender
+    const backlogBytesMax = CATCH_UP_BACKLOG_FACTOR * options.logBytesMax
+    this.#heldAppends = new HeldAppends(2 * options.maxInflightBytes, () =>
+      this.#isFit ? this.#hasBacklogOver(backlogBytesMax) : this.#compactor.isOverflowing,
+    )
     const isDegraded = (): boolean => this.health.kind === 'unfit'
     const isShort = (): boolean => isOnlyNodeLow(world, id)
     // If all disks are slow, some follower is often one sync ahead by chance.
@@ -171,7 +185,7 @@ export class Group<Command, Reply> {
       isRunning: () => this.isRunning,
       servesReads: () => this.servesReads,
       isStopped: () => this.#isStopped,
-      maySendState: () => this.isLeader && this.#isFit,
+      maySendState: () => this.#isFit,
       schedule: () => this.schedule(),
       onApplied: (index) => this.#onApplied(index),
       onInstalled: () => this.#callbacks.onApplied(),
@@ -239,8 +253,17 @@ export class Group<Command, Reply> {
   /** The entries that wait for apply fill half of the spare memory. The leader resends those that this follower drops. */
   get #isBacklogged(): boolean {
     const bytesMax = (this.#world.space?.workingMemory.entryBytesMax() ?? Number.POSITIVE_INFINITY) / 2
-    if (this.raft.logBytes <= bytesMax || !this.#isFit || this.#applier.queuedEntries === 0) return false
-    return this.raft.status().unappliedBytes > bytesMax
+    return this.#isFit && this.#hasBacklogOver(bytesMax)
+  }
+
+  #hasBacklogOver(bytes: number): boolean {
+    if (this.raft.logBytes <= bytes || this.#applier.queuedEntries === 0) return false
+    return this.raft.status().unappliedBytes > bytes
+  }
+
+  /** The entries that this replica cannot apply move to its log history, until a peer has replaced its state. */
+  get #isSpilling(): boolean {
+    return this.#replicaHealth.needsNewEngine && !this.isSoleVoter
   }
 
   get #isFit(): boolean {
@@ -345,10 +368,21 @@ export class Group<Command, Reply> {
     // Ignore a leadership transfer to this replica if it could not persist its vote or could not serve as leader.
     if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
+    if (message.kind !== 'append' || !this.#heldAppends.hold(message)) this.#deliver(message)
+  }
+
+  #deliver(message: Message): void {
     if (message.kind === 'append' && message.entries.length > 0 && (this.#isPaused || this.#isBacklogged))
       return
     this.raft.step(message)
     this.schedule()
+  }
+
+  #releaseAppends(): void {
+    for (let append = this.#heldAppends.release(); append !== null; append = this.#heldAppends.release()) {
+      // The log has changed since the host checked the message. A real conflict recurs when the leader resends it.
+      if (this.raft.findConflict(append) === null) this.#deliver(append)
+    }
   }
 
   tick(): void {
@@ -364,6 +398,7 @@ export class Group<Command, Reply> {
     this.pace.tick()
     if (this.isDiskSlow) this.#avoidSlowDisk()
     this.logRepair.tick()
+    this.receiver.tick(this.#isShortOfSnapshotSpace)
     const hasWork = this.#hasWork()
     if (!this.#isPumpScheduled && hasWork) this.schedule()
     const { lastIndex } = this.raft
@@ -371,6 +406,9 @@ export class Group<Command, Reply> {
     this.#isQuiescent = isAlone && !hasWork && lastIndex === this.#tickedIndex
     this.#tickedIndex = lastIndex
   }
+
+  readonly #isShortOfSnapshotSpace = (): boolean =>
+    this.#world.shortage()?.name === 'diskFull' && this.#world.space?.acceptsSnapshot(this.id) !== true
 
   /** Takes the local disk out of the path of calls: the gateway stops waiting for this replica, and a leader hands over. */
   #avoidSlowDisk(): void {
@@ -397,6 +435,7 @@ export class Group<Command, Reply> {
   }
 
   peerClosed(peer: ReplicaId): void {
+    this.receiver.peerClosed(peer)
     // A replica with a slow disk ignores the hint, which could make it the first to campaign.
     if (!this.isRunning || this.isDiskSlow) return
     this.raft.peerClosed(peer)
@@ -405,6 +444,7 @@ export class Group<Command, Reply> {
 
   peerRestarted(peer: ReplicaId): void {
     if (!this.isRunning) return
+    this.#heldAppends.discardFrom(peer)
     this.raft.peerRestarted(peer)
     this.#stateCheck.peerRestarted()
     this.schedule()
@@ -454,6 +494,31 @@ export class Group<Command, Reply> {
 
   snapshotBytesSentTo(peer: ReplicaId): number | null {
     return this.#snapshots.bytesSentTo(peer)
+  }
+
+  /** A recovery needs the entries after this index, so the log history keeps them beyond its usual budget. Null if none is running. */
+  get historyHeldAfter(): LogIndex | null {
+    if (this.#isSpilling) return INDEX_ZERO
+    const indexes = this.#historySender.catchingUp().map(({ match }) => match)
+    const needed = this.#snapshots.neededAfter
+    if (needed !== null) indexes.push(needed)
+    return indexes.length === 0 ? null : (Math.min(...indexes) as LogIndex)
+  }
+
+  /** This replica's own copy, or the peers that it helps as the leader. `GroupHost.recoveriesOf` adds a repair. */
+  recoveries(): readonly ReplicaRecovery[] {
+    if (this.isLeader) return describePeers(this.raft, this.history, this.#historySender, this.#snapshots)
+    const { incoming } = this.receiver
+    return incoming === null ? [] : [describeCopy(this.raft.id, incoming)]
+  }
+
+  /** Keeps all further entries in memory, so that a new engine can reach the log. Resolves once the log's base no longer moves. */
+  pauseSpilling(): Promise<void> {
+    return this.#compactor.pauseSpilling()
+  }
+
+  resumeSpilling(): void {
+    this.#compactor.resumeSpilling()
   }
 
   /** Offers leadership to the best successor. Returns false if there is none, or no quorum to elect it. */
@@ -583,8 +648,7 @@ export class Group<Command, Reply> {
         error,
       })
     try {
-      await this.store.stop()
-      await this.#compactor.stop()
+      await this.store.stop().finally(() => this.#compactor.stop())
       await this.receiver.stop()
     } catch (error) {
       if (isDiskFull(error)) warn(error)
@@ -599,6 +663,7 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
+    this.#releaseAppends()
     // Only a leader delays proposals: during a pause, or while its log is full, apply lags or its clock is uncertain. A former leader must fail them at once.
     const isFull =
       this.#compactor.isFull || this.raft.commit - this.raft.appliedIndex >= UNAPPLIED_ENTRIES_MAX
@@ -609,6 +674,8 @@ export class Group<Command, Reply> {
     this.#runner.run()
     this.logRepair.afterRun()
     if (this.#isFit) this.#compactor.consider()
+    else if (this.#isSpilling && !this.#runner.isInstalling && !this.#persister.hasFailed)
+      this.#compactor.considerSpilling(this.#replicaHealth.isApplying)
     if (this.#leadership.takeChange()) {
       this.receiver.termChanged()
       this.#callbacks.onChange()
@@ -649,25 +716,4 @@ export class Group<Command, Reply> {
   #advanceTime(): void {
     if (this.#admission.advanceTime()) this.schedule()
   }
-}
-
-/**
- * Copies all records out of an engine that has corruption somewhere. Every block read is verified, so the copy is
- * either complete and correct, or it fails.
- * Copies the contents of `from` at the time of the call. They are durable in `to` on return.
- */
-async function copyEngine(from: Engine, to: Engine): Promise<void> {
-  const frozen = await from.snapshot()
-  try {
-    for (let next = EVERYTHING.from; ; ) {
-      const page = await frozen.range({ from: next, to: EVERYTHING.to, ...COPY_PAGE })
-      await to.write(page.map((record) => ({ kind: 'put', ...record })))
-      const last = page.at(-1)
-      if (last === undefined) break
-      next = `${last.key}\x00`
-    }
-  } finally {
-    await frozen.close()
-  }
-  await to.persist()
 }

@@ -1,6 +1,7 @@
 /**
  * Compacts a group's log when it is too large or retains too many WAL segments. The applied state is made durable in
- * the engine first, and only then is the log truncated (docs/internals/formats/recovery.md).
+ * the engine first, then the entries are saved in the log history, and only then is the log truncated
+ * (docs/internals/formats/recovery.md).
  */
 import type { GroupId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -9,6 +10,7 @@ import type { Logger } from '../env/logger.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
 import type { Raft, RaftSnapshotPosition } from '../raft/raft.ts'
 import type { GroupOptions } from './group-options.ts'
+import type { ReplicaHistory } from './history/replica-history.ts'
 import type { Persister } from './persister.ts'
 import type { RaftSnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { StateStore } from './state/state-store.ts'
@@ -23,7 +25,10 @@ const PAUSE_MS = 1_000
  * up.
  */
 const FULL_FACTOR = 3
-/** The log's limit is multiplied by this during a snapshot transfer, because the recipient needs the later entries. */
+/**
+ * The recipient of a snapshot needs the later entries. If the disk has no space for them in the log history, they stay in memory,
+ * up to this multiple of the log's limit.
+ */
 const NEEDED_FACTOR = 8
 
 /**
@@ -39,6 +44,7 @@ export type LogCompactorWorld = {
   readonly clock: Clock
   readonly logger: Logger
   readonly heldAfter?: () => LogIndex | null
+  readonly history?: ReplicaHistory
 }
 
 export class LogCompactor {
@@ -51,6 +57,7 @@ export class LogCompactor {
   readonly #onEnd: () => void
   #compaction: Promise<void> | null = null
   #compactions = 0
+  #isSpillingPaused = false
   #lastEndMs = Number.NEGATIVE_INFINITY
   #bytesAfterLast = 0
 
@@ -103,7 +110,13 @@ export class LogCompactor {
 
   get #bytesMax(): number {
     const { logBytesMax } = this.#options
-    return this.#snapshots.neededAfter === null ? logBytesMax : NEEDED_FACTOR * logBytesMax
+    return this.#neededInMemoryAfter === null ? logBytesMax : NEEDED_FACTOR * logBytesMax
+  }
+
+  get #neededInMemoryAfter(): LogIndex | null {
+    const needed = this.#snapshots.neededAfter
+    if (needed === null) return null
+    return this.#world.history?.canHold(NEEDED_FACTOR * this.#options.logBytesMax) === true ? null : needed
   }
 
   /** The number of compactions started. */
@@ -127,13 +140,43 @@ export class LogCompactor {
     else if (pinsWal) this.#start(false, 0)
   }
 
+  /**
+   * Like `consider`, for a replica whose engine will be replaced. The entries that leave memory remain only in the log
+   * history, where the new engine finds them. `isApplying` is false if the replica has stopped applying entries.
+   */
+  considerSpilling(isApplying: boolean): void {
+    if (this.isDue && !this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill(isApplying))
+  }
+
+  /** The log is too large to take more entries, and a running compaction will shorten it. */
+  get isOverflowing(): boolean {
+    return this.#compaction !== null && this.#unheldBytes >= FULL_FACTOR * this.#options.logBytesMax
+  }
+
+  /** Resolves once the log's base no longer moves. */
+  async pauseSpilling(): Promise<void> {
+    this.#isSpillingPaused = true
+    await this.#compaction
+  }
+
+  resumeSpilling(): void {
+    this.#isSpillingPaused = false
+  }
+
   #start(isUrgent = false, keepBytes: number = this.#options.logKeepBytes): void {
-    const { clock, logger } = this.#world
-    if (this.#compaction !== null) return
+    if (this.#mayStart(isUrgent)) this.#run(this.cut(keepBytes))
+  }
+
+  #mayStart(isUrgent: boolean): boolean {
+    if (this.#compaction !== null) return false
     const hasGrown = this.#raft.logBytes >= this.#bytesAfterLast + this.#options.logBytesMax
-    if (!isUrgent && !hasGrown && clock.monotonicMs() - this.#lastEndMs < PAUSE_MS) return
+    return isUrgent || hasGrown || this.#world.clock.monotonicMs() - this.#lastEndMs >= PAUSE_MS
+  }
+
+  #run(compaction: Promise<void>): void {
+    const { clock, logger } = this.#world
     this.#compactions += 1
-    this.#compaction = this.cut(keepBytes)
+    this.#compaction = compaction
       .catch((error: unknown) => logger.error('log compaction failed', { error }))
       .finally(() => {
         this.#compaction = null
@@ -152,13 +195,39 @@ export class LogCompactor {
 
   async cut(keepBytes: number = this.#options.logKeepBytes): Promise<void> {
     const durable = await this.#store.persist()
-    const needed = this.isDue ? null : this.#snapshots.neededAfter
+    const needed = this.isDue ? null : this.#neededInMemoryAfter
     const { index } = durable.position
     const upTo = Math.min(index, needed ?? index, this.#heldAfter ?? index) as LogIndex
     const base = this.#raft.compactionPoint(upTo, keepBytes) ?? this.#pastOversizedEntry(upTo)
     if (base === null) return
-    this.#persister.setBase(base.position, encodeMembership(base.membership))
-    this.#raft.compact(base.position.index)
+    // The engine has the entries, so the log is truncated even if the history could not save them.
+    await this.#world.history?.save(base.position.index)
+    this.#truncate(base)
+  }
+
+  async #spill(isApplying: boolean): Promise<void> {
+    const raft = this.#raft
+    const { history } = this.#world
+    if (history === undefined) return
+    const durable = isApplying ? raft.appliedIndex : Math.min(raft.commit, raft.status().persistedIndex)
+    const upTo = Math.min(durable, this.#heldAfter ?? durable) as LogIndex
+    const last = raft.entriesAfter(history.base, upTo, raft.logBytes - this.#options.logKeepBytes).at(-1)
+    if (last === undefined) return
+    const base = {
+      position: { term: last.term, index: last.index },
+      membership: raft.membershipAt(last.index),
+    }
+    if (!(await history.save(last.index))) return
+    // Raft compacts only applied entries. The replica serves no reads once it has stopped applying, so no read relies on this index.
+    raft.applied(last.index)
+    this.#truncate(base)
+  }
+
+  #truncate({ position, membership }: RaftSnapshotPosition): void {
+    // A snapshot may have replaced the log while the history was written.
+    if (position.index < this.#raft.status().firstIndex) return
+    this.#persister.setBase(position, encodeMembership(membership))
+    this.#raft.compact(position.index)
   }
 
   /**

@@ -21,7 +21,7 @@ import {
   type LogPosition,
   TERM_ZERO,
 } from '../base/log-entry.ts'
-import type { Engine } from '../env/engine.ts'
+import type { Engine, EngineOperation } from '../env/engine.ts'
 import type { Logger } from '../env/logger.ts'
 import { allVoters, type Membership } from '../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../raft/membership-codec.ts'
@@ -41,13 +41,17 @@ import {
   encodeApplied,
   garbageRanges,
   isInstalled,
+  STAGED_KEY,
 } from './state/engine-records.ts'
+import { readStagedSnapshot, type StagedSnapshot } from './state/staging-area.ts'
 import { StoredHash } from './state/stored-hash.ts'
 
 export type OpenedState = {
   readonly raft: RaftState
   readonly applied: AppliedRecord
   readonly hash: StoredHash
+  /** The part of a snapshot that the replica had received when its process ended. */
+  readonly staged?: StagedSnapshot | null
   /** Records that correct the recovered log. They must be appended before any other record of this group. */
   readonly logRepair: readonly LogRecord[]
   /**
@@ -113,11 +117,13 @@ export async function readApplied(engine: Engine): Promise<AppliedRecord | null>
   return encoded === null || encoded === undefined ? null : decodeApplied(encoded)
 }
 
+/** With `resumesSnapshot`, a partly received snapshot is kept. Otherwise it is deleted, since a lack of space may have failed the engine. */
 export async function recoverGroupState(
   engine: Engine,
   found: RecoveredGroup,
   self: ReplicaId,
   logger: Logger,
+  resumesSnapshot = false,
 ): Promise<OpenedState> {
   const [encoded] = await engine.getMany([APPLIED_KEY])
   const stored = encoded === null || encoded === undefined ? null : decodeApplied(encoded)
@@ -125,7 +131,8 @@ export async function recoverGroupState(
   assert(found.membership.length > 0 || found.corruption !== null, 'an intact log must contain a membership')
   const isUnknown = stored === null && found.membership.length === 0
   if (isUnknown || applied.position.index < found.base.index) return startEmpty(engine, found, self, logger)
-  await removeGarbage(engine, applied)
+  const staged = resumesSnapshot ? await readStagedSnapshot(engine) : null
+  await removeGarbage(engine, applied, staged)
   const hash = stored === null ? new StoredHash() : await StoredHash.read(engine)
   const isCovered = covers(found, applied.position)
   const wasInstalled = stored !== null && isInstalled(encoded as ByteString)
@@ -143,7 +150,7 @@ export async function recoverGroupState(
   if (!isCovered) await engine.persist()
   const raft = reconcile({ ...found, corruption }, applied, isCovered, logger)
   const logRepair = isCovered ? [] : restartBehindState(found, raft, corruption)
-  return { raft, applied, hash, logRepair, isReturning: corruption?.detail === RETURNING_DETAIL }
+  return { raft, applied, hash, staged, logRepair, isReturning: corruption?.detail === RETURNING_DETAIL }
 }
 
 /** Whether the partly applied entry is lost and no peer can resend it, so that a different entry will take its index. */
@@ -298,8 +305,15 @@ function restart(group: GroupId, raft: RaftState): LogRecord {
   }
 }
 
-async function removeGarbage(engine: Engine, applied: AppliedRecord): Promise<void> {
-  await engine.write(garbageRanges(applied.epochs).map((range) => ({ kind: 'deleteRange', ...range })))
+async function removeGarbage(
+  engine: Engine,
+  applied: AppliedRecord,
+  staged: StagedSnapshot | null,
+): Promise<void> {
+  const ranges = garbageRanges(applied.epochs, staged?.epoch)
+  const operations: EngineOperation[] = ranges.map((range) => ({ kind: 'deleteRange', ...range }))
+  if (staged === null) operations.push({ kind: 'delete', key: STAGED_KEY })
+  await engine.write(operations)
 }
 
 /** The applied record of an empty engine. */

@@ -44,6 +44,7 @@ function readyOf(index: number | null): Ready {
     messagesAfterPersist: [],
     committed: [],
     reads: [],
+    historyToRead: [],
     snapshotsToSend: [],
     droppedReads: [],
   }

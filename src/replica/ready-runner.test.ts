@@ -21,6 +21,7 @@ function beginInstall(): {
     committed: [],
     reads: [],
     droppedReads: [],
+    historyToRead: [],
     snapshotsToSend: [],
   }
   const readies = [{ ...empty, number: 1, snapshot: { position: { term: 1, index: 7 } } }]

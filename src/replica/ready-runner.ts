@@ -14,6 +14,7 @@ import { encodeMessage } from '../raft/message-codec.ts'
 import type { Raft, RaftSnapshotPosition, Ready } from '../raft/raft.ts'
 import type { Applier } from './apply/applier.ts'
 import type { SentProposals } from './forwarding/sent-proposals.ts'
+import type { HistorySender } from './history/history-sender.ts'
 import type { Persister } from './persister.ts'
 import type { Proposer } from './proposer.ts'
 import type { Reader } from './read/reader.ts'
@@ -32,6 +33,7 @@ export type ReadyRunnerParts<Command, Reply> = {
   readonly reader: Reader<Command, Reply>
   readonly receiver: RaftSnapshotReceiver
   readonly snapshots: RaftSnapshotDispatch
+  readonly historySender: HistorySender
 }
 
 export type ReadyRunnerCallbacks = {
@@ -58,6 +60,7 @@ export class ReadyRunner<Command, Reply> {
   readonly #reader: Reader<Command, Reply>
   readonly #receiver: RaftSnapshotReceiver
   readonly #snapshots: RaftSnapshotDispatch
+  readonly #historySender: HistorySender
   #isInstalling = false
 
   constructor(
@@ -79,6 +82,7 @@ export class ReadyRunner<Command, Reply> {
     this.#reader = parts.reader
     this.#receiver = parts.receiver
     this.#snapshots = parts.snapshots
+    this.#historySender = parts.historySender
   }
 
   get isInstalling(): boolean {
@@ -99,6 +103,7 @@ export class ReadyRunner<Command, Reply> {
     }
     for (const grant of ready.reads) this.#reader.settleRound(grant.context, grant.index)
     for (const context of ready.droppedReads) this.#reader.settleRound(context, null)
+    for (const request of ready.historyToRead) this.#historySender.answer(request)
     for (const { to } of ready.snapshotsToSend) this.#snapshots.send(to)
   }
 

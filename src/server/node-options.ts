@@ -151,6 +151,8 @@ export type NodeOptions = {
   readonly maxReadTimeMs?: number
   /** The log size at which a group compacts its log; absent or null: derived from `maxMemoryBytes`. */
   readonly snapshotThresholdBytes?: number | null
+  /** The most log history that the node keeps while no recovery needs more. */
+  readonly logHistoryBytesMax?: number
   /** The number of data groups in a new cluster. Ignored after bootstrap. */
   readonly dataGroups: number
   /** The password of the built-in users; null: clients need not authenticate. */

@@ -26,6 +26,7 @@ import { GroupHost } from '../../src/replica/group-host.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/group-options.ts'
 import { ClusterClock } from '../../src/replica/transport/cluster-clock.ts'
 import { Transport } from '../../src/replica/transport/transport.ts'
+import { LogHistory } from '../../src/storage/history/log-history.ts'
 import { openSharedLog } from '../../src/storage/log/open-shared-log.ts'
 import type { SharedLog } from '../../src/storage/log/shared-log.ts'
 import { StorageProbe } from '../../src/storage/probe.ts'
@@ -59,6 +60,8 @@ export class ReplicaCluster {
   readonly nodes: ClusterNode[] = []
   /** The state machine version of nodes that start later. */
   version = 1
+  /** Whether nodes that start later keep a log history, without a budget. Otherwise a lagging replica gets a snapshot. */
+  keepsHistory = false
   readonly #random: SimRandom
   readonly #clock: Clock
   readonly #options: GroupOptions
@@ -139,6 +142,9 @@ export class ReplicaCluster {
         incarnation: node.starts,
         clusterVersion: () => this.version,
         probe: () => probe.run(),
+        ...(this.keepsHistory && {
+          logHistory: new LogHistory({ disk: node.disk.disk(), clock, logger }, node.host, () => null),
+        }),
       },
       this.#options,
       {

@@ -18,7 +18,10 @@ import type { GroupParts } from '../group-parts.ts'
 import { divergence, type ReplicaFault, toReplicaFault } from './replica-fault.ts'
 import type { ReplicaHealth } from './replica-health.ts'
 
-/** An unfit replica cannot compact its log. It stops once the log has grown by this multiple of its size limit. */
+/**
+ * An unfit replica stops once its log in memory has grown by this multiple of its size limit. That happens only if the entries
+ * cannot move to the log history: the engine is waiting to be reopened, or the disk is full.
+ */
 const DEGRADED_LOG_FACTOR = 8
 
 /** The part of the replica that the handler uses. */

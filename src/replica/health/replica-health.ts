@@ -44,6 +44,15 @@ export class ReplicaHealth {
     return this.#health.kind === 'healthy'
   }
 
+  /** The replica still takes part in consensus, but its engine is corrupt or diverged and must be replaced. */
+  get needsNewEngine(): boolean {
+    return this.#health.kind === 'unfit' && this.#health.fault.kind !== 'refused'
+  }
+
+  get isApplying(): boolean {
+    return !this.#hasStoppedApplying
+  }
+
   /** The replica can take part in consensus. */
   get canVote(): boolean {
     return this.#health.kind === 'healthy' || this.#health.kind === 'unfit'

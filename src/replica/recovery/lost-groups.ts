@@ -29,15 +29,17 @@ export async function replaceEngine(
  * Removes engines that are unknown to the WAL and have nothing applied. If the WAL is intact, they are left from an
  * interrupted creation and nothing was acknowledged. Otherwise a vote or an acknowledgement may be lost, and peers
  * recreate the replica under repair. If the node has no peers (`isAlone`), this throws instead.
+ *
+ * Returns the names of the engines that repairs were filling.
  */
 export async function cleanUpEngines(
   engines: EngineStore,
   known: ReadonlySet<GroupId>,
   losses: readonly LogCorruption[],
   isAlone: boolean,
-): Promise<void> {
-  for (const name of await engines.list()) {
-    if (isRefill(name)) await engines.destroy(name)
+): Promise<readonly string[]> {
+  const names = await engines.list()
+  for (const name of names) {
     const place = groupOfSuccessor(name)
     if (place !== null && known.has(place))
       await replaceEngine(engines, place, name, 'the process died while it was replaced')
@@ -48,6 +50,7 @@ export async function cleanUpEngines(
     if (!isBlank) throw lostGroup(group, losses)
     await engines.destroy(name)
   }
+  return names.filter(isRefill)
 }
 
 async function hasAppliedRecord(engines: EngineStore, name: string): Promise<boolean> {

@@ -8,18 +8,19 @@
  * Order: make the new state durable → quarantine the old engine → rename the new one. After a crash in between, the
  * node starts without an engine; a sole voter finds its replacement by name (`cleanUpEngines`).
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
+import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import type { Machine } from '../../base/machine.ts'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
 import type { AnyGroup, GroupFactory } from '../group-factory.ts'
+import type { GroupOptions } from '../group-options.ts'
 import { toReplicaFault } from '../health/replica-fault.ts'
 import { refillEngineName, successorEngineName } from '../open-group.ts'
-import type { StateStoreLimits } from '../state/store-limits.ts'
+import { EngineRepair } from './engine-repair.ts'
 import { explainCorruption, replaceEngine } from './lost-groups.ts'
 import { recoveredState } from './recovered-state.ts'
-import { StateTransfer, type StateTransferWorld } from './state-transfer.ts'
+import type { StateTransferWorld } from './state-transfer.ts'
 
 export type RecoveryContext = StateTransferWorld & {
   readonly self: ReplicaId
@@ -28,18 +29,18 @@ export type RecoveryContext = StateTransferWorld & {
   /** All replicas of the node, which share the WAL. */
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
   readonly factory: GroupFactory
-  readonly limits: StateStoreLimits
+  readonly options: GroupOptions
   /** Rejects while the disk is not writable. */
   readonly probe: () => Promise<void>
-  readonly partitionOf: (group: GroupId) => (key: ByteString) => number
+  readonly machineOf: (group: GroupId) => Machine<unknown, unknown>
   readonly requireVersion: (group: GroupId, machineVersion: number) => void
   readonly isStopped: () => boolean
   /** Replicas whose own state could not be copied. The copy is not retried. */
   readonly unreadable: WeakSet<AnyGroup>
   /** Why writes that add data are rejected at present, or null if they are accepted. */
   readonly shortage: () => StorageError | null
-  /** Routes the group's incoming snapshots to `refill`, or back to the replica if it is null. */
-  readonly onRefill: (group: GroupId, refill: StateTransfer | null) => void
+  /** Reports the start of a repair, and its end (null). Meanwhile the group's incoming snapshots go to the repair. */
+  readonly onRepair: (group: GroupId, repair: EngineRepair | null) => void
   /** Replaces the group's previous replica. */
   readonly onReopened: (group: GroupId, replica: AnyGroup) => void
 }
@@ -90,7 +91,7 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
   const { id } = replica
   const name = refillEngineName(id)
   if (!replica.isSoleVoter) {
-    await rebuild(context, name, (engine) => fetchState(context, replica, engine))
+    await repairFromPeer(context, replica, name)
     return name
   }
   try {
@@ -111,22 +112,29 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
   return successor
 }
 
-/** Creates and fills an engine. Deletes it on failure, because the WAL and the other engines need the space. */
+/**
+ * Creates and fills an engine. Deletes it on failure, because the WAL and the other engines need the space. With `isResumable`,
+ * it continues with an existing engine, and keeps that if the node stops or no peer is sending.
+ */
 async function rebuild(
   context: RecoveryContext,
   name: string,
   fill: (engine: Engine) => Promise<void>,
+  isResumable = false,
 ): Promise<void> {
   const { engines, logger } = context
-  await engines.destroy(name)
-  const reason = blockerOf(context)
-  if (reason !== null) throw reason
-  const engine = await engines.open(name)
+  const isKeptAfter = (error: unknown): boolean =>
+    isResumable && error instanceof StorageError && (error.name === 'cancelled' || error.name === 'noLeader')
+  let engine: Engine | null = null
   try {
+    if (!isResumable) await engines.destroy(name)
+    const reason = blockerOf(context)
+    if (reason !== null) throw reason
+    engine = await engines.open(name)
     await fill(engine)
     await engine.close()
   } catch (error) {
-    await discard(engines, engine, name).catch((problem: unknown) =>
+    await release(engines, engine, isKeptAfter(error) ? null : name).catch((problem: unknown) =>
       logger.warning('removing a partial engine failed; retrying at the next attempt', {
         engine: name,
         error: problem,
@@ -136,31 +144,36 @@ async function rebuild(
   }
 }
 
-async function discard(engines: EngineStore, engine: Engine, name: string): Promise<void> {
+/** Closes an engine, and destroys it if its name is given. */
+async function release(engines: EngineStore, engine: Engine | null, name: string | null): Promise<void> {
   try {
-    await engine.close()
+    await engine?.close()
   } finally {
-    await engines.destroy(name)
+    if (name !== null) await engines.destroy(name)
   }
 }
 
-async function fetchState(context: RecoveryContext, { id, raft }: AnyGroup, engine: Engine): Promise<void> {
-  const { limits, partitionOf } = context
-  const obstacle = (): StorageError | null => blockerOf(context)
-  const refill = new StateTransfer(context, {
-    group: id,
-    raft,
-    engine,
-    limits,
-    partitionOf: partitionOf(id),
-    requireVersion: (machineVersion) => context.requireVersion(id, machineVersion),
-    obstacle,
-  })
-  context.onRefill(id, refill)
+async function repairFromPeer(context: RecoveryContext, replica: AnyGroup, name: string): Promise<void> {
+  const { id } = replica
+  const fill = (engine: Engine): Promise<void> => {
+    const repair = new EngineRepair(context, {
+      replica,
+      engine,
+      machine: context.machineOf(id),
+      options: context.options,
+      requireVersion: (machineVersion) => context.requireVersion(id, machineVersion),
+      obstacle: () => blockerOf(context),
+    })
+    context.onRepair(id, repair)
+    return repair.run()
+  }
   try {
-    await refill.run()
+    await rebuild(context, name, fill, true)
+  } catch (error) {
+    replica.resumeSpilling()
+    throw error
   } finally {
-    context.onRefill(id, null)
+    context.onRepair(id, null)
   }
 }
 

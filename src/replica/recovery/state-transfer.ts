@@ -3,25 +3,27 @@
  * consensus meanwhile, so the group loses neither a vote nor a copy of the log.
  *
  * The leader sends a normal snapshot stream (docs/internals/formats/snapshot-stream.md) and retries what was lost. A
- * state that ends before the start of the replica's log is rejected. After a leader change, the request is repeated. A
+ * state that ends before the start of the replica's log history is rejected. After a leader change, the request is repeated. A
  * replica that no longer takes part in consensus does not know the leader, so it asks the members in turn.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import type { LogPosition } from '../../base/log-entry.ts'
+import type { LogIndex, LogPosition } from '../../base/log-entry.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Engine } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import { allMembers } from '../../raft/membership.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { GroupHealth } from '../group-contract.ts'
+import { checkpointBytesOf, type GroupOptions } from '../group-options.ts'
 import { emptyApplied } from '../open-group.ts'
 import { RequestKind } from '../request-kinds.ts'
+import type { ReadPage } from '../snapshot/record-reuse.ts'
 import { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
+import type { StagedSnapshot } from '../state/staging-area.ts'
 import { StateStore } from '../state/state-store.ts'
-import type { StateStoreLimits } from '../state/store-limits.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
@@ -44,7 +46,13 @@ export type StateTransferTarget = {
   readonly group: GroupId
   readonly raft: Raft
   readonly engine: Engine
-  readonly limits: StateStoreLimits
+  /** What an interrupted attempt left in `engine`. */
+  readonly staged: StagedSnapshot | null
+  readonly options: Pick<GroupOptions, 'store' | 'logBytesMax'>
+  /** Reads the corrupt engine. The sender omits the records that are intact there. */
+  readonly oldState: ReadPage
+  /** Whether the replica has every entry after this index. */
+  readonly reaches: (index: LogIndex) => boolean
   readonly partitionOf: (key: ByteString) => number
   readonly requireVersion: (machineVersion: number) => void
   /** Why the transfer must be aborted, or null if it may continue. */
@@ -55,33 +63,42 @@ export class StateTransfer {
   /** Always healthy, because snapshot requests are routed only to healthy targets. */
   readonly health: GroupHealth = { kind: 'healthy' }
   readonly receiver: RaftSnapshotReceiver
+  readonly raft: Raft
   readonly #world: StateTransferWorld
   readonly #target: StateTransferTarget
   readonly #store: StateStore
   #accepted: LogPosition | null = null
 
   constructor(world: StateTransferWorld, target: StateTransferTarget) {
-    const { raft, engine, limits, partitionOf, requireVersion } = target
+    const { raft, engine, staged, options, partitionOf, requireVersion, oldState, reaches } = target
     this.#world = world
     this.#target = target
-    const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash() }
-    this.#store = new StateStore(engine, found, limits, { onFlushed: () => {}, onFailure: () => {} })
+    this.raft = raft
+    const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash(), staged }
+    this.#store = new StateStore(engine, found, options.store, { onFlushed: () => {}, onFailure: () => {} })
     this.receiver = new RaftSnapshotReceiver({
       store: this.#store,
+      clock: world.clock,
       partitionOf,
       requireVersion,
       logger: world.logger,
       term: () => raft.term,
+      checkpointBytes: checkpointBytesOf(options),
+      oldState: () => oldState,
+      isObsolete: (index) => this.#accepted !== null || !reaches(index),
       offer: (position) => this.#offer(position),
     })
   }
 
   /** Resolves when the engine holds the leader's state, durably; the caller closes the engine in any case. */
   async run(): Promise<void> {
-    const accepted = await this.#receive()
-    const { applied, hash } = this.receiver.take(accepted)
-    await this.#store.install(applied, hash)
-    await this.receiver.stop()
+    try {
+      const { applied, hash } = this.receiver.take(await this.#receive())
+      await this.#store.install(applied, hash)
+    } finally {
+      // Saves the progress of an unfinished transfer, unless the engine has failed.
+      if (this.#store.failure === null) await this.receiver.stop()
+    }
     await this.#store.stop()
   }
 
@@ -122,7 +139,7 @@ export class StateTransfer {
   }
 
   #offer(position: LogPosition): boolean {
-    const isUseful = this.#accepted === null && position.index >= this.#target.raft.status().firstIndex - 1
+    const isUseful = this.#accepted === null && this.#target.reaches(position.index)
     if (isUseful) this.#accepted = position
     return isUseful
   }

@@ -6,9 +6,12 @@ import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { makeTerm, type Term } from '../../base/log-entry.ts'
+import { type LogIndex, makeLogIndex, makeTerm, type Term } from '../../base/log-entry.ts'
 import type { Found, KeyValue } from '../../base/machine.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
+import type { KeySpan } from '../state/record-pages.ts'
+
+export const FINGERPRINT_BYTES = 8
 
 export type RaftSnapshotId = { readonly group: GroupId; readonly number: number }
 
@@ -19,6 +22,29 @@ export type RaftSnapshotBegin = {
   /** The sender's encoded applied record. The receiver ignores its epochs. */
   readonly applied: ByteString
 }
+/** Like `begin`, for a resumable transfer. `totalBytes` is an estimate, or 0 if the sender has none. */
+export type RaftSnapshotOpen = RaftSnapshotBegin & { readonly totalBytes: number }
+/** `mustCompare`: the receiver has records of its own, so the next chunk must start with a `compare`. */
+export type ChunkReply = { readonly mustCompare: boolean }
+export type OpenReply = ChunkReply & { readonly nextOrdinal: number }
+
+export type RaftSnapshotCompare = {
+  readonly id: RaftSnapshotId
+  readonly ordinal: number
+  /** The chunk holds all the sender's records in this span. The spans of consecutive chunks adjoin. */
+  readonly span: KeySpan
+  /** The size of the chunk's records. */
+  readonly bytes: number
+  readonly fingerprints: readonly ByteString[]
+}
+
+/** What a leader learns from a replica before it sends a snapshot. */
+export type ReceiverStatus = {
+  readonly commit: LogIndex
+  /** The snapshot that another sender is transferring to the replica. */
+  readonly other: { readonly index: LogIndex; readonly doneBytes: number } | null
+}
+
 export type RaftSnapshotChunk = {
   readonly id: RaftSnapshotId
   readonly ordinal: number
@@ -46,9 +72,89 @@ export function writeBegin(writer: ByteWriter, begin: RaftSnapshotBegin): void {
 }
 
 export function readBegin(reader: ByteReader): RaftSnapshotBegin {
-  const begin = { id: readId(reader), term: makeTerm(reader.varint()), applied: reader.byteString() }
+  const begin = readHeader(reader)
   reader.expectEnd()
   return begin
+}
+
+export function writeOpen(writer: ByteWriter, open: RaftSnapshotOpen): void {
+  writeBegin(writer, open)
+  writer.varint(open.totalBytes)
+}
+
+export function readOpen(reader: ByteReader): RaftSnapshotOpen {
+  const open = { ...readHeader(reader), totalBytes: reader.varint() }
+  reader.expectEnd()
+  return open
+}
+
+function readHeader(reader: ByteReader): RaftSnapshotBegin {
+  return { id: readId(reader), term: makeTerm(reader.varint()), applied: reader.byteString() }
+}
+
+/** Null declines the snapshot. */
+export function writeOpenReply(writer: ByteWriter, reply: OpenReply | null): void {
+  if (reply === null) return
+  writer.varint(reply.nextOrdinal)
+  writeChunkReply(writer, reply)
+}
+
+export function readOpenReply(reader: ByteReader): OpenReply | null {
+  return reader.remaining === 0 ? null : { nextOrdinal: reader.varint(), ...readChunkReply(reader) }
+}
+
+export function writeChunkReply(writer: ByteWriter, { mustCompare }: ChunkReply): void {
+  writer.u8(Number(mustCompare))
+}
+
+export function readChunkReply(reader: ByteReader): ChunkReply {
+  return { mustCompare: reader.u8() === 1 }
+}
+
+/** No key is empty, so the empty string stands for the position after all keys. */
+export function writeCompare(writer: ByteWriter, compare: RaftSnapshotCompare): void {
+  writeId(writer, compare.id)
+  writer.varint(compare.ordinal)
+  writer.byteString(compare.span.from ?? '')
+  writer.byteString(compare.span.to ?? '')
+  writer.varint(compare.bytes)
+  writer.byteString(compare.fingerprints.join(''))
+}
+
+export function readCompare(reader: ByteReader): RaftSnapshotCompare {
+  const id = readId(reader)
+  const ordinal = reader.varint()
+  const span = { from: reader.byteString() || null, to: reader.byteString() || null }
+  const bytes = reader.varint()
+  const joined = reader.byteString()
+  reader.expectEnd()
+  if (joined.length % FINGERPRINT_BYTES !== 0)
+    throw new MalformedBytes(`${joined.length} bytes of fingerprints`)
+  const fingerprints: ByteString[] = []
+  for (let at = 0; at < joined.length; at += FINGERPRINT_BYTES)
+    fingerprints.push(joined.slice(at, at + FINGERPRINT_BYTES))
+  return { id, ordinal, span, bytes, fingerprints }
+}
+
+export function writeMissing(writer: ByteWriter, isMissing: readonly boolean[]): void {
+  writer.raw(Uint8Array.from(isMissing, Number))
+}
+
+export function readMissing(reader: ByteReader, records: number): readonly boolean[] {
+  return Array.from(reader.raw(records), Boolean)
+}
+
+export function writeStatus(writer: ByteWriter, { commit, other }: ReceiverStatus): void {
+  writer.varint(commit)
+  if (other === null) return
+  writer.varint(other.index)
+  writer.varint(other.doneBytes)
+}
+
+export function readStatus(reader: ByteReader): ReceiverStatus {
+  const commit = makeLogIndex(reader.varint())
+  if (reader.remaining === 0) return { commit, other: null }
+  return { commit, other: { index: makeLogIndex(reader.varint()), doneBytes: reader.varint() } }
 }
 
 export function writeChunk(writer: ByteWriter, chunk: RaftSnapshotChunk): void {

@@ -1,25 +1,32 @@
 /**
- * Tracks the snapshots that a replica is sending: one at a time per peer, each cancelled if the replica stops
- * being leader of the term that requested it.
+ * Tracks the snapshots that a replica is sending, one at a time per peer. Only a leader starts a transfer. A resumable one
+ * continues when its sender loses leadership, and the new leader waits for it. Any other ends with the sender's term.
  *
  * Failure model: a failed transfer is reported to Raft, which requests another. An unreadable engine is a
  * failure of this replica, so another replica must lead and send the snapshot.
  */
 
+import type { StorageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type OperationLatencies, type OperationStatus, statusOf } from '../../base/operation-latencies.ts'
-import type { Clock } from '../../env/clock.ts'
+import { type Clock, sleep } from '../../env/clock.ts'
 import { EngineFault } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
+import { allMembers } from '../../raft/membership.ts'
 import type { Raft } from '../../raft/raft.ts'
+import type { ReplicaHistory } from '../history/replica-history.ts'
+import type { ReplicaRecovery } from '../recovery/replica-recovery.ts'
+import { RequestKind } from '../request-kinds.ts'
 import type { SpaceGate } from '../space-gate.ts'
 import type { StateStore } from '../state/state-store.ts'
+import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
-import { sendRaftSnapshot } from './snapshot-sender.ts'
-import type { LogTail } from './snapshot-updates.ts'
+import type { CopyPacer } from './copy-pacer.ts'
+import { type ReceiverStatus, readStatus } from './snapshot-codec.ts'
+import { RESUME_TIMEOUT_MS, type SnapshotTarget, sendRaftSnapshot } from './snapshot-sender.ts'
 
 export type SnapshotDispatchWorld = {
   readonly clock: Clock
@@ -27,11 +34,28 @@ export type SnapshotDispatchWorld = {
   readonly logger: Logger
   readonly transport: Transport
   readonly space?: SpaceGate
+  readonly chunkBytes: number
+  readonly pacer?: CopyPacer
+  readonly shortage: () => StorageError | null
+  readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
 }
 
-/** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
-type Transfer = { isReported: boolean; sentBytes: number; from: LogIndex }
+export type SnapshotDispatchCallbacks = {
+  /** This replica is running, and its state is not known to be corrupt. */
+  readonly maySend: () => boolean
+  /** Receives the index from which the peer can continue with the log, or null on failure. */
+  readonly onEnd: (to: ReplicaId, index: LogIndex | null) => void
+  readonly onEngineFault: (error: EngineFault) => void
+}
+
+type Transfer = {
+  /** If Raft has requested the snapshot and waits for the outcome: the index from which it could not continue the peer's log. */
+  stuckAt: LogIndex | null
+  sentBytes: number
+  /** The peer will need the entries after this index. */
+  from: LogIndex
+}
 /**
  * A peer that has received a snapshot and still needs the entries after index `from`. `sinceMs` is when its log reached that
  * index.
@@ -42,44 +66,39 @@ type Served = { readonly from: LogIndex; readonly sinceMs: number }
 const SILENT_MS_MAX = 5_000
 /** How long entries are retained if that peer still answers heartbeats, because it may still be installing the snapshot. */
 const INSTALL_MS_MAX = 60_000
-/** With a longer log tail, the writes during the installation of a snapshot could exceed the retention limit. */
-const TAIL_BYTES_MAX = 8 * 1024 * 1024
+/** The interval at which a leader asks whether another sender's transfer has ended. */
+const STATUS_POLL_MS = 200
+const STATUS_TIMEOUT_MS = 1_000
 
 export class RaftSnapshotDispatch {
   readonly #group: GroupId
   readonly #raft: Raft
   readonly #store: StateStore
+  readonly #history: ReplicaHistory
   readonly #world: SnapshotDispatchWorld
-  readonly #maySend: () => boolean
-  readonly #onEnd: (to: ReplicaId, index: LogIndex | null) => void
-  readonly #onEngineFault: (error: EngineFault) => void
+  readonly #callbacks: SnapshotDispatchCallbacks
   readonly #transfers = new Map<ReplicaId, Transfer>()
   readonly #served = new Map<ReplicaId, Served>()
+  /** The peers whose last snapshot was older than the log history when it arrived. */
+  readonly #outrun = new Set<ReplicaId>()
 
-  /** `onEnd` receives the index of the state that the peer accepted, or null on failure. */
   constructor(
     group: GroupId,
     raft: Raft,
-    store: StateStore,
+    parts: { readonly store: StateStore; readonly history: ReplicaHistory },
     world: SnapshotDispatchWorld,
-    callbacks: {
-      /** This replica is the leader, and its state is not known to be corrupt. */
-      readonly maySend: () => boolean
-      readonly onEnd: (to: ReplicaId, index: LogIndex | null) => void
-      readonly onEngineFault: (error: EngineFault) => void
-    },
+    callbacks: SnapshotDispatchCallbacks,
   ) {
     this.#group = group
     this.#raft = raft
-    this.#store = store
+    this.#store = parts.store
+    this.#history = parts.history
     this.#world = world
-    this.#maySend = callbacks.maySend
-    this.#onEnd = callbacks.onEnd
-    this.#onEngineFault = callbacks.onEngineFault
+    this.#callbacks = callbacks
   }
 
   /**
-   * The log must keep the entries after this index for peers that are receiving a snapshot or catching up after one.
+   * The log or its history must keep the entries after this index for peers that are receiving a snapshot or catching up after one.
    * Otherwise they would need another snapshot. Null if there is no such peer.
    */
   get neededAfter(): LogIndex | null {
@@ -108,72 +127,131 @@ export class RaftSnapshotDispatch {
     return this.#transfers.get(peer)?.sentBytes ?? null
   }
 
-  /** Sends a snapshot to a peer that needs compacted entries. */
+  /** On a leader, why a peer that lacks compacted entries cannot recover. Null if no reason is known. */
+  obstacleOf(peer: ReplicaId): ReplicaRecovery['obstacle'] {
+    if (this.#isFull(peer)) return 'disk-full'
+    return this.#outrun.has(peer) && this.#transfers.has(peer) ? 'history-lost' : null
+  }
+
+  /** Sends a snapshot to a peer that needs entries that the log history lacks. */
   send(to: ReplicaId): void {
-    if (this.#maySend() && !this.#isFull(to)) this.#send(to, true)
-    else this.#onEnd(to, null)
+    const next = this.#raft.status().progress?.get(to)?.next
+    if (next === undefined || !this.#callbacks.maySend() || this.#isFull(to)) this.#callbacks.onEnd(to, null)
+    else this.#start(to, (next - 1) as LogIndex)
   }
 
   /** Sends a snapshot to a member whose log is intact but whose state is not. Raft is not notified. */
   sendState(to: ReplicaId): void {
-    this.#send(to, false)
+    this.#start(to, null)
   }
 
   #isFull(peer: ReplicaId): boolean {
     return this.#world.space?.peerAcceptsSnapshot(this.#group, peer) === false
   }
 
-  #logTailFor(transfer: Transfer): LogTail | undefined {
-    if (!transfer.isReported || this.#store.applied.machineVersion < FEATURE_VERSIONS.snapshotUpdates)
-      return undefined
-    return {
-      reaches: (index) => this.#raft.termAt(index) !== null && this.#raft.bytesAfter(index) <= TAIL_BYTES_MAX,
-      retainAfter: (index) => {
-        transfer.from = index
-      },
-    }
-  }
-
-  #send(to: ReplicaId, isReported: boolean): void {
+  #start(to: ReplicaId, stuckAt: LogIndex | null): void {
     const known = this.#transfers.get(to)
     if (known !== undefined) {
-      known.isReported ||= isReported
+      known.stuckAt = stuckAt ?? known.stuckAt
       return
     }
     // The snapshot will be at least as recent as the flushed state.
-    const sending = { isReported, sentBytes: 0, from: this.#store.flushed.position.index }
-    this.#transfers.set(to, sending)
+    const transfer = { stuckAt, sentBytes: 0, from: this.#store.flushed.position.index }
+    this.#transfers.set(to, transfer)
     const end = (index: LogIndex | null): void => {
       this.#transfers.delete(to)
       if (index !== null) this.#served.set(to, { from: index, sinceMs: this.#world.clock.monotonicMs() })
-      if (sending.isReported) this.#onEnd(to, index)
+      if (transfer.stuckAt !== null) this.#callbacks.onEnd(to, index)
     }
+    this.#run(to, transfer).then(end, (error: unknown) => {
+      this.#world.logger.error('sending a snapshot failed', { group: this.#group, to, error })
+      end(null)
+      if (error instanceof EngineFault && error.kind !== 'closed') this.#callbacks.onEngineFault(error)
+    })
+  }
+
+  async #run(to: ReplicaId, transfer: Transfer): Promise<LogIndex | null> {
+    const raft = this.#raft
+    const { term } = raft
+    const maySend = (): boolean =>
+      this.#callbacks.maySend() && allMembers(raft.membershipAt(raft.lastIndex)).includes(to)
+    const isLeading = (): boolean => maySend() && raft.role === 'leader' && raft.term === term
+    if ((this.#world.clusterVersion?.() ?? 1) < FEATURE_VERSIONS.resumableSnapshots)
+      return this.#stream({ to, term }, transfer, isLeading)
+    const status = await this.#awaitOtherSender(to, transfer, isLeading)
+    if (!isLeading() || (status?.other ?? null) !== null) return null
+    // The peer may have advanced since Raft last heard of it, for example through another sender's snapshot.
+    const hasAdvanced = status !== null && transfer.stuckAt !== null && status.commit > transfer.stuckAt
+    if (hasAdvanced && this.#history.reaches(status.commit)) return status.commit
+    const totalBytes = this.#world.space?.dataBytesOf(this.#group) ?? 0
+    return this.#stream({ to, term, resumable: { totalBytes } }, transfer, maySend)
+  }
+
+  /**
+   * Returns the peer's status, or null if it does not answer. While Raft needs a snapshot that another replica is sending, this
+   * waits and retains the entries that follow it, also through a restart of the peer.
+   */
+  async #awaitOtherSender(
+    to: ReplicaId,
+    transfer: Transfer,
+    isLeading: () => boolean,
+  ): Promise<ReceiverStatus | null> {
+    const { clock } = this.#world
+    for (let waitUntilMs = Number.NEGATIVE_INFINITY; ; await sleep(clock, STATUS_POLL_MS)) {
+      const status = await timedRequest(this.#world, to, {
+        kind: RequestKind.snapshotStatus,
+        write: (writer) => writer.varint(this.#group),
+        read: (body) => (body === null ? null : readStatus(body)),
+        timeoutMs: STATUS_TIMEOUT_MS,
+        timeoutResult: null,
+      })
+      if (!isLeading() || transfer.stuckAt === null || status?.other === null) return status
+      if (status !== null) {
+        transfer.from = status.other.index
+        transfer.sentBytes = status.other.doneBytes
+        waitUntilMs = clock.monotonicMs() + RESUME_TIMEOUT_MS
+      } else if (clock.monotonicMs() > waitUntilMs) return null
+    }
+  }
+
+  async #stream(
+    target: Omit<SnapshotTarget, 'group' | 'number'>,
+    transfer: Transfer,
+    mayContinue: () => boolean,
+  ): Promise<LogIndex | null> {
     const group = this.#group
-    const { transport, clock, logger, random, latencies } = this.#world
+    const { to } = target
+    const { transport, clock, logger, random, latencies, chunkBytes, pacer, shortage } = this.#world
     const startedMs = clock.monotonicMs()
     const time = (status: OperationStatus): void =>
       latencies?.histogram('snapshot-send', status).add(clock.monotonicMs() - startedMs)
-    const { term } = this.#raft
-    const target = { to, group, number: random.u32(), term }
-    const isCancelled = (): boolean => !this.#maySend() || this.#raft.term !== term
-    const onChunkSent = (bytes: number): void => {
-      sending.sentBytes += bytes
-    }
+    transfer.from = this.#store.flushed.position.index
+    transfer.sentBytes = 0
     logger.info('sending a snapshot', { group, to })
-    const isReceiverFull = (): boolean => this.#isFull(to)
-    const dependencies = { store: this.#store, transport, clock, isCancelled, isReceiverFull, onChunkSent }
-    sendRaftSnapshot({ ...dependencies, log: this.#logTailFor(sending) }, target).then(
-      (index) => {
-        // A null index means that the transfer was abandoned or the snapshot was no longer wanted.
-        if (index !== null) time('success')
-        end(index)
+    const dependencies = {
+      store: this.#store,
+      transport,
+      clock,
+      chunkBytes,
+      pacer,
+      isCancelled: () => !mayContinue(),
+      isReceiverFull: () => this.#isFull(to),
+      isSenderFull: () => shortage()?.name === 'diskFull',
+      onChunkSent: (bytes: number) => {
+        transfer.sentBytes += bytes
       },
-      (error: unknown) => {
-        time(statusOf(error))
-        logger.error('sending a snapshot failed', { group, to, error })
-        end(null)
-        if (error instanceof EngineFault && error.kind !== 'closed') this.#onEngineFault(error)
-      },
-    )
+    }
+    try {
+      const index = await sendRaftSnapshot(dependencies, { ...target, group, number: random.u32() })
+      // A null index means that the transfer was abandoned or the snapshot was no longer wanted.
+      if (index === null) return null
+      time('success')
+      if (this.#history.reaches(index)) this.#outrun.delete(to)
+      else this.#outrun.add(to)
+      return index
+    } catch (error) {
+      time(statusOf(error))
+      throw error
+    }
   }
 }

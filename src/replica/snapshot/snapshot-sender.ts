@@ -1,44 +1,44 @@
 /**
- * Streams one group's state to a replica that needs compacted log entries
- * (docs/internals/formats/snapshot-stream.md).
+ * Streams one group's state to another replica (docs/internals/formats/snapshot-stream.md).
  *
- * The state comes from an engine snapshot, so the group keeps running. The transfer resumes after a broken
- * connection or a timeout. After `ATTEMPTS_MAX` consecutive attempts without progress it is abandoned, and
- * Raft requests another.
+ * The state comes from an engine snapshot, so the group keeps running. The sender reads the next chunk while earlier ones are
+ * in flight. While the receiver has records of its own, the sender first sends a chunk's fingerprints, and then only the
+ * records that the receiver lacks.
+ *
+ * Failure model: after a broken connection or a timeout, the transfer resumes at the chunk that the receiver names. It is
+ * abandoned after `ATTEMPTS_MAX` consecutive attempts without progress. A resumable transfer that has made progress waits
+ * longer, because the receiver may be restarting.
  */
 
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { EngineSnapshot } from '../../env/engine.ts'
 import { RequestKind } from '../request-kinds.ts'
-import { bytesOf, isExhausted } from '../state/engine-fetch.ts'
-import {
-  APPLIED_KEY,
-  dataEpochs,
-  decodeApplied,
-  type EngineKeyRange,
-  type EngineKeys,
-  makeEngineKeys,
-  metaEpochs,
-} from '../state/engine-records.ts'
+import { bytesOf } from '../state/engine-fetch.ts'
+import { FIRST_KEY, type KeyBound, type RecordPage, readPage } from '../state/record-pages.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { StoredHash } from '../state/stored-hash.ts'
+import { WholeState } from '../state/whole-state.ts'
+import { untilSendable } from '../transport/bulk-data.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
-import { type RaftSnapshotId, writeBegin, writeChunk, writeEnd, writeUpdate } from './snapshot-codec.ts'
-import { type LogTail, type SentState, SnapshotUpdates } from './snapshot-updates.ts'
+import type { CopyPacer } from './copy-pacer.ts'
+import { fingerprintOf } from './record-reuse.ts'
+import * as codec from './snapshot-codec.ts'
 
-/** A chunk ends at whichever limit it reaches first. */
-const CHUNK_BYTES = 256 * 1024
+/** A chunk ends at this many records or at `chunkBytes`, whichever it reaches first. */
 const CHUNK_RECORDS = 1_024
+/** The most chunks in flight. A chunk with a large value counts as several. */
+const WINDOW_CHUNKS_MAX = 8
+/** The window grows while chunks are acknowledged within this time. On a slow link, more of them would only delay heartbeats. */
+const PROMPT_ANSWER_MS = 100
 const ATTEMPTS_MAX = 30
 const ATTEMPT_PAUSE_MS = 200
-const SEND_BUFFER_POLL_MS = 5
+/** How long a resumable transfer waits for its receiver. Meanwhile the engine snapshot keeps overwritten data on disk. */
+export const RESUME_TIMEOUT_MS = 10 * 60_000
 /**
  * The timeout for sending a message, writing it to the receiver's engine and receiving the reply. Retrying is harmless:
  * chunks that arrived meanwhile are not resent.
@@ -54,186 +54,239 @@ export type SnapshotSenderDependencies = {
   readonly store: StateStore
   readonly transport: Transport
   readonly clock: Clock
-  /** Ends the transfer early, for example when leadership is lost or the node stops. */
+  readonly chunkBytes: number
+  readonly pacer?: CopyPacer | undefined
+  /** Ends the transfer early, for example when the node stops. */
   readonly isCancelled: () => boolean
   /** The receiver has reported that a snapshot does not fit on its disk. */
   readonly isReceiverFull?: () => boolean
+  /** This node needs the disk space that the engine snapshot retains. */
+  readonly isSenderFull?: () => boolean
   /** The receiver has acknowledged a chunk of this size. */
   readonly onChunkSent?: (bytes: number) => void
-  /** Absent if the receiver may not support updates. */
-  readonly log?: LogTail | undefined
 }
 
-type Cursor = { readonly range: number; readonly from: ByteString }
-type Chunk = { readonly records: readonly KeyValue[]; readonly bytes: number; readonly next: Cursor }
+export type SnapshotTarget = {
+  readonly to: ReplicaId
+  readonly group: GroupId
+  readonly number: number
+  /** A term in which the sender leads. */
+  readonly term: Term
+  /** Set if the receiver supports resumable transfers. The size is an estimate, for its progress reports. */
+  readonly resumable?: { readonly totalBytes: number } | undefined
+}
+
+/** `isAcknowledged` resolves to false if the chunk was rejected or timed out. */
+type InFlight = { readonly bytes: number; readonly isAcknowledged: Promise<boolean> }
 
 /** Returns the index of the state that the receiver accepted, or null. */
 export async function sendRaftSnapshot(
   dependencies: SnapshotSenderDependencies,
-  target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
+  target: SnapshotTarget,
 ): Promise<LogIndex | null> {
-  const { store, log } = dependencies
-  const updates = log === undefined ? null : new SnapshotUpdates(store, log)
-  let view: EngineSnapshot | undefined
+  const { view } = await dependencies.store.snapshot()
+  const state = await WholeState.of(view)
   try {
-    view = (await (updates ?? store).snapshot()).view
-    return await new Transfer(dependencies, view, updates, target).run()
+    return await new Transfer(dependencies, view, state, target).run()
   } finally {
-    updates?.stop()
-    await view?.close()
+    await state.close()
   }
 }
 
 class Transfer {
   readonly #dependencies: SnapshotSenderDependencies
   readonly #view: EngineSnapshot
-  readonly #updates: SnapshotUpdates | null
-  readonly #to: ReplicaId
-  readonly #term: Term
-  readonly #id: RaftSnapshotId
-  #keys: EngineKeys | null = null
-  #ranges: readonly EngineKeyRange[] = []
-  /** The start of each chunk, for resuming. */
-  readonly #cursors: Cursor[] = []
+  readonly #state: WholeState
+  readonly #target: SnapshotTarget
+  readonly #id: codec.RaftSnapshotId
+  /** The first key of each chunk, for resuming. */
+  readonly #cursors: KeyBound[] = [FIRST_KEY]
   #answeredChunks = 0
+  #windowChunks = 1
+  /** Oldest first. */
+  #inFlight: InFlight[] = []
 
   constructor(
     dependencies: SnapshotSenderDependencies,
     view: EngineSnapshot,
-    updates: SnapshotUpdates | null,
-    target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
+    state: WholeState,
+    target: SnapshotTarget,
   ) {
     this.#dependencies = dependencies
     this.#view = view
-    this.#updates = updates
-    this.#to = target.to
-    this.#term = target.term
+    this.#state = state
+    this.#target = target
     this.#id = { group: target.group, number: target.number }
   }
 
   async run(): Promise<LogIndex | null> {
-    const [encoded] = await this.#view.getMany([APPLIED_KEY])
-    if (encoded === null || encoded === undefined) throw new Error('the engine has no applied record to send')
-    const applied = decodeApplied(encoded)
-    const { data, meta } = applied.epochs
-    this.#keys = makeEngineKeys(applied.epochs)
-    this.#ranges = [metaEpochs(meta, meta + 1), dataEpochs(data, data + 1)]
-    this.#cursors.push({ range: 0, from: (this.#ranges[0] as EngineKeyRange).from })
-    const digest = (await StoredHash.read(this.#view)).digest()
+    const { clock, isCancelled, isReceiverFull, isSenderFull } = this.#dependencies
     let failures = 0
-    while (failures < ATTEMPTS_MAX && !this.#dependencies.isCancelled()) {
+    let resumeByMs = Number.NEGATIVE_INFINITY
+    while (!isCancelled()) {
       const answeredBefore = this.#answeredChunks
-      const outcome = await this.#attempt(encoded, { index: applied.position.index, digest })
+      const outcome = await this.#attempt()
       if (outcome !== 'retry') return outcome
       // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
+      if (failures === 0 && this.#target.resumable !== undefined)
+        resumeByMs = clock.monotonicMs() + RESUME_TIMEOUT_MS
       // Abandon the transfer if the receiver is short of space. It estimates a snapshot's size from the leader's current data, so
       // after deletes it would accept this older, larger snapshot.
-      if (failures > 0 && this.#dependencies.isReceiverFull?.() === true) break
-      await sleep(this.#dependencies.clock, ATTEMPT_PAUSE_MS)
+      if (failures > 0 && isReceiverFull?.() === true) break
+      if (failures >= ATTEMPTS_MAX && (clock.monotonicMs() > resumeByMs || isSenderFull?.() === true)) break
+      await sleep(clock, ATTEMPT_PAUSE_MS)
     }
     return null
   }
 
   /** Returns the index that the receiver accepted, null if the transfer has failed, or 'retry' if it can resume. */
-  async #attempt(encoded: ByteString, first: SentState): Promise<LogIndex | null | 'retry'> {
-    const begun = await this.#request(RequestKind.snapshotBegin, (writer) =>
-      writeBegin(writer, { id: this.#id, term: this.#term, applied: encoded }),
-    )
-    if (begun === null) return 'retry'
-    const next = begun.varint()
+  async #attempt(): Promise<LogIndex | null | 'retry'> {
+    const opened = await this.#open()
+    if (opened === 'retry' || opened === null) return opened
     // Count chunks that arrived although their replies timed out.
-    this.#answeredChunks = Math.max(this.#answeredChunks, next)
-    const chunks = await this.#sendFrom(next)
-    if (chunks === null) return 'retry'
-    let ordinal = chunks
-    const sent =
-      this.#updates === null
-        ? first
-        : await this.#updates.catchUp(first, (applied, records, bytes) => {
-            const update = { id: this.#id, ordinal: ordinal++, applied, records }
-            return this.#sendUpdate((writer) => writeUpdate(writer, update), bytes)
-          })
-    if (sent === null) return null
+    this.#answeredChunks = Math.max(this.#answeredChunks, opened.nextOrdinal)
+    const chunks = await this.#sendFrom(opened)
+    if (chunks === null || this.#dependencies.isCancelled()) return 'retry'
     const ended = await this.#request(RequestKind.snapshotEnd, (writer) =>
-      writeEnd(writer, { id: this.#id, chunks: ordinal, digest: sent.digest }),
+      codec.writeEnd(writer, { id: this.#id, chunks, digest: this.#state.digest }),
     )
-    if (ended !== null) return ended.u8() === 1 ? sent.index : null
-    return this.#updates?.hasAdvanced === true ? null : 'retry'
+    if (ended === null) return 'retry'
+    return ended.u8() === 1 ? this.#state.applied.position.index : null
   }
 
-  /** Retries only this request, because earlier updates cannot be read again. */
-  async #sendUpdate(write: (writer: ByteWriter) => void, bytes: number): Promise<boolean> {
-    const { clock, isCancelled, isReceiverFull, onChunkSent } = this.#dependencies
-    for (let failures = 0; failures < ATTEMPTS_MAX && !isCancelled(); failures++) {
-      await this.#waitForSendBuffer()
-      if ((await this.#request(RequestKind.snapshotUpdate, write, bytes)) !== null) {
-        onChunkSent?.(bytes)
-        return true
-      }
-      if (isReceiverFull?.() === true) break
-      await sleep(clock, ATTEMPT_PAUSE_MS)
+  /** Returns null if the receiver has no use for this snapshot. */
+  async #open(): Promise<codec.OpenReply | null | 'retry'> {
+    const { term, resumable } = this.#target
+    const begin = { id: this.#id, term, applied: this.#state.encoded }
+    if (resumable === undefined) {
+      const body = await this.#request(RequestKind.snapshotBegin, (writer) => codec.writeBegin(writer, begin))
+      return body === null ? 'retry' : { nextOrdinal: body.varint(), mustCompare: false }
     }
-    return false
+    const open = { ...begin, ...resumable }
+    const body = await this.#request(RequestKind.snapshotOpen, (writer) => codec.writeOpen(writer, open))
+    return body === null ? 'retry' : codec.readOpenReply(body)
   }
 
   /** Returns the snapshot's total chunk count, or null if the attempt failed. */
-  async #sendFrom(first: number): Promise<number | null> {
-    for (let ordinal = first; ; ordinal++) {
-      if (this.#dependencies.isCancelled()) return null
-      const cursor = this.#cursors[ordinal]
-      if (cursor === undefined)
-        throw new Error(`the receiver asks for chunk ${ordinal} of ${this.#cursors.length}`)
-      const { records, bytes, next } = await this.#readChunk(cursor)
-      if (records.length === 0) return ordinal
-      this.#cursors[ordinal + 1] = next
-      await this.#waitForSendBuffer()
-      const write = (writer: ByteWriter): void => writeChunk(writer, { id: this.#id, ordinal, records })
-      const answer = await this.#request(RequestKind.snapshotChunk, write, bytes)
-      if (answer === null) return null
-      this.#dependencies.onChunkSent?.(bytes)
-      this.#answeredChunks = Math.max(this.#answeredChunks, ordinal + 1)
-    }
-  }
-
-  async #readChunk(start: Cursor): Promise<Chunk> {
-    const keys = this.#keys as EngineKeys
-    const records: KeyValue[] = []
-    let cursor = start
-    let bytes = 0
-    while (bytes < CHUNK_BYTES && records.length < CHUNK_RECORDS) {
-      const range = this.#ranges[cursor.range]
-      if (range === undefined) break
-      const asked = {
-        from: cursor.from,
-        to: range.to,
-        limit: CHUNK_RECORDS - records.length,
-        bytesMax: CHUNK_BYTES - bytes,
+  async #sendFrom(opened: codec.OpenReply): Promise<number | null> {
+    let { nextOrdinal: ordinal, mustCompare } = opened
+    this.#inFlight = []
+    this.#windowChunks = 1
+    let reading = this.#read(ordinal)
+    try {
+      for (; !this.#dependencies.isCancelled(); ordinal++) {
+        const page = await reading
+        if (page.records.length === 0 && !mustCompare) return (await this.#drainTo(0)) ? ordinal : null
+        this.#cursors[ordinal + 1] = page.next
+        reading = this.#read(ordinal + 1)
+        const next = mustCompare
+          ? await this.#sendMissing(ordinal, page)
+          : await this.#sendWhole(ordinal, page)
+        if (next === null) return null
+        mustCompare = next.mustCompare
       }
-      const page = await this.#view.range(asked)
-      for (const { key, value } of page) records.push({ key: keys.machineKeyOf(key), value })
-      bytes += bytesOf(page)
-      cursor = isExhausted(asked, page)
-        ? { range: cursor.range + 1, from: this.#ranges[cursor.range + 1]?.from ?? '' }
-        : { range: cursor.range, from: `${(page.at(-1) as KeyValue).key}\x00` }
+      return null
+    } finally {
+      // Wait for the read: the engine snapshot must not be closed during one. Its error, if any, recurs in the next attempt.
+      await reading.catch(() => undefined)
     }
-    return { records, bytes, next: cursor }
   }
 
-  async #waitForSendBuffer(): Promise<void> {
-    const { transport, clock, isCancelled } = this.#dependencies
-    while (transport.isConnected(this.#to) && !transport.hasCapacity(this.#to) && !isCancelled()) {
-      await sleep(clock, SEND_BUFFER_POLL_MS)
+  #read(ordinal: number): Promise<RecordPage> {
+    const from = this.#cursors[ordinal]
+    if (from === undefined)
+      throw new Error(`the receiver asks for chunk ${ordinal} of ${this.#cursors.length}`)
+    const limits = { records: CHUNK_RECORDS, bytes: this.#dependencies.chunkBytes }
+    const reading = readPage(this.#view, this.#state.applied.epochs, { from, to: null }, limits)
+    // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
+    reading.catch(() => undefined)
+    return reading
+  }
+
+  /** Returns once the window has space for another chunk, or null if the attempt failed. */
+  async #sendWhole(ordinal: number, { records, bytes }: RecordPage): Promise<codec.ChunkReply | null> {
+    const { clock } = this.#dependencies
+    await this.#untilSendable(bytes)
+    const sentMs = clock.monotonicMs()
+    // The chunk also waits for those before it, so each of them extends its timeout.
+    const waitMs = this.#inFlight.length * ANSWER_TIMEOUT_MS
+    const isAcknowledged = this.#sendChunk(ordinal, records, bytes, waitMs).then((body) => {
+      if (body === null) return false
+      const step = clock.monotonicMs() - sentMs <= PROMPT_ANSWER_MS ? 1 : -1
+      this.#windowChunks = Math.max(1, Math.min(WINDOW_CHUNKS_MAX, this.#windowChunks + step))
+      this.#onChunkDone(ordinal, bytes)
+      return true
+    })
+    this.#inFlight.push({ bytes, isAcknowledged })
+    return (await this.#drainTo(this.#windowChunks - 1)) ? { mustCompare: false } : null
+  }
+
+  /** Waits until at most `chunks` are in flight. Returns false if one has failed. */
+  async #drainTo(chunks: number): Promise<boolean> {
+    const { chunkBytes } = this.#dependencies
+    const weightOf = ({ bytes }: InFlight): number => Math.max(1, Math.floor(bytes / chunkBytes))
+    while (this.#inFlight.reduce((sum, one) => sum + weightOf(one), 0) > chunks)
+      if (!(await (this.#inFlight.shift() as InFlight).isAcknowledged)) return false
+    return true
+  }
+
+  /** Sends the fingerprints of a chunk, and then the records that the receiver lacks. Returns null if the attempt failed. */
+  async #sendMissing(
+    ordinal: number,
+    { records, bytes, next }: RecordPage,
+  ): Promise<codec.ChunkReply | null> {
+    const fingerprints = records.map((record) => fingerprintOf(this.#id.number, record))
+    const span = { from: this.#cursors[ordinal] ?? null, to: next }
+    const compare = { id: this.#id, ordinal, span, bytes, fingerprints }
+    await this.#untilSendable(fingerprints.length * codec.FINGERPRINT_BYTES)
+    const write = (writer: ByteWriter): void => codec.writeCompare(writer, compare)
+    let body = await this.#request(RequestKind.snapshotCompare, write, bytes)
+    if (body === null) return null
+    const isMissing = codec.readMissing(body, records.length)
+    const missing = records.filter((_, at) => isMissing[at])
+    if (missing.length > 0) {
+      await this.#untilSendable(bytesOf(missing))
+      body = await this.#sendChunk(ordinal, missing, bytes)
+      if (body === null) return null
     }
+    this.#onChunkDone(ordinal, bytes)
+    return codec.readChunkReply(body)
+  }
+
+  #sendChunk(
+    ordinal: number,
+    records: readonly KeyValue[],
+    bytes: number,
+    waitMs = 0,
+  ): Promise<ByteReader | null> {
+    const write = (writer: ByteWriter): void => codec.writeChunk(writer, { id: this.#id, ordinal, records })
+    return this.#request(RequestKind.snapshotChunk, write, bytes, waitMs)
+  }
+
+  #onChunkDone(ordinal: number, bytes: number): void {
+    this.#dependencies.onChunkSent?.(bytes)
+    this.#answeredChunks = Math.max(this.#answeredChunks, ordinal + 1)
+  }
+
+  async #untilSendable(bytes: number): Promise<void> {
+    const { pacer, isCancelled } = this.#dependencies
+    await pacer?.take(bytes, isCancelled)
+    await untilSendable(this.#dependencies, this.#target.to, isCancelled)
   }
 
   /** Resolves to null on a rejection, a broken connection or a timeout. */
-  #request(kind: number, write: (writer: ByteWriter) => void, bytes = 0): Promise<ByteReader | null> {
-    return timedRequest(this.#dependencies, this.#to, {
+  #request(
+    kind: number,
+    write: (writer: ByteWriter) => void,
+    bytes = 0,
+    waitMs = 0,
+  ): Promise<ByteReader | null> {
+    return timedRequest(this.#dependencies, this.#target.to, {
       kind,
       write,
       read: (body) => body,
-      timeoutMs: ANSWER_TIMEOUT_MS + bytes / BYTES_PER_MS_MIN,
+      timeoutMs: waitMs + ANSWER_TIMEOUT_MS + bytes / BYTES_PER_MS_MIN,
       timeoutResult: null,
     })
   }

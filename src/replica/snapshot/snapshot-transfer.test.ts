@@ -29,6 +29,7 @@ import { sendRaftSnapshot } from './snapshot-sender.ts'
 const GROUP = makeGroupId(1)
 const INDEX = 3
 const RECORDS = 4_000
+const CHUNK_BYTES = 256 * 1024
 
 type Receiving = {
   readonly node: TestNetworkNode
@@ -84,6 +85,10 @@ async function receiving(wire: TestNetwork, accepts = true): Promise<Receiving> 
   const lines: string[] = []
   const receiver = new RaftSnapshotReceiver({
     store,
+    clock: wire.clock,
+    checkpointBytes: Number.POSITIVE_INFINITY,
+    oldState: () => null,
+    isObsolete: () => false,
     partitionOf,
     requireVersion: () => undefined,
     logger: recordingLogger(lines),
@@ -120,7 +125,7 @@ function send(
 ) {
   const { transport } = from.node
   const target = { to: 2 as never, group: GROUP, number, term: makeTerm(2) }
-  return sendRaftSnapshot({ store: from.store, transport, clock: wire.clock, isCancelled }, target)
+  return sendRaftSnapshot({ store: from.store, transport, clock: wire.clock, chunkBytes: CHUNK_BYTES, isCancelled }, target)
 }
 
 async function install({ store, receiver }: Receiving): Promise<void> {
@@ -402,6 +407,7 @@ test('a transfer from an older leader does not replace one from a newer leader',
               }),
           } as never,
           clock: wire.clock,
+          chunkBytes: CHUNK_BYTES,
           isCancelled: () => isCancelled,
         },
         target,

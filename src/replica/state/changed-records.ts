@@ -14,16 +14,9 @@ export class ChangedRecords {
   readonly stop: () => void
 
   /** `tracksData` is false if only metadata records are tracked, which clearing the data does not change. */
-  constructor(
-    store: StateStore,
-    isTracked: (key: ByteString) => boolean,
-    bytesMax: number = Number.POSITIVE_INFINITY,
-    tracksData = true,
-  ) {
+  constructor(store: StateStore, isTracked: (key: ByteString) => boolean, tracksData = true) {
     const onWrites: WriteWatcher['onWrites'] = (writes, clearsData) => {
-      const isFull = this.#bytes > bytesMax
-      this.#isUnknown ||= (clearsData && tracksData) || isFull
-      if (isFull) return
+      this.#isUnknown ||= clearsData && tracksData
       for (const { key } of writes) {
         if (!isTracked(key) || this.#keys.has(key)) continue
         this.#keys.add(copyString(key))
@@ -42,7 +35,7 @@ export class ChangedRecords {
     return this.#bytes
   }
 
-  /** Returns null if the changed keys are unknown, because all data was cleared or they exceeded `bytesMax`. */
+  /** Returns null if the changed keys are unknown, because all data was cleared. */
   take(): readonly ByteString[] | null {
     const keys = this.#isUnknown ? null : [...this.#keys]
     this.#keys = new Set()

@@ -9,6 +9,8 @@ import type { EngineOperation } from '../../env/engine.ts'
 import { isMetaKey } from './overlay.ts'
 
 export const APPLIED_KEY: ByteString = 'A'
+/** The checkpoint of an incoming snapshot (staging-area.ts). It sorts last, so that the table files of earlier chunks do not overlap it. */
+export const STAGED_KEY: ByteString = 'S'
 const HASH_PREFIX = 'H'
 const META_SPACE = 'M'
 const DATA_SPACE = 'D'
@@ -65,14 +67,13 @@ export function metaEpochs(from: number, to: number): EngineKeyRange {
   return { from: META_SPACE + epochBytes(from), to: META_SPACE + epochBytes(to) }
 }
 
-/** The records of all other epochs. */
-export function garbageRanges(epochs: Epochs): readonly EngineKeyRange[] {
-  return [
-    dataEpochs(0, epochs.data),
-    dataEpochs(epochs.data + 1, EPOCH_MAX),
-    metaEpochs(0, epochs.meta),
-    metaEpochs(epochs.meta + 1, EPOCH_MAX),
-  ]
+/** The records of all other epochs, except those of `staged`. */
+export function garbageRanges(epochs: Epochs, staged: number | null = null): readonly EngineKeyRange[] {
+  const around = (live: number, rangeOf: typeof dataEpochs): readonly EngineKeyRange[] => {
+    const kept = staged === null ? [live] : [Math.min(live, staged), Math.max(live, staged)]
+    return [-1, ...kept].map((before, at) => rangeOf(before + 1, kept[at] ?? EPOCH_MAX))
+  }
+  return [...around(epochs.data, dataEpochs), ...around(epochs.meta, metaEpochs)]
 }
 
 /**

@@ -44,7 +44,7 @@ for (const source of ['later write', 'unflushed write', 'flushed write', 'snapsh
     if (!isEarlier) await store.fetch(['a2'], [])
     if (source === 'snapshot') {
       const epoch = store.allocateEpoch()
-      await store.stage(epoch, [{ key: 'a1', value: '1' }])
+      await store.staging.put(epoch, [{ key: 'a1', value: '1' }])
       await store.install(
         { ...INITIAL_APPLIED, position, epochs: { data: epoch, meta: epoch } },
         new StoredHash(),

@@ -22,12 +22,14 @@ import {
   type EngineKeys,
   encodeApplied,
   makeEngineKeys,
+  STAGED_KEY,
   supersededRanges,
 } from './engine-records.ts'
 import { hashOf } from './location-index.ts'
 import { type Layer, Overlay } from './overlay.ts'
 import { PrefixFilters, type PrefixOf } from './prefix-filters.ts'
 import { RangeCache } from './range-cache.ts'
+import type { StagedSnapshot } from './staging-area.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { ValueCache } from './value-cache.ts'
 
@@ -35,6 +37,13 @@ import { ValueCache } from './value-cache.ts'
 export type Batch = {
   readonly operations: readonly EngineOperation[]
   readonly layer: Layer
+}
+
+/** What an engine held when it was opened. */
+export type FoundState = {
+  readonly applied: AppliedRecord
+  readonly hash: StoredHash
+  readonly staged?: StagedSnapshot | null
 }
 
 const CACHED_META_BYTES_MAX = 65_536
@@ -61,18 +70,14 @@ export class StateMemory {
   #entryBytes = 0
   #largestWriteBytes = 0
 
-  constructor(
-    found: { readonly applied: AppliedRecord; readonly hash: StoredHash },
-    cacheBytes: number,
-    prefixOf: PrefixOf = () => null,
-  ) {
+  constructor(found: FoundState, cacheBytes: number, prefixOf: PrefixOf = () => null) {
     const { epochs } = found.applied
     this.#cache = new ValueCache(cacheBytes * SHARES.values)
     this.#ranges = new RangeCache(cacheBytes * SHARES.ranges)
     this.#filters = new PrefixFilters(prefixOf, cacheBytes * SHARES.filters)
     this.#hash = found.hash
     this.#keys = makeEngineKeys(epochs)
-    this.#nextEpoch = Math.max(epochs.data, epochs.meta) + 1
+    this.#nextEpoch = Math.max(epochs.data, epochs.meta, found.staged?.epoch ?? 0) + 1
   }
 
   limitCache(bytes: number): void {
@@ -274,7 +279,7 @@ export class StateMemory {
     const operations: EngineOperation[] = supersededRanges(this.#keys.epochs, applied.epochs).map(
       (range) => ({ kind: 'deleteRange', ...range }),
     )
-    operations.push(...hash.takeAll())
+    operations.push({ kind: 'delete', key: STAGED_KEY }, ...hash.takeAll())
     operations.push({ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied, true) })
     return operations
   }

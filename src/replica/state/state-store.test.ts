@@ -372,7 +372,7 @@ test('a failed persist also fails the store', async () => {
 
 async function receive(store: StateStore, records: readonly KeyValue[], index: number) {
   const epoch = store.allocateEpoch()
-  await store.stage(epoch, records)
+  await store.staging.put(epoch, records)
   const hash = new StoredHash()
   for (const { key, value } of records) hash.add(partitionOf(key), key, value)
   const applied = {
@@ -514,7 +514,7 @@ test('a discarded snapshot leaves no records behind', async () => {
   const { store } = open(engine)
   const { epoch } = await receive(store, SNAPSHOT, 9)
   assert.equal((await engine.range({ from: 'D', to: 'N', limit: 100 })).length, 3)
-  await store.discardStaged(epoch)
+  await store.staging.discard(epoch)
   assert.equal((await engine.range({ from: 'D', to: 'N', limit: 100 })).length, 0)
 })
 

@@ -15,7 +15,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { LogIndex, LogPosition } from '../../base/log-entry.ts'
-import type { Found, KeyRange, KeyValue, Write } from '../../base/machine.ts'
+import type { KeyRange, KeyValue, Write } from '../../base/machine.ts'
 import {
   type Engine,
   EngineFault,
@@ -24,20 +24,13 @@ import {
   FlushDeferred,
 } from '../../env/engine.ts'
 import { type Fetched, fetchOnce, type Guard, IO_BATCH_LIMITS } from './engine-fetch.ts'
-import {
-  APPLIED_KEY,
-  type AppliedRecord,
-  dataEpochs,
-  type EngineKeys,
-  encodeApplied,
-  makeEngineKeys,
-  metaEpochs,
-  putOrDelete,
-} from './engine-records.ts'
+import { APPLIED_KEY, type AppliedRecord, type EngineKeys, encodeApplied } from './engine-records.ts'
 import { FrozenState } from './frozen-state.ts'
 import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
 import type { PrefixOf } from './prefix-filters.ts'
-import { type Batch, StateMemory } from './state-memory.ts'
+import { type KeySpan, type PageLimits, type RecordPage, readPage } from './record-pages.ts'
+import { StagingArea } from './staging-area.ts'
+import { type Batch, type FoundState, StateMemory } from './state-memory.ts'
 import type { StateStoreLimits } from './store-limits.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { type WriteWatcher, WriteWatchers } from './write-watchers.ts'
@@ -46,12 +39,11 @@ import { type WriteWatcher, WriteWatchers } from './write-watchers.ts'
 const FREE_ATTEMPTS = 3
 /** The limit on attempts per fetch. It is generous, because only a clear can invalidate a fetch while flushes are blocked. */
 const FETCH_ATTEMPTS_MAX = 100
-/** The number of records per engine write when a snapshot is staged, which needs no atomicity. */
-const STAGED_RECORDS_PER_BATCH = 1_000
 
 export type FlushPoint = { readonly position: LogPosition; readonly membership: Uint8Array }
 
 export class StateStore {
+  readonly staging: StagingArea
   readonly #engine: Engine
   #limits: StateStoreLimits
   readonly #memory: StateMemory
@@ -89,7 +81,7 @@ export class StateStore {
 
   constructor(
     engine: Engine,
-    found: { readonly applied: AppliedRecord; readonly hash: StoredHash },
+    found: FoundState,
     limits: StateStoreLimits,
     callbacks: { readonly onFlushed: () => void; readonly onFailure: (error: unknown) => void },
     filterPrefixOf?: PrefixOf,
@@ -103,6 +95,10 @@ export class StateStore {
     this.#flushed = { position: found.applied.position, membership: found.applied.membership }
     this.#onFlushed = callbacks.onFlushed
     this.#onFailure = callbacks.onFailure
+    this.staging = new StagingArea(
+      { engine, write: (operations) => this.#write(operations), persist: () => this.#persistEngine(), liveEpochs: () => this.#memory.keys.epochs },
+      found.staged ?? null,
+    )
   }
 
   limit(limits: StateStoreLimits): void {
@@ -405,6 +401,11 @@ export class StateStore {
   async persist(): Promise<FlushPoint> {
     await this.flushAll()
     const point = this.#flushed
+    await this.#persistEngine()
+    return point
+  }
+
+  async #persistEngine(): Promise<void> {
     try {
       await this.#engine.persist()
     } catch (error) {
@@ -412,7 +413,6 @@ export class StateStore {
       if (!(error instanceof FlushDeferred)) this.#fail(error)
       throw error
     }
-    return point
   }
 
   /** An engine snapshot of the applied state, for sending a Raft snapshot. */
@@ -424,14 +424,9 @@ export class StateStore {
   }
 
   /** Like `snapshot`, but covers every write that watchers have seen so far, so it waits for a partly applied entry to finish. */
-  async snapshotOfWatched(): Promise<EngineSnapshot> {
-    await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
-    return (await this.snapshot()).view
-  }
-
-  /** Like `snapshotOfWatched`, but returns a state that reads with the epochs stored in the engine snapshot. */
   async freeze(): Promise<FrozenState> {
-    return FrozenState.open(await this.snapshotOfWatched())
+    await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
+    return FrozenState.open((await this.snapshot()).view)
   }
 
   /** As `freeze`, and also works while the engine rejects writes, as on a full disk. */
@@ -452,33 +447,9 @@ export class StateStore {
     return this.#memory.allocateEpoch()
   }
 
-  /** Writes received records under an epoch that nothing reads yet. A null value deletes. */
-  async stage(epoch: number, records: readonly Found[]): Promise<void> {
-    const keys = makeEngineKeys({ data: epoch, meta: epoch })
-    for (let at = 0; at < records.length; at += STAGED_RECORDS_PER_BATCH) {
-      const batch = records.slice(at, at + STAGED_RECORDS_PER_BATCH)
-      await this.#write(batch.map(({ key, value }) => putOrDelete(keys.of(key), value)))
-    }
-  }
-
-  /** The staged values of the first of `keys`, at least one. */
-  readStaged(epoch: number, keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
-    const staged = makeEngineKeys({ data: epoch, meta: epoch })
-    const engineKeys = keys.map((key) => staged.of(key))
-    return this.#engine.getMany(engineKeys, true)
-  }
-
-  /** Deletes the records staged under an epoch that will never be installed. */
-  async discardStaged(epoch: number): Promise<void> {
-    assert(
-      epoch !== this.#memory.keys.epochs.data && epoch !== this.#memory.keys.epochs.meta,
-      'the epoch belongs to the live state',
-    )
-    await this.#write([
-      { kind: 'deleteRange', ...dataEpochs(epoch, epoch + 1) },
-      { kind: 'deleteRange', ...metaEpochs(epoch, epoch + 1) },
-    ])
-  }
+  /** Reads what the engine holds of the live state, which may lack recent writes. An error does not fail the store. */
+  readonly readStored = (span: KeySpan, limits: PageLimits): Promise<RecordPage> =>
+    readPage(this.#engine, this.#memory.keys.epochs, span, limits)
 
   /**
    * Switches the state to the records staged under `applied.epochs`, in one batch that is durable on return. No entry may be

@@ -3,6 +3,7 @@
  * chunks (docs/internals/formats/engine-records.md).
  */
 import { ByteReader } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { StateHash } from '../../base/hash64.ts'
 import { PARTITION_COUNT } from '../../base/machine.ts'
@@ -13,8 +14,20 @@ const CHUNK_PARTITIONS = 64
 const CHUNKS = Math.ceil(PARTITION_COUNT / CHUNK_PARTITIONS)
 
 export class StoredHash {
-  readonly #hash = new StateHash()
+  readonly #hash: StateHash
   readonly #isDirty = new Uint8Array(CHUNKS)
+
+  constructor(hash: StateHash = new StateHash()) {
+    this.#hash = hash
+  }
+
+  static parse(reader: ByteReader): StoredHash {
+    return new StoredHash(StateHash.parse(reader))
+  }
+
+  serialise(writer: ByteWriter): void {
+    this.#hash.serialise(writer)
+  }
 
   add(partition: number, key: ByteString, value: ByteString): void {
     this.#hash.add(partition, key, value)

@@ -144,7 +144,7 @@ export class SlotMover {
       const slot = slotOfMovingRecord(key)
       return slot !== null && slot >= first && slot <= last
     }
-    const changed = new ChangedRecords(source.store, isMoving, Number.POSITIVE_INFINITY, !isBucketSlot(first))
+    const changed = new ChangedRecords(source.store, isMoving, !isBucketSlot(first))
     try {
       for (;;) {
         try {

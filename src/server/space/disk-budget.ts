@@ -54,12 +54,18 @@ export type DiskBudgetSources = {
   readonly appliedBytes: () => number
   /** Accepted writes that have not reached an engine. */
   readonly backlogBytes: () => number
+  readonly history?: {
+    readonly bytes: () => number
+    /** Deletes the files of the log history that exceed their share of this measurement. Returns whether there were any. */
+    readonly trim: (found: Measurement) => Promise<boolean>
+  }
 }
 
 export type Measurement = SpaceBudget & {
   readonly space: FreeSpace
   readonly engines: ReadonlyMap<string, EngineUsage>
   readonly reserveBytes: number
+  readonly historyBytes: number
   /** The running total of admitted bytes that this measurement covers. */
   readonly admittedBytes: number
   /** The running total of applied bytes that this measurement covers. It includes the writes that a follower replicates. */
@@ -124,6 +130,8 @@ export class DiskBudget {
     const wasFull = this.#shortage !== null
     const isFull = (one: Measurement): boolean => one.availableBytes < (wasFull ? resumeMarginOf(one) : 0)
     let found = await this.#measure()
+    // The log history gives way first, so that it never causes a write to be rejected.
+    if ((await this.#sources.history?.trim(found)) === true) found = await this.#measure()
     for (let count = 0; count < CONFIRMATIONS && isFull(found) !== wasFull; count++) {
       await sleep(this.#world.clock, CONFIRM_DELAY_MS)
       found = await this.#measure()
@@ -148,6 +156,7 @@ export class DiskBudget {
     const engines = (await engineSpace?.usage()) ?? new Map<string, EngineUsage>()
     const space = await disk.freeSpace()
     const walBytes = this.#sources.walBytes()
+    const historyBytes = this.#sources.history?.bytes() ?? 0
     const reserveBytes = planSpace(space.totalBytes).reserveBytes === 0 ? 0 : await this.#reserve.size()
     const usage = { space, engines: [...engines.values()], walBytes, reserveBytes, backlogBytes }
     return {
@@ -155,6 +164,7 @@ export class DiskBudget {
       space,
       engines,
       reserveBytes,
+      historyBytes,
       admittedBytes,
       appliedBytes,
     }

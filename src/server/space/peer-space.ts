@@ -87,6 +87,10 @@ export class PeerSpace {
     return this.#reports.get(peer)?.replicas.get(group)
   }
 
+  isFull(peer: ReplicaId): boolean {
+    return (this.#reports.get(peer)?.level ?? Level.available) > Level.available
+  }
+
   /**
    * Whether a Raft snapshot of the group fits on this disk. It is staged beside the old state, and the compaction that
    * removes the old state may copy it once more.
@@ -138,8 +142,10 @@ export class PeerSpace {
     return latest.availableBytes < -latest.slackBytes ? Level.exhausted : Level.full
   }
 
+  /** Includes the log history, which is deleted when space runs low. */
   get #freeBytes(): number {
-    return this.#sources.budget.latest?.space.freeBytes ?? 0
+    const { latest } = this.#sources.budget
+    return latest === null ? 0 : latest.space.freeBytes + latest.historyBytes
   }
 
   #decide(): void {

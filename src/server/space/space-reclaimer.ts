@@ -51,9 +51,10 @@ type Attempt = {
 
 const purges = new WeakMap<AnyGroup, number>()
 
-/** Requests a compaction of the replica's engine, because its files hold overwritten values that must not stay on disk. */
+/** Requests a compaction of the replica's engine and deletes its log history, because their files hold overwritten values that must not stay on disk. */
 export function requestPurge(group: AnyGroup): void {
   purges.set(group, (purges.get(group) ?? 0) + 1)
+  void group.history.purge()
 }
 
 export class SpaceReclaimer {

@@ -10,13 +10,16 @@ import type { EngineUsage } from '../../env/engine-space.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
+import { groupEngineName } from '../../replica/open-group.ts'
 import type { Refusal, SpaceGate } from '../../replica/space-gate.ts'
+import { LogHistory } from '../../storage/history/log-history.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import { shardsGainingRows } from '../machines.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
+import { historyBudgetOf } from './history-limits.ts'
 import { PeerSpace } from './peer-space.ts'
 import { RowAdmission } from './row-admission.ts'
 import { SpaceReclaimer } from './space-reclaimer.ts'
@@ -39,6 +42,7 @@ const RECLAIM_INTERVAL_MS = 500
 
 export class SpaceService implements SpaceGate, DiskPressure {
   readonly monitor: StorageMonitor
+  readonly logHistory: LogHistory
   readonly workingMemory: SpaceGate['workingMemory']
   readonly #node: NodeContext
   readonly #reclaimer: SpaceReclaimer | null
@@ -54,7 +58,15 @@ export class SpaceService implements SpaceGate, DiskPressure {
     const groups = (): readonly AnyGroup[] => [...(node.host?.groups.values() ?? [])]
     this.#node = node
     this.workingMemory = node.workingMemory
+    this.logHistory = new LogHistory(world, node.identity.directoryId, () => {
+      const { latest } = this.monitor.budget
+      return latest === null ? null : historyBudgetOf(node, latest)
+    })
     this.monitor = new StorageMonitor(world, {
+      history: {
+        bytes: () => this.logHistory.bytes,
+        trim: (found) => this.logHistory.trim(historyBudgetOf(node, found)),
+      },
       minFreeBytes: options.minFreeBytes,
       walBytes: () => log.metrics().bytesOnDisk,
       appliedBytes: () => groups().reduce((sum, { store }) => sum + store.writtenBytes, 0),
@@ -180,6 +192,16 @@ export class SpaceService implements SpaceGate, DiskPressure {
 
   peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean {
     return this.#peers.replicaOf(group, peer)?.acceptsSnapshot ?? true
+  }
+
+  peerNeedsSnapshot(group: GroupId, peer: ReplicaId): boolean {
+    return (
+      this.#peers.isFull(peer) && (this.isPeerPaused(group, peer) || this.peerAcceptsSnapshot(group, peer))
+    )
+  }
+
+  dataBytesOf(group: GroupId): number {
+    return this.monitor.budget.latest?.engines.get(groupEngineName(group))?.dataBytes ?? 0
   }
 
   acceptsSnapshot(id: GroupId): boolean {

@@ -4,6 +4,7 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { isUnassigned } from '../../cluster/replica-moves.ts'
 import { GroupHost } from '../../replica/group-host.ts'
+import { CopyPacer } from '../../replica/snapshot/copy-pacer.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import type { StaleDirectory } from '../discovery/stale-directory.ts'
 import { groupOptionsOf } from '../node-groups.ts'
@@ -11,6 +12,8 @@ import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
+
+const COPY_BYTES_PER_SECOND = 100 * 1024 * 1024
 
 export function wireGroupHost(
   node: NodeContext,
@@ -29,6 +32,8 @@ export function wireGroupHost(
       clusterVersion: () => node.upgrade.clusterVersion,
       probe: () => space.monitor.probe(),
       space,
+      logHistory: space.logHistory,
+      pacer: new CopyPacer(node.world.clock, () => COPY_BYTES_PER_SECOND),
       ...(node.logRetention !== null && { retention: node.logRetention }),
       ...(node.events !== null && { events: node.events }),
       latencies: node.world.measurements.latencies,

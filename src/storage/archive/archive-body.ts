@@ -3,7 +3,7 @@ import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { type Entry, EntryKind, makeLogIndex, makeTerm, payloadBytes } from '../../base/log-entry.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 
 /** The maximum encoded size of an entry's term, kind and payload length. */
@@ -18,10 +18,6 @@ export type GroupLog = {
   readonly entries: readonly Entry[]
   readonly after: number
   readonly digests: readonly StateDigest[]
-}
-
-export function payloadBytes(entries: readonly Entry[]): number {
-  return entries.reduce((sum, { payload }) => sum + payload.length, 0)
 }
 
 export function encodeBody(logs: readonly GroupLog[]): Uint8Array {

@@ -1,6 +1,7 @@
 /** Frees the disk space that a start needs, before the node writes anything. */
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
+import { HISTORY_DIRECTORY } from '../history/log-history.ts'
 import { segmentName } from '../log/log-format.ts'
 import { readLog } from '../log/log-recovery.ts'
 import { LOG_DIRECTORY } from '../log/open-shared-log.ts'
@@ -14,6 +15,7 @@ export async function prepareStart(disk: Disk, logger: Logger): Promise<SpacePla
   const plan = planSpace(totalBytes)
   if (freeBytes >= plan.reserveBytes) return plan
   logger.warning('the disk is nearly full; releasing reserved space to start', { freeBytes })
+  await disk.removeDirectory(HISTORY_DIRECTORY)
   if (await disk.exists(RESERVE_FILE)) await disk.remove(RESERVE_FILE)
   await shrinkUnusedSegment(disk, logger)
   return plan

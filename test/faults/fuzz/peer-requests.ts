@@ -24,7 +24,9 @@ import { NoticeKind, RequestKind } from '../../../src/replica/request-kinds.ts'
 import {
   writeBegin,
   writeChunk,
+  writeCompare,
   writeEnd,
+  writeOpen,
   writeUpdate,
 } from '../../../src/replica/snapshot/snapshot-codec.ts'
 import { FrameSplitter, FrameType, makeFrame } from '../../../src/replica/transport/frame.ts'
@@ -94,6 +96,11 @@ function requestBodies(
         records: [{ key: 'k', value: null }],
       }),
     snapshotEnd: (writer) => writeEnd(writer, { id, chunks: 1, digest: 'digest' }),
+    snapshotOpen: (writer) =>
+      writeOpen(writer, { id, term: makeTerm(0), applied: randomApplied(random), totalBytes: 1 }),
+    snapshotCompare: (writer) =>
+      writeCompare(writer, { id, ordinal: 0, span: { from: 'k', to: null }, bytes: 2, fingerprints: ['12345678'] }),
+    snapshotStatus: varints(GROUP),
     sendState: varints(GROUP),
     forward: (writer) => {
       // Keep the header's write flag set instead of mutating it: a write that a peer declares to be a read fails an assertion,

@@ -206,6 +206,18 @@ export const PEER_FORMATS: readonly Format[] = [
     (chunk, writer) => snapshot.writeChunk(writer, chunk),
     snapshot.readChunk,
   ),
+  codec<snapshot.RaftSnapshotCompare>(
+    'snapshot fingerprints',
+    (random) => ({
+      id: SNAPSHOT_ID,
+      ordinal: 1,
+      span: { from: 'k', to: random.pick(['l', null]) },
+      bytes: random.below(1_000),
+      fingerprints: several(random, 0, 3, () => '12345678'),
+    }),
+    (compare, writer) => snapshot.writeCompare(writer, compare),
+    snapshot.readCompare,
+  ),
   codec('shard requests', corpus.randomViewRequest, writeRequest, readRequest),
   codec('shard replies', corpus.randomViewReply, writeReply, readShardReply),
 ]

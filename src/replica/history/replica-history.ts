@@ -1,0 +1,77 @@
+/**
+ * One replica's part of the node's log history. It saves entries before the log in memory drops them, so the history and
+ * the log together hold one contiguous run of entries.
+ *
+ * Every replica keeps a history, because any may become the leader. The only member of a group keeps none.
+ */
+import type { GroupId } from '../../base/ids.ts'
+import { INDEX_ZERO, type LogIndex, type LogPosition, type Term } from '../../base/log-entry.ts'
+import type { Raft } from '../../raft/raft.ts'
+import type { EntryRun } from '../../storage/history/history-format.ts'
+import type { LogHistory } from '../../storage/history/log-history.ts'
+import { isOnlyMember } from '../leadership.ts'
+
+export class ReplicaHistory {
+  readonly #group: GroupId
+  readonly #raft: Raft
+  readonly #history: LogHistory | undefined
+  readonly #blockBytes: number
+  /** The entries up to this index are not saved: see `purge`. */
+  #purgedTo: LogIndex = INDEX_ZERO
+
+  /** Without `history`, nothing is saved. A block of `blockBytes` is later read and sent as one append. */
+  constructor(group: GroupId, raft: Raft, history: LogHistory | undefined, blockBytes: number) {
+    this.#group = group
+    this.#raft = raft
+    this.#history = history
+    this.#blockBytes = blockBytes
+  }
+
+  /** The log in memory starts after this index. */
+  get base(): LogIndex {
+    return (this.#raft.status().firstIndex - 1) as LogIndex
+  }
+
+  /** Whether the disk has space for this many bytes of entries that a recovery needs. */
+  canHold(bytes: number): boolean {
+    return this.#history?.canHold(bytes) === true
+  }
+
+  /** Whether every entry after `index` is in the history or in memory. */
+  reaches(index: LogIndex): boolean {
+    const { base } = this
+    return index >= base || this.#history?.covers(this.#group, index, base) === true
+  }
+
+  /** The approximate size of the entries after `index`, in the history and in memory. */
+  bytesAfter(index: LogIndex): number {
+    return (this.#history?.bytesAfter(this.#group, index) ?? 0) + this.#raft.bytesAfter(index)
+  }
+
+  /** Saves the entries in memory up to `upTo`, which must be committed. Returns whether they are durable in the history. */
+  async save(upTo: LogIndex): Promise<boolean> {
+    const raft = this.#raft
+    const after = Math.max(this.base, this.#purgedTo) as LogIndex
+    if (this.#history === undefined || isOnlyMember(raft) || after >= upTo) return false
+    const blocks: EntryRun[] = []
+    for (let previous = { term: raft.termAt(after) as Term, index: after }; previous.index < upTo; ) {
+      const entries = raft.entriesAfter(previous.index, upTo, this.#blockBytes)
+      blocks.push({ previous, entries })
+      previous = entries.at(-1) as LogPosition
+    }
+    return this.#history.add(this.#group, blocks)
+  }
+
+  /** Returns some compacted entries that follow `after`. Returns null unless all later entries are available too. */
+  async read(after: LogIndex): Promise<EntryRun | null> {
+    if (this.#history === undefined) return null
+    await this.#history.load()
+    return this.reaches(after) ? this.#history.read(this.#group, after) : null
+  }
+
+  /** Deletes the history, and keeps the entries applied so far out of it, because they hold values that must not stay on disk. */
+  async purge(): Promise<void> {
+    this.#purgedTo = this.#raft.appliedIndex
+    await this.#history?.clear(this.#group)
+  }
+}

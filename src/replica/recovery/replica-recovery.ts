@@ -1,0 +1,76 @@
+/** The progress of the replicas that are catching up or being copied, as one node sees it. */
+import type { ReplicaId } from '../../base/ids.ts'
+import type { Raft } from '../../raft/raft.ts'
+import type { HistorySender } from '../history/history-sender.ts'
+import type { ReplicaHistory } from '../history/replica-history.ts'
+import type { IncomingSnapshot } from '../snapshot/snapshot-receiver.ts'
+
+/**
+ * A group's leader reports the peers that lack compacted entries (`catch-up` and `waiting`). A replica reports its own `copy`
+ * and `replay`, because the sender of a snapshot need not be the leader.
+ */
+export type ReplicaRecovery = {
+  readonly replica: ReplicaId
+  /** The replica that sends the data; null if there is none at present. */
+  readonly source: ReplicaId | null
+  /**
+   * - `catch-up`: the leader sends entries from its log history.
+   * - `waiting`: the replica needs a snapshot, and the leader knows of an obstacle.
+   * - `copy`: the replica receives a snapshot.
+   * - `replay`: a replica under repair applies the entries that were committed during its copy.
+   */
+  readonly phase: 'catch-up' | 'waiting' | 'copy' | 'replay'
+  /** Grows within a phase. A copy counts the records that the replica already had, and starts at 0 with a new sender. */
+  readonly doneBytes: number
+  /** An estimate; null if it is unknown. In a catch-up or a replay, it grows with the group's writes. */
+  readonly remainingBytes: number | null
+  /**
+   * - `disk-full`: the snapshot does not fit on the replica's disk.
+   * - `history-lost`: the last snapshot was obsolete on arrival, because the log history could not hold the writes meanwhile.
+   */
+  readonly obstacle: 'disk-full' | 'history-lost' | null
+}
+
+export function describeCopy(replica: ReplicaId, incoming: IncomingSnapshot | null): ReplicaRecovery {
+  const { doneBytes = 0, totalBytes = 0 } = incoming ?? {}
+  return {
+    replica,
+    source: incoming === null || incoming.isIdle ? null : incoming.from,
+    phase: 'copy',
+    doneBytes,
+    remainingBytes: totalBytes === 0 ? null : Math.max(0, totalBytes - doneBytes),
+    obstacle: null,
+  }
+}
+
+/** Leader only. */
+export function describePeers(
+  raft: Raft,
+  history: ReplicaHistory,
+  sender: HistorySender,
+  snapshots: { obstacleOf(peer: ReplicaId): ReplicaRecovery['obstacle'] },
+): readonly ReplicaRecovery[] {
+  const recoveries: ReplicaRecovery[] = sender.catchingUp().map(({ peer, match, readBytes }) => ({
+    replica: peer,
+    source: raft.id,
+    phase: 'catch-up',
+    doneBytes: readBytes,
+    remainingBytes: history.bytesAfter(match),
+    obstacle: null,
+  }))
+  const { progress, firstIndex } = raft.status()
+  for (const [replica, { next, recentlyActive }] of progress ?? []) {
+    if (next >= firstIndex || !recentlyActive || recoveries.some((one) => one.replica === replica)) continue
+    const obstacle = snapshots.obstacleOf(replica)
+    if (obstacle !== null)
+      recoveries.push({
+        replica,
+        source: null,
+        phase: 'waiting',
+        doneBytes: 0,
+        remainingBytes: null,
+        obstacle,
+      })
+  }
+  return recoveries
+}

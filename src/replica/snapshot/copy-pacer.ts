@@ -1,0 +1,36 @@
+/** Limits the rate at which a node sends snapshots, over all its groups together, so that clients keep most of its bandwidth. */
+import { type Clock, sleep } from '../../env/clock.ts'
+
+/** A waiting sender checks this often, so a new limit takes effect at once. It is also the longest burst after a pause. */
+const SLICE_MS = 100
+
+export class CopyPacer {
+  readonly #clock: Clock
+  readonly #bytesPerSecond: () => number
+  /** The bytes that may be sent now. A chunk is never split, so this is negative after one that exceeded it. */
+  #creditBytes = 0
+  #creditedMs = Number.NEGATIVE_INFINITY
+
+  /** `bytesPerSecond` is positive, or infinite if there is no limit. */
+  constructor(clock: Clock, bytesPerSecond: () => number) {
+    this.#clock = clock
+    this.#bytesPerSecond = bytesPerSecond
+  }
+
+  /** Resolves once `bytes` may be sent, or `isCancelled` returns true. */
+  async take(bytes: number, isCancelled: () => boolean): Promise<void> {
+    while (!isCancelled()) {
+      const bytesPerMs = this.#bytesPerSecond() / 1_000
+      if (bytesPerMs === Number.POSITIVE_INFINITY) return
+      const nowMs = this.#clock.monotonicMs()
+      const earnedBytes = (nowMs - this.#creditedMs) * bytesPerMs
+      this.#creditBytes = Math.min(this.#creditBytes + earnedBytes, SLICE_MS * bytesPerMs)
+      this.#creditedMs = nowMs
+      if (this.#creditBytes >= 0) {
+        this.#creditBytes -= bytes
+        return
+      }
+      await sleep(this.#clock, Math.min(SLICE_MS, Math.ceil(-this.#creditBytes / bytesPerMs)))
+    }
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * The log history: the committed entries that a node's groups have compacted, kept on disk for replicas that lag
+ * (docs/internals/design/replica-recovery.md). Each compaction adds one immutable file.
+ *
+ * The files of a group form a chain without gaps. Memory holds only their names, and no file is read until a replica needs it.
+ *
+ * Failure model: the history is a cache, so no method rejects. A file that cannot be written or read is logged and
+ * dropped with all older ones, and a replica that needed those entries receives a snapshot.
+ */
+import { Buffer } from 'node:buffer'
+import { MalformedBytes } from '../../base/byte-reader.ts'
+import { crc32 } from '../../base/checksum.ts'
+import type { GroupId } from '../../base/ids.ts'
+import { type LogIndex, payloadBytes } from '../../base/log-entry.ts'
+import { type Clock, sleep } from '../../env/clock.ts'
+import { type Disk, DiskFault } from '../../env/disk.ts'
+import type { Logger } from '../../env/logger.ts'
+import { capacityOf, diskBytesOf, type HistoryBudget, takeExcess } from './history-budget.ts'
+import {
+  type EntryRun,
+  encodeBlock,
+  fileName,
+  type HistoryFile,
+  parseFileName,
+  readBlock,
+} from './history-format.ts'
+
+export const HISTORY_DIRECTORY = 'log-history'
+
+/** A failed read is repeated, because a passing fault such as a lack of file descriptors must not cost a snapshot. */
+const READ_ATTEMPTS = 3
+const READ_PAUSE_MS = 200
+
+export type HistoryWorld = { readonly disk: Disk; readonly clock: Clock; readonly logger: Logger }
+
+export class LogHistory {
+  readonly #world: HistoryWorld
+  readonly #directoryId: string
+  readonly #budget: () => HistoryBudget | null
+  readonly #chains = new Map<GroupId, HistoryFile[]>()
+  #loading: Promise<void> | null = null
+
+  /**
+   * `directoryId` identifies the data directory, so that files from another one fail their checksums. `budget` returns null
+   * until the disk has been measured.
+   */
+  constructor(world: HistoryWorld, directoryId: string, budget: () => HistoryBudget | null) {
+    this.#world = world
+    this.#directoryId = directoryId
+    this.#budget = budget
+  }
+
+  /** The disk space of all files. */
+  get bytes(): number {
+    let bytes = 0
+    for (const chain of this.#chains.values()) for (const file of chain) bytes += diskBytesOf(file)
+    return bytes
+  }
+
+  /** Whether the disk has space for this many bytes of entries that a recovery needs. */
+  canHold(bytes: number): boolean {
+    const budget = this.#budget()
+    return budget === null || bytes <= capacityOf(budget, true)
+  }
+
+  /** Whether the history has all entries in (`after`, `upTo`]. Valid once `load` has resolved. */
+  covers(group: GroupId, after: LogIndex, upTo: LogIndex): boolean {
+    const chain = this.#chains.get(group) ?? []
+    return after >= upTo || (after >= (chain[0]?.after ?? upTo) && upTo <= (chain.at(-1)?.last ?? 0))
+  }
+
+  /** The approximate size of the entries after `index`. */
+  bytesAfter(group: GroupId, index: LogIndex): number {
+    let bytes = 0
+    for (const file of this.#chains.get(group) ?? [])
+      if (file.last > index) bytes += file.bytes * Math.min(1, (file.last - index) / (file.last - file.after))
+    return Math.round(bytes)
+  }
+
+  /** Lists the files of earlier processes, once. */
+  load(): Promise<void> {
+    this.#loading ??= this.#load().catch((error: unknown) =>
+      this.#world.logger.warning('listing the log history failed', { error }),
+    )
+    return this.#loading
+  }
+
+  async #load(): Promise<void> {
+    const names = await this.#world.disk.list(HISTORY_DIRECTORY)
+    const files = names.flatMap((name) => parseFileName(name) ?? [])
+    const unused = names.filter((name) => parseFileName(name) === null)
+    files.sort((left, right) => left.after - right.after || left.last - right.last)
+    for (const file of files) unused.push(...this.#link(file).map(fileName))
+    await this.#remove(unused)
+  }
+
+  /**
+   * Adds consecutive blocks of committed entries as one file, and returns whether they are durable. Calls for the same group
+   * must not overlap.
+   */
+  async add(group: GroupId, blocks: readonly EntryRun[]): Promise<boolean> {
+    await this.load()
+    const partial = `${group}.partial`
+    try {
+      const file = this.#fits(group, blocks) ? await this.#write(group, blocks, partial) : null
+      await this.#remove((file === null ? this.#takeChain(group) : this.#link(file)).map(fileName))
+      await this.trim()
+      return file !== null
+    } catch (error) {
+      const message = 'writing the log history failed; a lagging replica will need a snapshot'
+      this.#world.logger.warning(message, { group, error })
+      await this.#remove([partial, ...this.#takeChain(group).map(fileName)])
+      return false
+    }
+  }
+
+  #fits(group: GroupId, blocks: readonly EntryRun[]): boolean {
+    const budget = this.#budget()
+    if (budget === null) return true
+    const bytes = blocks.reduce((sum, { entries }) => sum + payloadBytes(entries), 0)
+    return diskBytesOf({ bytes }) <= capacityOf(budget, budget.ofGroup(group).heldAfter !== null)
+  }
+
+  /** The file gets its name only once it is synced, so a named file is complete. */
+  async #write(group: GroupId, blocks: readonly EntryRun[], partial: string): Promise<HistoryFile> {
+    const { disk, clock } = this.#world
+    if (!(await disk.exists(HISTORY_DIRECTORY))) {
+      await disk.makeDirectory(HISTORY_DIRECTORY)
+      await disk.syncDirectory('')
+    }
+    const output = await disk.open(pathOf(partial), 'create')
+    let bytes = 0
+    try {
+      for (const block of blocks) {
+        const parts = encodeBlock(block, this.#seedOf(group))
+        await output.write(parts, bytes)
+        for (const part of parts) bytes += part.length
+      }
+      await output.datasync()
+    } finally {
+      await output.close()
+    }
+    const after = blocks[0]?.previous.index as LogIndex
+    const last = blocks.at(-1)?.entries.at(-1)?.index as LogIndex
+    const file = { group, after, last, bytes, createdMs: clock.wallMs() }
+    await disk.rename(pathOf(partial), pathOf(fileName(file)))
+    await disk.syncDirectory(HISTORY_DIRECTORY)
+    return file
+  }
+
+  /**
+   * Appends a file to its chain, and returns the files that it displaces. Files overlap if a crash made a group compact the same
+   * entries again, and a gap follows a snapshot.
+   */
+  #link(file: HistoryFile): readonly HistoryFile[] {
+    const chain = this.#chains.get(file.group) ?? []
+    this.#chains.set(file.group, chain)
+    const displaced = chain.splice(chain.findLastIndex(({ after }) => after < file.after) + 1)
+    if ((chain.at(-1)?.last ?? file.after) < file.after) displaced.push(...chain.splice(0))
+    chain.push(file)
+    return displaced.filter((other) => fileName(other) !== fileName(file))
+  }
+
+  /** Returns some entries that follow `after`, or null if the history lacks them. */
+  async read(group: GroupId, after: LogIndex): Promise<EntryRun | null> {
+    await this.load()
+    for (let attempt = 1; ; attempt++) {
+      const chain = this.#chains.get(group) ?? []
+      const file = chain.findLast((one) => one.after <= after && after < one.last)
+      if (file === undefined) return null
+      try {
+        return await this.#readFile(file, after)
+      } catch (error) {
+        if (!(error instanceof DiskFault || error instanceof MalformedBytes)) throw error
+        if (attempt < READ_ATTEMPTS) await sleep(this.#world.clock, READ_PAUSE_MS)
+        else {
+          const message = 'a file of the log history is unreadable; a lagging replica will need a snapshot'
+          this.#world.logger.warning(message, { path: pathOf(fileName(file)), error })
+          await this.#remove(chain.splice(0, chain.indexOf(file) + 1).map(fileName))
+          return null
+        }
+      }
+    }
+  }
+
+  async #readFile(file: HistoryFile, after: LogIndex): Promise<EntryRun> {
+    const input = await this.#world.disk.open(pathOf(fileName(file)), 'read')
+    try {
+      return await readBlock(input, file.bytes, after, this.#seedOf(file.group))
+    } finally {
+      await input.close()
+    }
+  }
+
+  /** Deletes the files that exceed `budget`. Returns whether there were any. */
+  async trim(budget: HistoryBudget | null = this.#budget()): Promise<boolean> {
+    await this.load()
+    const excess = budget === null ? [] : takeExcess(this.#chains, budget, this.#world.clock.wallMs())
+    await this.#remove(excess.map(fileName))
+    return excess.length > 0
+  }
+
+  /** Deletes all files of a group. */
+  async clear(group: GroupId): Promise<void> {
+    await this.load()
+    await this.#remove(this.#takeChain(group).map(fileName))
+  }
+
+  #takeChain(group: GroupId): readonly HistoryFile[] {
+    return this.#chains.get(group)?.splice(0) ?? []
+  }
+
+  /** A file that remains is found again by the next start. */
+  async #remove(names: readonly string[]): Promise<void> {
+    for (const name of names) {
+      await this.#world.disk.remove(pathOf(name)).catch((error: unknown) => {
+        if (!(error instanceof DiskFault && error.errno === 'ENOENT'))
+          this.#world.logger.warning('removing a file of the log history failed', { name, error })
+      })
+    }
+  }
+
+  #seedOf(group: GroupId): number {
+    return crc32(Buffer.from(`${this.#directoryId} ${group}`))
+  }
+}
+
+function pathOf(name: string): string {
+  return `${HISTORY_DIRECTORY}/${name}`
+}
