@@ -36,6 +36,7 @@ const SWEEPS = [
   'sim/library/run-library.test.ts',
   'sim/moves/crash-sweep.test.ts',
   'sim/moves/run-moves.test.ts',
+  'sim/recovery/run-recovery.test.ts',
   'sim/seeds/access-scenarios.test.ts',
   'sim/seeds/archive-scenarios.test.ts',
   'sim/seeds/backup-scenarios.test.ts',

@@ -33,13 +33,10 @@ export class SimEngineSpace implements EngineSpace {
   }
 
   async usage(): Promise<ReadonlyMap<string, EngineUsage>> {
-    const usages = [...this.#open].map(([name, { rangeDeletedBytes }]): [string, EngineUsage] => {
-      const dataBytes = this.#disk.engineBytes.get(name) ?? 0
-      return [
-        name,
-        { dataBytes, compactionBytes: dataBytes, flushBytes: 0, temporaryBytes: 0, rangeDeletedBytes },
-      ]
-    })
+    const usages = [...this.#open].map(([name, { rangeDeletedBytes }]): [string, EngineUsage] => [
+      name,
+      engineUsage(this.#disk.engineBytes.get(name) ?? 0, rangeDeletedBytes),
+    ])
     return new Map(usages)
   }
 
@@ -88,6 +85,10 @@ export class SimEngineSpace implements EngineSpace {
     if (open.failure !== null) throw open.failure
     this.#disk.engineBytes.set(name, (this.#disk.engineBytes.get(name) ?? 0) + bytes)
   }
+}
+
+export function engineUsage(dataBytes: number, rangeDeletedBytes: number): EngineUsage {
+  return { dataBytes, compactionBytes: dataBytes, flushBytes: 0, temporaryBytes: 0, rangeDeletedBytes }
 }
 
 async function bytesIn(engine: Engine, { from, to }: EngineKeyRange): Promise<number> {

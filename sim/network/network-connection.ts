@@ -252,11 +252,11 @@ export class SimConnection implements Connection {
 
   #pump(): void {
     if (this.#state !== 'open') return
-    const { random } = this.#world
+    const { random, out } = this.#world
     for (let first = this.#unsent[0]; first !== undefined; first = this.#unsent[0]) {
       const windowFreeBytes = WINDOW_BYTES - this.#windowUsedBytes
       if (windowFreeBytes <= 0) return
-      let length = Math.min(first.length, windowFreeBytes)
+      let length = Math.min(first.length, windowFreeBytes, out.packetBytesMax)
       if (length > 1 && random.next() < CUT_PROBABILITY) length = 1 + (random.u32() % (length - 1))
       if (length === first.length) this.#unsent.shift()
       else this.#unsent[0] = first.subarray(length)
@@ -280,7 +280,8 @@ export class SimConnection implements Connection {
     const earliestMs = this.#world.scheduler.nowMs + Math.floor(this.#world.out.conditions.minLatencyMs)
     const canJoin =
       last?.kind === 'data' && this.#lastArrivalMs >= earliestMs && this.#inTransit.length > this.#dueCount
-    if (canJoin && this.#world.random.next() < JOIN_PROBABILITY) {
+    // They would also bypass the queue of a link with limited bandwidth.
+    if (canJoin && !this.#world.out.hasLimitedBandwidth && this.#world.random.next() < JOIN_PROBABILITY) {
       last.bytes = Buffer.concat([last.bytes, bytes])
     } else {
       this.#transmit({ kind: 'data', bytes })
@@ -291,7 +292,8 @@ export class SimConnection implements Connection {
     if (this.#isVanished) return
     const { scheduler, random, out } = this.#world
     const byteCount = packet.kind === 'data' ? packet.bytes.length : 0
-    const arrivalMs = Math.max(this.#lastArrivalMs, scheduler.nowMs + out.latencyMs(random, byteCount))
+    const leftMs = out.enqueue(scheduler.nowMs, byteCount)
+    const arrivalMs = Math.max(this.#lastArrivalMs, leftMs + out.latencyMs(random, byteCount))
     this.#lastArrivalMs = arrivalMs
     this.#inTransit.push(packet)
     scheduler.after(arrivalMs - scheduler.nowMs, ARRIVE, () => {
@@ -339,6 +341,7 @@ export class SimConnection implements Connection {
     const { peer } = this
     if (peer === null) return
     if (peer.isVanished) return this.#answerReset(packet)
+    if (packet.kind === 'data') out.deliveredBytes += packet.bytes.length
     peer.#world.gate.deliver(() => peer.#receive(packet))
   }
 

@@ -14,7 +14,10 @@ export type LinkConditions = {
   /** The probability that a packet takes up to `tailLatencyMs` instead. */
   readonly tailProbability: number
   readonly tailLatencyMs: number
+  /** Delays each packet by its own size. Packets do not wait for each other, so this does not limit the throughput. */
   readonly bytesPerMs: number
+  /** The throughput that all connections over this link share. Packets queue for it in the order in which they were sent. */
+  readonly bandwidthBytesPerMs: number
   /** The probability that a packet arrives with one bit flipped. */
   readonly corruptProbability: number
   /** New connections over this link are refused. */
@@ -27,17 +30,24 @@ export const DEFAULT_CONDITIONS: LinkConditions = {
   tailProbability: 0.01,
   tailLatencyMs: 20,
   bytesPerMs: 1_000_000,
+  bandwidthBytesPerMs: Number.POSITIVE_INFINITY,
   corruptProbability: 0,
   refusesConnections: false,
 }
 
 /** Senders retransmit within this time after a link is unblocked. */
 const MAX_RETRANSMIT_MS = 200
+/** A packet occupies a link of limited bandwidth for at most this long, so a large write arrives gradually. */
+const PACKET_MS_MAX = 10
 
 export class Link {
   readonly from: string
   readonly to: string
   conditions: LinkConditions
+  /** The payload bytes that have reached an open connection at the other end. */
+  deliveredBytes = 0
+  /** When the last queued packet will have left. */
+  #busyUntilMs = 0
   #isBlocked = false
   /** Callbacks to run once each, in order, when the link is unblocked. */
   #stalled: (() => void)[] = []
@@ -50,6 +60,20 @@ export class Link {
 
   get isBlocked(): boolean {
     return this.#isBlocked
+  }
+
+  get hasLimitedBandwidth(): boolean {
+    return Number.isFinite(this.conditions.bandwidthBytesPerMs)
+  }
+
+  get packetBytesMax(): number {
+    return Math.ceil(PACKET_MS_MAX * this.conditions.bandwidthBytesPerMs)
+  }
+
+  /** Queues a packet behind the earlier ones, and returns the time at which its last byte leaves. */
+  enqueue(nowMs: number, byteCount: number): number {
+    this.#busyUntilMs = Math.max(this.#busyUntilMs, nowMs) + byteCount / this.conditions.bandwidthBytesPerMs
+    return this.#busyUntilMs
   }
 
   block(): void {

@@ -69,6 +69,8 @@ export interface SimNetwork {
   silence(left: string, right: string, share: number): void
   /** The number of open connections with an end on this host. */
   connectionCount(host: string): number
+  /** The bytes that all connections in this direction have delivered so far. */
+  deliveredBytes(from: string, to: string): number
 }
 
 export type SimNetworkOptions = {
@@ -186,6 +188,10 @@ class Fabric implements SimNetwork {
 
   connectionCount(host: string): number {
     return this.#machine(host).connections.size
+  }
+
+  deliveredBytes(from: string, to: string): number {
+    return this.#links.get(`${from}>${to}`)?.deliveredBytes ?? 0
   }
 
   #machine(host: string): Machine {

@@ -49,6 +49,8 @@ export interface RaftChecker {
   readonly commit: number
   /** The number of terms that had a leader. */
   readonly elections: number
+  /** The number of snapshots that replicas have accepted. */
+  readonly snapshots: number
   /** Whether a membership change that was committed after `afterIndex` left the replica without a vote. */
   wasRemoved(id: ReplicaId, afterIndex: number): boolean
 }
@@ -145,6 +147,7 @@ class Shadow {
 }
 
 class Checker implements RaftChecker {
+  snapshots = 0
   readonly #shadows = new Map<ReplicaId, Shadow>()
   readonly #leaders = new Map<number, ReplicaId>()
   /** By replica and term, the candidate that received the vote. Kept across restarts. */
@@ -225,6 +228,7 @@ class Checker implements RaftChecker {
     shadow.ledTerm = leads ? raft.term : 0
     if (snapshot !== null) {
       this.#checkSnapshot(raft, snapshot.position)
+      this.snapshots += 1
       shadow.handed.reset(snapshot.position)
       shadow.membershipIndexes = []
     }

@@ -1,0 +1,222 @@
+/**
+ * The scenarios of the recovery simulation. Each begins with three caught-up voters, one leader for all data groups and
+ * steady writes, and ends with the check of its bound.
+ */
+import assert from 'node:assert/strict'
+import type { SimNode } from '../cluster/sim-node.ts'
+import { corruptHistory, fillDisk, freeDisk, historyFiles, keepNearlyFull } from './disk-states.ts'
+import { DATA_BYTES, KIB, LOG_BYTES, type Recovery, type RecoveryWorld } from './recovery-world.ts'
+
+type RecoveryScenario = (world: RecoveryWorld) => Promise<void>
+/** A second fault during a recovery. */
+type Disturbance = (world: RecoveryWorld, recovery: Recovery) => Promise<void>
+type Outage = 'crash' | 'partition'
+/** `wipe`: a node returns with an empty disk. `deadNode` and `liveNode`: a new node takes over from one that is removed. */
+type Replacement = 'wipe' | 'deadNode' | 'liveNode'
+
+/** The space that a nearly full sender has for history. It holds the writes during two copies, but not those of its outage. */
+const HEADROOM_BYTES = DATA_BYTES / 4
+
+const changeLeader: Disturbance = (world, { receiver }) =>
+  world.lead(world.random.pick(world.othersThan(receiver, world.leader)))
+const restartSender: Disturbance = (world, { receiver, traffic }) =>
+  world.restart(traffic.mainSenderTo(receiver))
+
+export const SCENARIOS = {
+  outageByCrash: outage({ kind: 'crash' }),
+  outageByPartition: outage({ kind: 'partition' }),
+  outageWithNewLeader: outage({ whileAway: changeLeader }),
+  outageWithRestarts: outage({ whileAway: restartOthers }),
+  catchUpWithLeaderChange: outage({ whileCatchingUp: changeLeader }),
+  catchUpWithReceiverRestart: outage({ whileCatchingUp: (world, { receiver }) => world.restart(receiver) }),
+  catchUpWithSenderRestart: outage({ whileCatchingUp: restartSender }),
+  rollingRestart,
+  join: copy({ kind: 'liveNode' }),
+  replacement: copy({}),
+  copyWithLeaderChange: copy({ whileCopying: changeLeader }),
+  copyWithReceiverCrash: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'crash') }),
+  copyWithReceiverRestart: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'stop') }),
+  copyWithSenderRestart: copy({ whileCopying: restartSender }),
+  copyWithSenderLoss,
+  corruptEngine,
+  fullSender,
+  fullReceiver,
+  corruptHistory: unusableHistory('corrupt'),
+  deletedHistory: unusableHistory('deleted'),
+} satisfies Record<string, RecoveryScenario>
+
+// ---- Outages
+
+function outage(plan: {
+  readonly kind?: Outage
+  readonly whileAway?: Disturbance
+  readonly whileCatchingUp?: Disturbance
+}): RecoveryScenario {
+  return async (world) => {
+    const recovery = world.measure(world.pickFollower())
+    const bringBack = takeAway(world, recovery.receiver, plan.kind)
+    await writeBetween(world, 0.04, 0.1)
+    await plan.whileAway?.(world, recovery)
+    await writeBetween(world, 0.04, 0.1)
+    const missedBytes = world.missedBytes(recovery)
+    await bringBack()
+    if (plan.whileCatchingUp !== undefined) {
+      await world.receive(recovery, (0.2 + 0.6 * world.random.next()) * missedBytes)
+      await plan.whileCatchingUp(world, recovery)
+    }
+    await world.expectCatchUp(recovery)
+  }
+}
+
+/** Begins an outage of `node`, and returns the function that ends it. */
+function takeAway(
+  world: RecoveryWorld,
+  node: SimNode,
+  kind: Outage = world.random.pick(['crash', 'partition']),
+): () => Promise<void> {
+  if (kind === 'crash') {
+    world.crash(node)
+    return () => world.start(node)
+  }
+  const { network, nodes } = world.cluster
+  const others = nodes.filter((other) => other !== node).map(({ host }) => host)
+  world.note(`${node.host} is partitioned`)
+  network.partition([[node.host], others])
+  return async () => {
+    world.note('the partition ends')
+    // `heal` would also remove the bandwidth limit.
+    for (const other of others) {
+      network.unblock(node.host, other)
+      network.unblock(other, node.host)
+    }
+  }
+}
+
+/** Lets the application write a random amount between two shares of the data. */
+function writeBetween(world: RecoveryWorld, low: number, high: number): Promise<void> {
+  return world.write(DATA_BYTES * (low + (high - low) * world.random.next()))
+}
+
+/** Afterwards no process remembers the entries that the receiver lacks, or the position of its log. */
+async function restartOthers(world: RecoveryWorld, { receiver }: Recovery): Promise<void> {
+  for (const node of world.random.shuffle(world.othersThan(receiver))) {
+    await world.restart(node)
+    await world.write(4 * LOG_BYTES)
+  }
+}
+
+async function rollingRestart(world: RecoveryWorld): Promise<void> {
+  for (const node of world.random.shuffle([...world.members])) {
+    await world.stop(node)
+    const recovery = world.measure(node)
+    await writeBetween(world, 0.03, 0.06)
+    await world.start(node)
+    await world.expectCatchUp(recovery)
+  }
+}
+
+// ---- Copies
+
+function copy(plan: { readonly kind?: Replacement; readonly whileCopying?: Disturbance }): RecoveryScenario {
+  return async (world) => {
+    const recovery = await beginCopy(world, plan.kind)
+    if (plan.whileCopying !== undefined) {
+      await receiveMost(world, recovery)
+      await plan.whileCopying(world, recovery)
+    }
+    await world.expectCopy(recovery)
+  }
+}
+
+/** Replaces a follower with an empty node. */
+async function beginCopy(
+  world: RecoveryWorld,
+  kind: Replacement = world.random.pick(['wipe', 'deadNode']),
+): Promise<Recovery> {
+  const old = world.pickFollower()
+  if (kind !== 'liveNode') world.crash(old)
+  const recovery = world.measure(old)
+  if (kind !== 'wipe') return { ...recovery, receiver: await world.replace(old) }
+  await world.startEmpty(old)
+  return recovery
+}
+
+/** Waits until so much has been copied that starting again would exceed the bound. */
+function receiveMost(world: RecoveryWorld, recovery: Recovery): Promise<void> {
+  return world.receive(recovery, DATA_BYTES * (0.65 + 0.25 * world.random.next()))
+}
+
+/** The replaced node stays up, because the group needs its vote once the sender is gone. A second spare replaces the sender. */
+async function copyWithSenderLoss(world: RecoveryWorld): Promise<void> {
+  await world.stopWrites()
+  const recovery = await beginCopy(world, 'liveNode')
+  await receiveMost(world, recovery)
+  const sender = recovery.traffic.mainSenderTo(recovery.receiver)
+  world.crash(sender)
+  if (world.members.includes(sender)) await world.replace(sender)
+  await world.expectCopy(recovery)
+}
+
+/** While the other follower is down, no write commits without the replica that is being repaired. */
+async function corruptEngine(world: RecoveryWorld): Promise<void> {
+  const victim = world.pickFollower()
+  const recovery = world.measure(victim)
+  world.note(`the engines of ${victim.host} are corrupt`)
+  victim.corruptEngines(world.random.pick([0.05, 1]))
+  await world.receive(recovery, DATA_BYTES * (0.4 + 0.2 * world.random.next()))
+  const [other] = world.othersThan(victim, world.leader) as [SimNode]
+  world.crash(other)
+  await world.write(3 * LOG_BYTES)
+  assert(
+    victim.hasCorruptEngines,
+    `writes waited for the end of the repair: ${victim.host} did not vote meanwhile`,
+  )
+  await world.start(other)
+  await world.expectCopy(recovery)
+}
+
+// ---- Disks
+
+/** Both remaining disks are nearly full, so that the leader cannot avoid a refusal by transferring its leadership. */
+async function fullSender(world: RecoveryWorld): Promise<void> {
+  const recovery = world.measure(world.pickFollower())
+  const bringBack = takeAway(world, recovery.receiver)
+  await writeBetween(world, 0, 0.1)
+  for (const node of world.othersThan(recovery.receiver)) keepNearlyFull(world, node, HEADROOM_BYTES)
+  await world.write(1.25 * HEADROOM_BYTES)
+  await bringBack()
+  await world.expectCopy(recovery)
+}
+
+/** The receiver may discard its partial copy to free space, so the bound applies from the moment that space is freed. */
+async function fullReceiver(world: RecoveryWorld): Promise<void> {
+  const interrupted = await beginCopy(world)
+  const { receiver } = interrupted
+  await world.receive(interrupted, DATA_BYTES * (0.1 + 0.3 * world.random.next()))
+  fillDisk(world, receiver, world.random.between(64, 512) * KIB)
+  await writeBetween(world, 0.05, 0.15)
+  freeDisk(world, receiver)
+  await world.expectCopy(world.measure(receiver))
+}
+
+function unusableHistory(fault: 'corrupt' | 'deleted'): RecoveryScenario {
+  return async (world) => {
+    const { leader, cluster } = world
+    const recovery = world.measure(world.pickFollower())
+    const bringBack = takeAway(world, recovery.receiver)
+    // Choose among the segments that were begun during the outage, because the follower needs all their entries.
+    const older = new Set(leader.disk.paths().map((path) => path.split('/').at(-1)))
+    await writeBetween(world, 0.12, 0.2)
+    const needed = historyFiles(leader).filter((path) => !older.has(path.split('/').at(-1)))
+    if (needed.length === 0) world.note(`${leader.host} has no history file from the outage`)
+    else corruptHistory(world, leader, world.random.pick(needed), fault)
+    const faultMs = cluster.scheduler.nowMs
+    await bringBack()
+    await world.expectCopy(recovery)
+    const error = cluster.log.lines.find(
+      ({ node, level, timeMs }) => node === leader.host && level === 'error' && timeMs >= faultMs,
+    )
+    assert(error === undefined, `${leader.host} logged an error: ${error?.message}`)
+    assert.equal(leader.running?.status().storage.state, 'healthy')
+  }
+}
