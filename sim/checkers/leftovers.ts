@@ -3,12 +3,14 @@
  * has no unknown files or orphaned records.
  */
 import type { Engine } from '../../src/env/engine.ts'
+import { emptyApplied } from '../../src/replica/open-group.ts'
 import {
   APPLIED_KEY,
   decodeApplied,
   EVERYTHING,
   garbageRanges,
 } from '../../src/replica/state/engine-records.ts'
+import { readStagedSnapshot } from '../../src/replica/state/staging-area.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
@@ -67,8 +69,11 @@ async function checkEngines(node: SimNode): Promise<void> {
 /** Finds a record of an abandoned snapshot, or of a state that was replaced. */
 async function firstOrphan(engine: Engine): Promise<string | null> {
   const [applied] = await engine.getMany([APPLIED_KEY])
-  const ranges =
-    applied === null || applied === undefined ? [EVERYTHING] : garbageRanges(decodeApplied(applied).epochs)
+  // An interrupted snapshot that the next start can continue is no orphan.
+  const staged = await readStagedSnapshot(engine)
+  const { epochs } = typeof applied === 'string' ? decodeApplied(applied) : emptyApplied(new Uint8Array(0))
+  const isBlank = typeof applied !== 'string' && staged === null
+  const ranges = isBlank ? [EVERYTHING] : garbageRanges(epochs, staged?.epoch)
   for (const range of ranges) {
     const [found] = await engine.range({ ...range, limit: 1 })
     if (found !== undefined) return found.key

@@ -3,14 +3,12 @@ import { computeBudget } from '../../src/storage/space/space-budget.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { engineUsage } from '../disk/engine-space.ts'
 import { eventTag } from '../world/scheduler.ts'
-import { DISK_BYTES, formatKib, KIB, type RecoveryWorld } from './recovery-world.ts'
+import { DISK_BYTES, formatKib, type RecoveryWorld } from './recovery-world.ts'
 
 /** The files of another program. They are an entry of `engineBytes`, which takes space without appearing in the data directory. */
 const FOREIGN = 'another program'
 const REFILL = eventTag('recovery.refill')
 const REFILL_MS = 100
-/** A sealed segment has entries in this range of offsets, while its end may be unused. */
-const ENTRIES = { from: KIB, to: 16 * KIB }
 
 export function historyFiles(node: SimNode): readonly string[] {
   return node.disk.paths().filter((path) => path.startsWith('log-history/'))
@@ -25,7 +23,7 @@ export function corruptHistory(
   const { random } = world
   world.note(`${path} on ${node.host} is ${fault}`)
   if (fault === 'deleted') node.disk.loseFile(path)
-  else node.disk.flipBit(path, random.between(ENTRIES.from, ENTRIES.to), random.below(8))
+  else node.disk.flipBit(path, random.below(node.disk.bytes(path).length), random.below(8))
 }
 
 /** Takes all but `freeBytes` of the disk, once. */

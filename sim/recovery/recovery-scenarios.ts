@@ -38,7 +38,10 @@ export const SCENARIOS = {
   copyWithReceiverRestart: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'stop') }),
   copyWithSenderRestart: copy({ whileCopying: restartSender }),
   copyWithSenderLoss,
-  corruptEngine,
+  corruptBlocks,
+  corruptEngine: corruptEngine(),
+  repairWithLeaderChange: corruptEngine(changeLeader),
+  repairWithReceiverRestart: corruptEngine((world, { receiver }) => world.restart(receiver)),
   fullSender,
   fullReceiver,
   corruptHistory: unusableHistory('corrupt'),
@@ -157,22 +160,41 @@ async function copyWithSenderLoss(world: RecoveryWorld): Promise<void> {
   await world.expectCopy(recovery)
 }
 
-/** While the other follower is down, no write commits without the replica that is being repaired. */
-async function corruptEngine(world: RecoveryWorld): Promise<void> {
+/** The replica can read most of its old state, so the repair sends only a small part of the data. */
+async function corruptBlocks(world: RecoveryWorld): Promise<void> {
+  const recovery = corrupt(world, 0.02)
+  await world.waitUntil('the repair has ended', () => !recovery.receiver.hasCorruptEngines)
+  await world.expectCopy(recovery, 0.25)
+}
+
+/** Nothing is readable. While the other follower is down, no write commits without the replica that is being repaired. */
+function corruptEngine(whileCopying?: Disturbance): RecoveryScenario {
+  return async (world) => {
+    const recovery = corrupt(world, 1)
+    const { receiver } = recovery
+    await world.receive(recovery, DATA_BYTES * (0.4 + 0.2 * world.random.next()))
+    const [other] = world.othersThan(receiver, world.leader) as [SimNode]
+    world.crash(other)
+    await world.write(3 * LOG_BYTES)
+    assert(
+      receiver.hasCorruptEngines,
+      `writes waited for the end of the repair: ${receiver.host} did not vote meanwhile`,
+    )
+    await world.start(other)
+    if (whileCopying !== undefined) {
+      await receiveMost(world, recovery)
+      await whileCopying(world, recovery)
+    }
+    await world.expectCopy(recovery)
+  }
+}
+
+/** Makes this share of the reads of a follower's engines fail. */
+function corrupt(world: RecoveryWorld, share: number): Recovery {
   const victim = world.pickFollower()
-  const recovery = world.measure(victim)
   world.note(`the engines of ${victim.host} are corrupt`)
-  victim.corruptEngines(world.random.pick([0.05, 1]))
-  await world.receive(recovery, DATA_BYTES * (0.4 + 0.2 * world.random.next()))
-  const [other] = world.othersThan(victim, world.leader) as [SimNode]
-  world.crash(other)
-  await world.write(3 * LOG_BYTES)
-  assert(
-    victim.hasCorruptEngines,
-    `writes waited for the end of the repair: ${victim.host} did not vote meanwhile`,
-  )
-  await world.start(other)
-  await world.expectCopy(recovery)
+  victim.corruptEngines(share)
+  return world.measure(victim)
 }
 
 // ---- Disks
@@ -204,7 +226,7 @@ function unusableHistory(fault: 'corrupt' | 'deleted'): RecoveryScenario {
     const { leader, cluster } = world
     const recovery = world.measure(world.pickFollower())
     const bringBack = takeAway(world, recovery.receiver)
-    // Choose among the segments that were begun during the outage, because the follower needs all their entries.
+    // Choose among the files that were written during the outage, because the follower needs their entries.
     const older = new Set(leader.disk.paths().map((path) => path.split('/').at(-1)))
     await writeBetween(world, 0.12, 0.2)
     const needed = historyFiles(leader).filter((path) => !older.has(path.split('/').at(-1)))

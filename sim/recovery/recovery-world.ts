@@ -217,13 +217,13 @@ export class RecoveryWorld {
     this.#judge(recovery, BOUND_FACTOR * missedBytes, basis, violations)
   }
 
-  /** Requires that redundancy returns, for at most 1.5 times the data, plus the writes meanwhile. */
-  async expectCopy(recovery: Recovery): Promise<void> {
+  /** Requires that redundancy returns, for at most `factor` times the data, plus the writes meanwhile. */
+  async expectCopy(recovery: Recovery, factor = BOUND_FACTOR): Promise<void> {
     const violations = await this.#awaitEnd(recovery)
     const { dataBytes, isWriting } = this.writes
     const missedBytes = isWriting ? this.missedBytes(recovery) : 0
-    const basis = `${BOUND_FACTOR} × ${formatKib(dataBytes)} of data + ${formatKib(missedBytes)} of writes`
-    this.#judge(recovery, BOUND_FACTOR * dataBytes + missedBytes, basis, violations)
+    const basis = `${factor} × ${formatKib(dataBytes)} of data + ${formatKib(missedBytes)} of writes`
+    this.#judge(recovery, factor * dataBytes + missedBytes, basis, violations)
   }
 
   async expectRedundancy(): Promise<void> {

@@ -2,12 +2,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
+  CLUSTER_GROUP,
   type ClusterNode,
   groupOf,
   propose,
   query,
   ReplicaCluster,
 } from '../../test/support/replica-cluster.ts'
+import { STORE_LIMITS } from '../../test/support/replica-helpers.ts'
 import { WholeState } from './state/whole-state.ts'
 
 const VALUE = 'v'.repeat(1_000)
@@ -98,4 +100,29 @@ test('reads continue when one follower has just restarted and the other crashes'
       assert(answers.length >= 10, `seed ${seed}: ${answers.length} answers`)
     })
   }
+})
+
+test('a follower that applies slowly catches up from the log history with bounded memory, and no entry is sent twice', () => {
+  const limits = { logBytesMax: 20_000, logKeepBytes: 5_000, maxMessageBytes: 5_000, maxInflightBytes: 40_000 }
+  const cluster = new ReplicaCluster(8, { ...limits, store: { ...STORE_LIMITS, flushRecords: 5, cacheBytes: 1_000 } })
+  cluster.keepsHistory = true
+  return cluster.run(async () => {
+    await cluster.found(3)
+    const leader = await cluster.leader()
+    const behind = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    await cluster.execute({ kind: 'set', key: 'first', value: VALUE })
+    await cluster.stop(behind)
+    for (let at = 0; at < 600; at++) await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE })
+    behind.engineDelayMs = 10
+    await cluster.start(behind)
+    let [logBytes, readBytes] = [0, 0]
+    while (groupOf(behind)?.store.digest() !== groupOf(leader)?.store.digest()) {
+      await cluster.wait(5)
+      logBytes = Math.max(logBytes, groupOf(behind)?.raft.logBytes ?? 0)
+      readBytes = leader.groups.recoveriesOf(CLUSTER_GROUP)[0]?.doneBytes ?? readBytes
+    }
+    assert(logBytes < 5 * limits.logBytesMax, `${logBytes} bytes were in memory`)
+    assert(readBytes > 550_000 && readBytes < 650_000, `${readBytes} bytes were read`)
+    assert(!cluster.log.lines.some(({ message }) => message === 'sending a snapshot'))
+  })
 })

@@ -674,8 +674,9 @@ export class Group<Command, Reply> {
     this.#runner.run()
     this.logRepair.afterRun()
     if (this.#isFit) this.#compactor.consider()
-    else if (this.#isSpilling && !this.#runner.isInstalling && !this.#persister.hasFailed)
-      this.#compactor.considerSpilling(this.#replicaHealth.isApplying)
+    else if (this.#isSpilling && !this.#runner.isInstalling && !this.#persister.hasFailed) {
+      if (this.#failures.abandonEngineIfBehind()) this.#compactor.considerSpilling()
+    }
     if (this.#leadership.takeChange()) {
       this.receiver.termChanged()
       this.#callbacks.onChange()

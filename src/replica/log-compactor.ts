@@ -141,11 +141,11 @@ export class LogCompactor {
   }
 
   /**
-   * Like `consider`, for a replica whose engine will be replaced. The entries that leave memory remain only in the log
-   * history, where the new engine finds them. `isApplying` is false if the replica has stopped applying entries.
+   * Like `consider`, for a replica that has stopped applying entries because its engine will be replaced. The entries that leave
+   * memory remain only in the log history, where the new engine finds them.
    */
-  considerSpilling(isApplying: boolean): void {
-    if (this.isDue && !this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill(isApplying))
+  considerSpilling(): void {
+    if (this.isDue && !this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill())
   }
 
   /** The log is too large to take more entries, and a running compaction will shorten it. */
@@ -205,11 +205,11 @@ export class LogCompactor {
     this.#truncate(base)
   }
 
-  async #spill(isApplying: boolean): Promise<void> {
+  async #spill(): Promise<void> {
     const raft = this.#raft
     const { history } = this.#world
     if (history === undefined) return
-    const durable = isApplying ? raft.appliedIndex : Math.min(raft.commit, raft.status().persistedIndex)
+    const durable = Math.min(raft.commit, raft.status().persistedIndex)
     const upTo = Math.min(durable, this.#heldAfter ?? durable) as LogIndex
     const last = raft.entriesAfter(history.base, upTo, raft.logBytes - this.#options.logKeepBytes).at(-1)
     if (last === undefined) return
@@ -218,7 +218,7 @@ export class LogCompactor {
       membership: raft.membershipAt(last.index),
     }
     if (!(await history.save(last.index))) return
-    // Raft compacts only applied entries. The replica serves no reads once it has stopped applying, so no read relies on this index.
+    // Raft compacts only applied entries. The replica serves no reads, so none relies on this index.
     raft.applied(last.index)
     this.#truncate(base)
   }

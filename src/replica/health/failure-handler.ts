@@ -87,6 +87,21 @@ export class FailureHandler<Command, Reply> {
     else this.#fail(reason, divergence(reason).error)
   }
 
+  /**
+   * Stops apply on a replica that needs a new engine, once its log has grown by its size limit. Returns whether the log may now
+   * move on without the engine. The growth shows that a healthy peer accepts writes, so this engine is not the last copy.
+   */
+  abandonEngineIfBehind(): boolean {
+    const { replicaHealth, logBytesMax, callbacks } = this.#context
+    const { fault } = replicaHealth
+    if (fault === null || this.#replica.raft.logBytes - this.#degradedSinceBytes <= logBytesMax) return false
+    if (replicaHealth.recordFault(fault, true)?.stopsApplying === true) {
+      this.#stopApplying()
+      callbacks.onChange()
+    }
+    return true
+  }
+
   /** Stops an unfit replica whose log has grown too large. Returns whether it did. */
   stopIfLogOutgrown(): boolean {
     const { replicaHealth, logBytesMax } = this.#context

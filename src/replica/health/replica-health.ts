@@ -49,10 +49,6 @@ export class ReplicaHealth {
     return this.#health.kind === 'unfit' && this.#health.fault.kind !== 'refused'
   }
 
-  get isApplying(): boolean {
-    return !this.#hasStoppedApplying
-  }
-
   /** The replica can take part in consensus. */
   get canVote(): boolean {
     return this.#health.kind === 'healthy' || this.#health.kind === 'unfit'

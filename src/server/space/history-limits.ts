@@ -24,7 +24,7 @@ export function historyBudgetOf(node: NodeContext, found: Measurement): HistoryB
     bytesMax: node.options.logHistoryBytesMax ?? DEFAULT_LOG_HISTORY_BYTES,
     ofGroup: (id) => {
       const group = node.groupHere(id)
-      const dataBytes = engines.get(groupEngineName(id))?.dataBytes
+      const dataBytes = node.world.engineSpace === undefined ? 0 : engines.get(groupEngineName(id))?.dataBytes
       const heldAfter = group?.historyHeldAfter ?? null
       if (group === null || isOnlyMember(group.raft)) return { usefulBytes: 0, heldAfter }
       // The size is unknown while the engine is being reopened.

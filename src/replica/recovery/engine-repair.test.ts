@@ -1,0 +1,90 @@
+/** A replica whose engine is being replaced keeps voting, however much is written meanwhile. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { append, corruptionFault, isHealthy, SMALL } from '../../../test/support/failing-engines.ts'
+import { CLUSTER_GROUP, type ClusterNode, groupOf, ReplicaCluster } from '../../../test/support/replica-cluster.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { EngineFault } from '../../env/engine.ts'
+
+type Repair = { readonly cluster: ReplicaCluster; readonly leader: ClusterNode; readonly victim: ClusterNode }
+
+/** Corrupts a follower's engine and stops the other follower, so that no write commits without the victim. */
+function duringRepair(seed: number, body: (repair: Repair) => Promise<void>): Promise<void> {
+  const cluster = new ReplicaCluster(seed, { ...SMALL, snapshotChunkBytes: 100 })
+  cluster.version = FEATURE_VERSIONS.resumableSnapshots
+  cluster.keepsHistory = true
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 60)
+    const leader = await cluster.leader()
+    const [victim, other] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    victim.engineDelayMs = 100
+    victim.engineFaults = (call, name) => {
+      if (call === 'quarantine') victim.engineFaults = null
+      return name === 'group-0' && call === 'range' ? corruptionFault() : null
+    }
+    groupOf(victim)?.store.engineFailed(corruptionFault())
+    cluster.crash(other)
+    await cluster.until('the copy has begun', () => copiedBytes(victim) > 0)
+    await body({ cluster, leader, victim })
+    victim.engineDelayMs = 0
+    await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
+    await append(cluster, 5)
+    await cluster.until('the states are equal', () => groupOf(victim)?.store.digest() === groupOf(leader)?.store.digest())
+    assert.deepEqual(await victim.engines.list(), ['group-0'])
+  })
+}
+
+const copiedBytes = ({ groups }: ClusterNode): number => groups.recoveriesOf(CLUSTER_GROUP)[0]?.doneBytes ?? 0
+const countOf = ({ log }: ReplicaCluster, text: string): number => log.lines.filter(({ message }) => message === text).length
+
+/** Writes far more than an unfit replica may hold in memory. Each key is written once, so a skipped entry changes the state. */
+async function writeMuch({ cluster, victim }: Repair, prefix: string): Promise<void> {
+  for (let at = 0; at < 60; at++) {
+    await cluster.execute({ kind: 'set', key: `${prefix}${at}`, value: 'v'.repeat(500) })
+    assert((groupOf(victim)?.raft.logBytes ?? 0) < 4 * SMALL.logBytesMax, 'the log in memory stays bounded')
+  }
+  assert.equal(groupOf(victim)?.health.kind, 'unfit')
+}
+
+test('a replica under repair keeps voting, and its new engine applies the entries that left memory', () =>
+  duringRepair(1, async (repair) => {
+    await writeMuch(repair, 'a')
+    assert.equal(countOf(repair.cluster, 'sending a snapshot'), 1)
+  }))
+
+for (const how of ['stop', 'crash'] as const) {
+  test(`a repair keeps its vote and its transfer through a ${how} of the replica`, () =>
+    duringRepair(2, async (repair) => {
+      const { cluster, victim } = repair
+      await writeMuch(repair, 'a')
+      const before = copiedBytes(victim)
+      await cluster[how](victim)
+      await cluster.start(victim)
+      assert.equal(groupOf(victim)?.raft.isRepairing, false)
+      await cluster.until('the copy continues', () => copiedBytes(victim) > 0)
+      assert(how === 'crash' || copiedBytes(victim) >= before)
+      await writeMuch(repair, 'b')
+    }))
+}
+
+test('a repair whose log history is lost takes a newer snapshot', () =>
+  duringRepair(3, async (repair) => {
+    await writeMuch(repair, 'a')
+    for (const path of repair.victim.disk.paths()) if (path.startsWith('log-history/')) repair.victim.disk.loseFile(path)
+  }))
+
+test('a replica whose engine only rejects writes keeps its entries in the WAL, to replay them into the same engine', () => {
+  const cluster = new ReplicaCluster(4, SMALL)
+  cluster.keepsHistory = true
+  return cluster.run(async () => {
+    await cluster.found(3)
+    const leader = await cluster.leader()
+    const victim = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    victim.engineFaults = (call) => (call === 'write' ? new EngineFault('io', 'group-0', 'failed', { errno: 'EIO' }) : null)
+    await append(cluster, 60)
+    victim.engineFaults = null
+    await cluster.until('the replica recovers', () => isHealthy(victim))
+    assert.equal(countOf(cluster, 'sending a snapshot'), 0)
+  })
+})

@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { sleep } from '../../env/clock.ts'
+import { CopyPacer } from './copy-pacer.ts'
+
+test('concurrent senders share one rate, and a changed limit applies to those that are waiting', () => {
+  const scheduler = createScheduler()
+  const clock = createSimClock(scheduler)
+  let bytesPerSecond = 100_000
+  let sentBytes = 0
+  let isStopped = false
+  const pacer = new CopyPacer(clock, () => bytesPerSecond)
+  const send = async (chunkBytes: number): Promise<void> => {
+    while (!isStopped) {
+      await pacer.take(chunkBytes, () => isStopped)
+      sentBytes += chunkBytes
+    }
+  }
+  const measure = async (limit: number): Promise<number> => {
+    bytesPerSecond = limit
+    const before = sentBytes
+    await sleep(clock, 100_000)
+    return Math.round((sentBytes - before) / limit / 10) / 10
+  }
+  return driveUntilSettled(scheduler, async () => {
+    const senders = [send(1_000), send(40_000)]
+    assert.deepEqual([await measure(100_000), await measure(20_000), await measure(500_000)], [1, 1, 1])
+    isStopped = true
+    await Promise.all(senders)
+  })
+})
