@@ -55,6 +55,7 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   ingestion: { seedsMax: 30, cpuSeconds: 60 },
   transactions: { seedsMax: 200, cpuSeconds: 400 },
   library: { seedsMax: 200, cpuSeconds: 400 },
+  recovery: { seedsMax: 40, cpuSeconds: 300 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
 /**

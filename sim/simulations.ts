@@ -14,6 +14,7 @@ import { runLogSeed } from './log/log-schedule.ts'
 import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
+import { runRecovery, SCENARIO_NAMES, type ScenarioName } from './recovery/run-recovery.ts'
 import { runSeed } from './seeds/run-seed.ts'
 import { runReplacementSeed } from './snapshots/run-replacement.ts'
 import { runSnapshotSeed } from './snapshots/run-snapshots.ts'
@@ -38,6 +39,7 @@ export const SIMULATION_NAMES = [
   'upserts',
   'transactions',
   'library',
+  'recovery',
   'cluster',
 ] as const
 export type SimulationName = (typeof SIMULATION_NAMES)[number]
@@ -104,6 +106,9 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
       return
     case 'library':
       await runLibrary(seed)
+      return
+    case 'recovery':
+      await runRecovery(SCENARIO_NAMES[seed % SCENARIO_NAMES.length] as ScenarioName, seed)
       return
     case 'cluster':
       await runSeed(seed, {

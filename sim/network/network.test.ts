@@ -95,6 +95,19 @@ function record(connection: Connection): Recording {
   return recording
 }
 
+test('the connections over a link share its bandwidth, and the link counts what it delivers', async () => {
+  const lab = new Lab(10, { bandwidthBytesPerMs: 100 })
+  const pairs = [await lab.pair(), await lab.pair()]
+  const startMs = lab.scheduler.nowMs
+  for (const [client] of pairs) client.connection.write('x'.repeat(50_000))
+  await lab.until(startMs + 750)
+  const deliveredBytes = lab.network.deliveredBytes('a', 'b')
+  assert(deliveredBytes > 70_000 && deliveredBytes <= 75_000, `${deliveredBytes} bytes after 750 ms`)
+  await lab.until(startMs + 1_100)
+  for (const [, server] of pairs) assert.equal(server.text.length, 50_000)
+  assert.deepEqual([lab.network.deliveredBytes('a', 'b'), lab.network.deliveredBytes('b', 'a')], [100_000, 0])
+})
+
 describe('partitions', () => {
   test('data on an open connection stalls, and arrives exactly once after healing', async () => {
     const lab = new Lab(11)

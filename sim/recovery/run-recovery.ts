@@ -65,11 +65,17 @@ export async function runRecovery(
       `${name}, seed ${seed}: ${cause instanceof Error ? cause.message : String(cause)}`,
       ...events,
       ...cluster.nodes.flatMap(describeNode),
+      ...cluster.nodes.flatMap(describeFaults),
       `Repeat with: node sim/recovery/main.ts --scenario ${name} --seeds ${seed} --log`,
     ]
     throw new Error(report.join('\n  '), { cause })
   }
   return events
+}
+
+function describeFaults({ host, running }: SimNode): string[] {
+  const faulty = running?.health().filter(({ state }) => state !== 'healthy') ?? []
+  return faulty.map(({ part, state, message }) => `${part} on ${host} is ${state}: ${message}`)
 }
 
 async function startCluster(
