@@ -6,6 +6,7 @@
 
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
+import { RECOVERY_TESTS } from './recoveries.ts'
 import { REPLACEMENT_TESTS } from './replacements.ts'
 
 /** Selects the tests of `file` whose title contains `title`. */
@@ -62,6 +63,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'unless it serves the slots of its shards',
   },
   ...OUTBOX_TESTS,
+  ...RECOVERY_TESTS,
   ...REPLACEMENT_TESTS,
   ...PARTIAL_FAILURE_TESTS,
   'deletion-overlooks-new-rows': {

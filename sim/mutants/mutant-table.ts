@@ -35,6 +35,7 @@ import { READ_MUTANTS } from './raft-reads.ts'
 import { REPLICATION_MUTANTS } from './raft-replication.ts'
 import { READINESS_MUTANTS } from './readiness.ts'
 import { REBUILD_MUTANTS } from './rebuilds.ts'
+import { RECOVERY_MUTANTS } from './recoveries.ts'
 import { REPLACEMENT_MUTANTS } from './replacements.ts'
 import { REPLICA_MUTANTS } from './replica.ts'
 import { SCRIPTED_MUTANTS } from './scripted.ts'
@@ -74,6 +75,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...OUTBOX_MUTANTS,
   ...REBUILD_MUTANTS,
   ...REPLACEMENT_MUTANTS,
+  ...RECOVERY_MUTANTS,
   ...FIELD_MUTANTS,
   ...UPSERT_MUTANTS,
   ...TRANSACTION_MUTANTS,

@@ -59,11 +59,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'commit-beyond-last-new-entry',
     source: 'Raft Fig. 2, receiver rule 5; eRaft',
     edits: [
-      edit(
-        'src/raft/progress.ts',
-        'let next = hint + 1',
-        'let next = hint - 2',
-      ),
+      edit('src/raft/progress.ts', 'let next = hint + 1', 'let next = hint - 2'),
       edit(
         'src/raft/follower.ts',
         'Math.min(message.commit, lastNew)',

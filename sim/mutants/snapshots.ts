@@ -19,8 +19,16 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'snapshot-claims-more-than-it-holds',
     source: 'eRaft: a log gap after an installed snapshot',
     edits: [
-      edit(SENDER, 'applied: this.#state.encoded }', 'applied: encodeApplied(this.#dependencies.store.applied) }'),
-      edit(SENDER, "import { bytesOf }", "import { encodeApplied } from '../state/engine-records.ts'\nimport { bytesOf }"),
+      edit(
+        SENDER,
+        'applied: this.#state.encoded }',
+        'applied: encodeApplied(this.#dependencies.store.applied) }',
+      ),
+      edit(
+        SENDER,
+        'import { bytesOf }',
+        "import { encodeApplied } from '../state/engine-records.ts'\nimport { bytesOf }",
+      ),
     ],
   },
   {
@@ -67,7 +75,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'sessions-absent-from-snapshots',
     source: 'eRaft; MIT 6.824: the snapshot omits the deduplication table',
     edits: [
-      edit(SENDER, 'readonly #cursors: KeyBound[] = [FIRST_KEY]', "readonly #cursors: KeyBound[] = ['\\x01']"),
+      edit(SENDER, '{ from: FIRST_KEY,', "{ from: '\\x01',"),
       edit(
         RECEIVER,
         'receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest',

@@ -21,7 +21,13 @@ class Leader {
 
   /** Delivers a message from the peer, and returns the appends that follow. */
   hear(message: Partial<Message>): Append[] {
-    this.harness.raft.step({ from: PEER, to: id(1), term: term(2), isRepairing: false, ...message } as Message)
+    this.harness.raft.step({
+      from: PEER,
+      to: id(1),
+      term: term(2),
+      isRepairing: false,
+      ...message,
+    } as Message)
     return this.work()
   }
 
@@ -49,8 +55,13 @@ class Leader {
 
   #supply(request: HistoryRequest): void {
     const { after } = request
-    const entries = [after + 1, after + 2].filter((index) => index <= BASE).map((index) => entry(index, 1, 'x'.repeat(100)))
-    this.harness.raft.supplyHistory(request, after < this.oldest ? null : { previous: position(1, after), entries })
+    const entries = [after + 1, after + 2]
+      .filter((index) => index <= BASE)
+      .map((index) => entry(index, 1, 'x'.repeat(100)))
+    this.harness.raft.supplyHistory(
+      request,
+      after < this.oldest ? null : { previous: position(1, after), entries },
+    )
   }
 }
 
@@ -60,10 +71,17 @@ const spansOf = (appends: readonly Append[]): number[][] =>
 test('a peer behind the log is probed without entries, and then served from the history within its window', () => {
   const leader = new Leader()
   assert.deepEqual(spansOf(leader.reject(BASE, position(1, 990))), [[990, 0]])
-  assert.deepEqual(spansOf(leader.accept(990)), [[990, 2], [992, 2], [994, 2]])
+  assert.deepEqual(spansOf(leader.accept(990)), [
+    [990, 2],
+    [992, 2],
+    [994, 2],
+  ])
   assert.deepEqual(spansOf(leader.accept(992)), [[996, 2]])
   // The last append comes from the log in memory.
-  assert.deepEqual(spansOf(leader.accept(998)), [[998, 2], [BASE, 1]])
+  assert.deepEqual(spansOf(leader.accept(998)), [
+    [998, 2],
+    [BASE, 1],
+  ])
   assert.deepEqual(leader.snapshots, [])
 })
 

@@ -103,8 +103,16 @@ test('reads continue when one follower has just restarted and the other crashes'
 })
 
 test('a follower that applies slowly catches up from the log history with bounded memory, and no entry is sent twice', () => {
-  const limits = { logBytesMax: 20_000, logKeepBytes: 5_000, maxMessageBytes: 5_000, maxInflightBytes: 40_000 }
-  const cluster = new ReplicaCluster(8, { ...limits, store: { ...STORE_LIMITS, flushRecords: 5, cacheBytes: 1_000 } })
+  const limits = {
+    logBytesMax: 20_000,
+    logKeepBytes: 5_000,
+    maxMessageBytes: 5_000,
+    maxInflightBytes: 40_000,
+  }
+  const cluster = new ReplicaCluster(8, {
+    ...limits,
+    store: { ...STORE_LIMITS, flushRecords: 5, cacheBytes: 1_000 },
+  })
   cluster.keepsHistory = true
   return cluster.run(async () => {
     await cluster.found(3)

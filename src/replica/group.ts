@@ -648,7 +648,12 @@ export class Group<Command, Reply> {
         error,
       })
     try {
-      await this.store.stop().finally(() => this.#compactor.stop())
+      try {
+        await this.store.stop()
+      } finally {
+        // A compaction may be writing the log history, which the next replica of the group must not do at the same time.
+        await this.#compactor.stop()
+      }
       await this.receiver.stop()
     } catch (error) {
       if (isDiskFull(error)) warn(error)

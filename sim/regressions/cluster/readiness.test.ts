@@ -99,7 +99,8 @@ test('a node that waits for a snapshot is not ready, and no other node can be st
   const commit = raftOf(leader, 1)?.commit ?? assert.fail()
   throttle(scenario, node)
   node.start()
-  await scenario.cluster.run(1_000)
+  // The snapshot blocks the link for a second, until the leader reconnects. Sample well before that.
+  await scenario.cluster.run(600)
   assert.match((await blockersOf(scenario, other)).join(), new RegExp(`1: ${node.host}`))
   await scenario.cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
   assert((raftOf(node, 1)?.appliedIndex ?? 0) >= commit)

@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { append, corruptionFault, isHealthy, SMALL } from '../../../test/support/failing-engines.ts'
-import { CLUSTER_GROUP, type ClusterNode, groupOf, ReplicaCluster } from '../../../test/support/replica-cluster.ts'
+import {
+  CLUSTER_GROUP,
+  type ClusterNode,
+  groupOf,
+  ReplicaCluster,
+} from '../../../test/support/replica-cluster.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { EngineFault } from '../../env/engine.ts'
 
@@ -30,13 +35,17 @@ function duringRepair(seed: number, body: (repair: Repair) => Promise<void>): Pr
     victim.engineDelayMs = 0
     await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
     await append(cluster, 5)
-    await cluster.until('the states are equal', () => groupOf(victim)?.store.digest() === groupOf(leader)?.store.digest())
+    await cluster.until(
+      'the states are equal',
+      () => groupOf(victim)?.store.digest() === groupOf(leader)?.store.digest(),
+    )
     assert.deepEqual(await victim.engines.list(), ['group-0'])
   })
 }
 
 const copiedBytes = ({ groups }: ClusterNode): number => groups.recoveriesOf(CLUSTER_GROUP)[0]?.doneBytes ?? 0
-const countOf = ({ log }: ReplicaCluster, text: string): number => log.lines.filter(({ message }) => message === text).length
+const countOf = ({ log }: ReplicaCluster, text: string): number =>
+  log.lines.filter(({ message }) => message === text).length
 
 /** Writes far more than an unfit replica may hold in memory. Each key is written once, so a skipped entry changes the state. */
 async function writeMuch({ cluster, victim }: Repair, prefix: string): Promise<void> {
@@ -49,8 +58,10 @@ async function writeMuch({ cluster, victim }: Repair, prefix: string): Promise<v
 
 test('a replica under repair keeps voting, and its new engine applies the entries that left memory', () =>
   duringRepair(1, async (repair) => {
+    const { cluster, victim } = repair
     await writeMuch(repair, 'a')
-    assert.equal(countOf(repair.cluster, 'sending a snapshot'), 1)
+    await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
+    assert.equal(countOf(cluster, 'sending a snapshot'), 1)
   }))
 
 for (const how of ['stop', 'crash'] as const) {
@@ -71,7 +82,8 @@ for (const how of ['stop', 'crash'] as const) {
 test('a repair whose log history is lost takes a newer snapshot', () =>
   duringRepair(3, async (repair) => {
     await writeMuch(repair, 'a')
-    for (const path of repair.victim.disk.paths()) if (path.startsWith('log-history/')) repair.victim.disk.loseFile(path)
+    for (const path of repair.victim.disk.paths())
+      if (path.startsWith('log-history/')) repair.victim.disk.loseFile(path)
   }))
 
 test('a replica whose engine only rejects writes keeps its entries in the WAL, to replay them into the same engine', () => {
@@ -81,7 +93,8 @@ test('a replica whose engine only rejects writes keeps its entries in the WAL, t
     await cluster.found(3)
     const leader = await cluster.leader()
     const victim = cluster.nodes.find((node) => node !== leader) as ClusterNode
-    victim.engineFaults = (call) => (call === 'write' ? new EngineFault('io', 'group-0', 'failed', { errno: 'EIO' }) : null)
+    victim.engineFaults = (call) =>
+      call === 'write' ? new EngineFault('io', 'group-0', 'failed', { errno: 'EIO' }) : null
     await append(cluster, 60)
     victim.engineFaults = null
     await cluster.until('the replica recovers', () => isHealthy(victim))

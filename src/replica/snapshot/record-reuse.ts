@@ -44,6 +44,8 @@ export class RecordReuse {
   /** The staging area may hold records that this transfer has not verified. */
   #hasLeftovers: boolean
   #oldState: ReadPage | null
+  /** Whether the last span had records in each source. If so, the next one is assumed to have some too. */
+  #found = { leftovers: false, oldState: false }
 
   constructor(staging: StagingArea, epoch: number, hasLeftovers: boolean, oldState: ReadPage | null) {
     this.#staging = staging
@@ -66,15 +68,19 @@ export class RecordReuse {
     const missing = new Set(fingerprints)
     const kept: KeyValue[] = []
     const changes = new Map<ByteString, Found>()
+    this.#found = { leftovers: false, oldState: false }
     if (this.#hasLeftovers) {
       const page = await this.#staging.page(this.#epoch, span, limits)
+      this.#found.leftovers = page.records.length > 0
       for (const record of page.records) {
         if (missing.delete(fingerprintOf(id.number, record))) kept.push(record)
         else changes.set(record.key, { key: record.key, value: null })
       }
       if (page.next !== span.to) await this.#staging.deleteSpan(this.#epoch, { from: page.next, to: span.to })
     }
-    for (const record of missing.size === 0 ? [] : ((await this.#readOldState(span, limits)) ?? [])) {
+    const old = missing.size === 0 ? null : await this.#readOldState(span, limits)
+    this.#found.oldState = old?.length !== 0
+    for (const record of old ?? []) {
       if (!missing.delete(fingerprintOf(id.number, record))) continue
       kept.push(record)
       changes.set(record.key, record)
@@ -85,8 +91,10 @@ export class RecordReuse {
   /** Checks whether any local records follow a span. Call it once the chunk of that span is complete. */
   async advancePast({ to }: KeySpan): Promise<void> {
     const rest = { from: to, to: null }
-    this.#hasLeftovers &&= (await this.#staging.page(this.#epoch, rest, ONE_RECORD)).records.length > 0
-    if ((await this.#readOldState(rest, ONE_RECORD))?.length === 0) this.#oldState = null
+    if (to === null || !this.#found.leftovers)
+      this.#hasLeftovers &&= (await this.#staging.page(this.#epoch, rest, ONE_RECORD)).records.length > 0
+    if (to !== null && this.#found.oldState) return
+    if ((await this.#readOldState(rest, ONE_RECORD))?.length === 0 || to === null) this.#oldState = null
   }
 
   /** Returns null if the span is unreadable, which is expected of an engine that is being repaired. The sender then sends it. */

@@ -5,7 +5,11 @@ import { slowEngineStore } from '../../../sim/cluster/slow-engine.ts'
 import { createMemoryEngineStore, type MemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
 import { INITIAL_APPLIED, recordingLogger, STORE_LIMITS } from '../../../test/support/replica-helpers.ts'
-import { createTestNetwork, type TestNetwork, type TestNetworkNode } from '../../../test/support/replica-network.ts'
+import {
+  createTestNetwork,
+  type TestNetwork,
+  type TestNetworkNode,
+} from '../../../test/support/replica-network.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
@@ -13,7 +17,14 @@ import { makeGroupId } from '../../base/ids.ts'
 import { INDEX_ZERO, type LogPosition, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
 import { readApplied } from '../open-group.ts'
-import { APPLIED_KEY, encodeApplied, garbageRanges, makeEngineKeys, putOrDelete, STAGED_KEY } from '../state/engine-records.ts'
+import {
+  APPLIED_KEY,
+  encodeApplied,
+  garbageRanges,
+  makeEngineKeys,
+  putOrDelete,
+  STAGED_KEY,
+} from '../state/engine-records.ts'
 import { readStagedSnapshot } from '../state/staging-area.ts'
 import { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
@@ -52,12 +63,19 @@ function hashOf(records: Records): StoredHash {
   return hash
 }
 
-const appliedAt = (index: number) => ({ ...INITIAL_APPLIED, position: { term: TERM, index: makeLogIndex(index) } })
+const appliedAt = (index: number) => ({
+  ...INITIAL_APPLIED,
+  position: { term: TERM, index: makeLogIndex(index) },
+})
 
 async function fill(engine: Engine, records: Records, index: number): Promise<void> {
   const keys = makeEngineKeys(INITIAL_APPLIED.epochs)
   const puts = [...records].map(([key, value]) => putOrDelete(keys.of(key), value))
-  await engine.write([...puts, ...hashOf(records).takeAll(), putOrDelete(APPLIED_KEY, encodeApplied(appliedAt(index)))])
+  await engine.write([
+    ...puts,
+    ...hashOf(records).takeAll(),
+    putOrDelete(APPLIED_KEY, encodeApplied(appliedAt(index))),
+  ])
   await engine.persist()
 }
 
@@ -102,7 +120,8 @@ class Rig {
     }
     await this.start()
     const health = { kind: 'healthy' } as const
-    const receiving = () => (this.#isUp ? { health, raft: { commit: INDEX_ZERO }, receiver: this.receiver } : null)
+    const receiving = () =>
+      this.#isUp ? { health, raft: { commit: INDEX_ZERO }, receiver: this.receiver } : null
     routeRaftSnapshots(this.#target.transport, { receiving, sending: () => null })
     for (const { transport } of this.senders) {
       const request = transport.request.bind(transport)
@@ -156,12 +175,29 @@ class Rig {
   }
 
   /** Sends `records` as the snapshot at `index`. */
-  async send(sender: number, records: Records, index: number, isCancelled = () => false): Promise<number | null> {
+  async send(
+    sender: number,
+    records: Records,
+    index: number,
+    isCancelled = () => false,
+  ): Promise<number | null> {
     const engine = await createMemoryEngineStore().open('e')
     await fill(engine, records, index)
     const { transport } = this.senders[sender] as TestNetworkNode
-    const dependencies = { store: await openStore(engine), transport, clock: this.wire.clock, chunkBytes: CHUNK_BYTES, isCancelled }
-    const target = { to: this.#target.id, group: GROUP, number: index, term: TERM, resumable: { totalBytes: 1 } }
+    const dependencies = {
+      store: await openStore(engine),
+      transport,
+      clock: this.wire.clock,
+      chunkBytes: CHUNK_BYTES,
+      isCancelled,
+    }
+    const target = {
+      to: this.#target.id,
+      group: GROUP,
+      number: index,
+      term: TERM,
+      resumable: { totalBytes: 1 },
+    }
     return sendRaftSnapshot(dependencies, target)
   }
 
@@ -187,7 +223,8 @@ class Rig {
   }
 
   async assertNothingStaged(): Promise<void> {
-    for (const range of garbageRanges(this.store.applied.epochs)) assert.deepEqual(await this.engine.range({ ...range, limit: 1 }), [])
+    for (const range of garbageRanges(this.store.applied.epochs))
+      assert.deepEqual(await this.engine.range({ ...range, limit: 1 }), [])
     assert.equal(await readStagedSnapshot(this.engine), null)
   }
 
@@ -312,14 +349,26 @@ test('a snapshot of releases 0.7 to 0.9 is installed with its updates', () =>
       new Promise<void>((resolve) => {
         const writer = new ByteWriter()
         write(writer)
-        rig.receiver[kind](rig.senders[0]?.id ?? assert.fail(), new ByteReader(writer.takeBytes()), () => resolve())
+        rig.receiver[kind](rig.senders[0]?.id ?? assert.fail(), new ByteReader(writer.takeBytes()), () =>
+          resolve(),
+        )
       })
-    const final = new Map([['b', 'new'], ['c', 'added']])
-    const records = [{ key: 'a', value: 'deleted' }, { key: 'b', value: 'old' }]
+    const final = new Map([
+      ['b', 'new'],
+      ['c', 'added'],
+    ])
+    const records = [
+      { key: 'a', value: 'deleted' },
+      { key: 'b', value: 'old' },
+    ]
     const updates = [{ key: 'a', value: null }, ...[...final].map(([key, value]) => ({ key, value }))]
-    await request('begin', (writer) => writeBegin(writer, { id, term: TERM, applied: encodeApplied(appliedAt(5)) }))
+    await request('begin', (writer) =>
+      writeBegin(writer, { id, term: TERM, applied: encodeApplied(appliedAt(5)) }),
+    )
     await request('chunk', (writer) => writeChunk(writer, { id, ordinal: 0, records }))
-    await request('update', (writer) => writeUpdate(writer, { id, ordinal: 1, applied: encodeApplied(appliedAt(8)), records: updates }))
+    await request('update', (writer) =>
+      writeUpdate(writer, { id, ordinal: 1, applied: encodeApplied(appliedAt(8)), records: updates }),
+    )
     await request('end', (writer) => writeEnd(writer, { id, chunks: 2, digest: hashOf(final).digest() }))
     await rig.assertInstalls(final)
     assert.equal(rig.store.applied.position.index, 8)
@@ -330,7 +379,15 @@ test('the checkpoint of format version 1 is read, and one of another version is 
   const fields = '\x02\x03\x07\x05\xe8\x07\x04\x64\x01\x01\x09\x01\x00\x00\x00\x02\x00\x00\x00'
   await engine.write([putOrDelete(STAGED_KEY, `\x01${fields}`)])
   const { hash, ...staged } = (await readStagedSnapshot(engine)) ?? assert.fail()
-  assert.deepEqual(staged, { epoch: 2, from: 3, number: 7, index: 5, totalBytes: 1_000, nextOrdinal: 4, doneBytes: 100 })
+  assert.deepEqual(staged, {
+    epoch: 2,
+    from: 3,
+    number: 7,
+    index: 5,
+    totalBytes: 1_000,
+    nextOrdinal: 4,
+    doneBytes: 100,
+  })
   assert.equal(hash.lanesOf(9, 10), '\x01\x00\x00\x00\x02\x00\x00\x00')
   await engine.write([putOrDelete(STAGED_KEY, `\x02${fields}`)])
   assert.equal(await readStagedSnapshot(engine), null)

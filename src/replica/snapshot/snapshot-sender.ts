@@ -76,6 +76,9 @@ export type SnapshotTarget = {
   readonly resumable?: { readonly totalBytes: number } | undefined
 }
 
+/** Where a chunk starts, and its most records. A chunk that is read again has the same records. */
+type Cursor = { readonly from: KeyBound; readonly records: number }
+
 /** `isAcknowledged` resolves to false if the chunk was rejected or timed out. */
 type InFlight = { readonly bytes: number; readonly isAcknowledged: Promise<boolean> }
 
@@ -99,8 +102,8 @@ class Transfer {
   readonly #state: WholeState
   readonly #target: SnapshotTarget
   readonly #id: codec.RaftSnapshotId
-  /** The first key of each chunk, for resuming. */
-  readonly #cursors: KeyBound[] = [FIRST_KEY]
+  /** One for each chunk, for resuming. */
+  readonly #cursors: Cursor[] = [{ from: FIRST_KEY, records: CHUNK_RECORDS }]
   #answeredChunks = 0
   #windowChunks = 1
   /** Oldest first. */
@@ -178,7 +181,7 @@ class Transfer {
       for (; !this.#dependencies.isCancelled(); ordinal++) {
         const page = await reading
         if (page.records.length === 0 && !mustCompare) return (await this.#drainTo(0)) ? ordinal : null
-        this.#cursors[ordinal + 1] = page.next
+        this.#cursors[ordinal + 1] = this.#cursorAfter(page)
         reading = this.#read(ordinal + 1)
         const next = mustCompare
           ? await this.#sendMissing(ordinal, page)
@@ -193,11 +196,18 @@ class Transfer {
     }
   }
 
+  /** Asks for as many records as should fill a chunk. The engine reads ahead until the record limit, also past the byte limit. */
+  #cursorAfter({ records, bytes, next }: RecordPage): Cursor {
+    const fitting = Math.ceil((records.length * this.#dependencies.chunkBytes) / Math.max(1, bytes))
+    return { from: next, records: Math.max(1, Math.min(CHUNK_RECORDS, fitting)) }
+  }
+
   #read(ordinal: number): Promise<RecordPage> {
-    const from = this.#cursors[ordinal]
-    if (from === undefined)
+    const cursor = this.#cursors[ordinal]
+    if (cursor === undefined)
       throw new Error(`the receiver asks for chunk ${ordinal} of ${this.#cursors.length}`)
-    const limits = { records: CHUNK_RECORDS, bytes: this.#dependencies.chunkBytes }
+    const { from, records } = cursor
+    const limits = { records, bytes: this.#dependencies.chunkBytes }
     const reading = readPage(this.#view, this.#state.applied.epochs, { from, to: null }, limits)
     // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
     reading.catch(() => undefined)
@@ -237,7 +247,7 @@ class Transfer {
     { records, bytes, next }: RecordPage,
   ): Promise<codec.ChunkReply | null> {
     const fingerprints = records.map((record) => fingerprintOf(this.#id.number, record))
-    const span = { from: this.#cursors[ordinal] ?? null, to: next }
+    const span = { from: (this.#cursors[ordinal] as Cursor).from, to: next }
     const compare = { id: this.#id, ordinal, span, bytes, fingerprints }
     await this.#untilSendable(fingerprints.length * codec.FINGERPRINT_BYTES)
     const write = (writer: ByteWriter): void => codec.writeCompare(writer, compare)

@@ -125,7 +125,10 @@ function send(
 ) {
   const { transport } = from.node
   const target = { to: 2 as never, group: GROUP, number, term: makeTerm(2) }
-  return sendRaftSnapshot({ store: from.store, transport, clock: wire.clock, chunkBytes: CHUNK_BYTES, isCancelled }, target)
+  return sendRaftSnapshot(
+    { store: from.store, transport, clock: wire.clock, chunkBytes: CHUNK_BYTES, isCancelled },
+    target,
+  )
 }
 
 async function install({ store, receiver }: Receiving): Promise<void> {

@@ -96,7 +96,12 @@ export class StateStore {
     this.#onFlushed = callbacks.onFlushed
     this.#onFailure = callbacks.onFailure
     this.staging = new StagingArea(
-      { engine, write: (operations) => this.#write(operations), persist: () => this.#persistEngine(), liveEpochs: () => this.#memory.keys.epochs },
+      {
+        engine,
+        write: (operations) => this.#write(operations),
+        persist: () => this.#persistEngine(),
+        liveEpochs: () => this.#memory.keys.epochs,
+      },
       found.staged ?? null,
     )
   }

@@ -21,12 +21,16 @@ const UNLIMITED = Number.POSITIVE_INFINITY
 const FIXTURE = '1-0-5-92-1767225600000.v1'
 
 const entryAt = (index: number): Entry => entry(index, 1 + Math.floor(index / 4), `entry ${index}`)
-const range = (after: number, last: number): Entry[] => Array.from({ length: last - after }, (_, slot) => entryAt(after + 1 + slot))
+const range = (after: number, last: number): Entry[] =>
+  Array.from({ length: last - after }, (_, slot) => entryAt(after + 1 + slot))
 
 /** The entries in (`after`, `last`], in blocks of three. */
 function blocksOf(after: number, last: number): EntryRun[] {
   if (after >= last) return []
-  const block = { previous: position(entryAt(after).term, after), entries: range(after, Math.min(last, after + 3)) }
+  const block = {
+    previous: position(entryAt(after).term, after),
+    entries: range(after, Math.min(last, after + 3)),
+  }
   return [block, ...blocksOf(after + 3, last)]
 }
 
@@ -67,14 +71,21 @@ test('entries are read from any index after a power loss, and a start reads no f
     const restarted = open()
     await restarted.load()
     assert.deepEqual(calls, ['list'])
-    for (let after = 0; after <= 30; after++) assert.deepEqual(await readFrom(restarted, after), range(after, 30))
+    for (let after = 0; after <= 30; after++)
+      assert.deepEqual(await readFrom(restarted, after), range(after, 30))
     assert(restarted.covers(GROUP, at(0), at(30)) && !restarted.covers(GROUP, at(0), at(31)))
   }))
 
 test('a repeated compaction replaces its file, and a gap deletes the older files', () =>
   inWorld(async ({ disk, open }) => {
     const history = open()
-    for (const [after, last] of [[0, 10], [10, 20], [10, 25], [22, 30]] as const) await history.add(GROUP, blocksOf(after, last))
+    for (const [after, last] of [
+      [0, 10],
+      [10, 20],
+      [10, 25],
+      [22, 30],
+    ] as const)
+      await history.add(GROUP, blocksOf(after, last))
     assert.deepEqual(await readFrom(history, 0), range(0, 30))
     assert.equal(disk.paths().length, 3)
     await history.add(GROUP, blocksOf(31, 40))
@@ -121,7 +132,9 @@ test('after a fault or a crash at any step of an addition, the history has no ga
         let history = open()
         await history.add(GROUP, blocksOf(0, 10))
         let calls = 0
-        disk.setFaults(() => (++calls === step || (crashes && calls > step) ? { kind: 'error', errno: 'ENOSPC' } : null))
+        disk.setFaults(() =>
+          ++calls === step || (crashes && calls > step) ? { kind: 'error', errno: 'ENOSPC' } : null,
+        )
         const isDurable = await history.add(GROUP, blocksOf(10, 20))
         disk.setFaults(null)
         if (crashes) {
@@ -146,10 +159,16 @@ test('the budget deletes the oldest files first, and those that a recovery needs
         await wait(1)
       }
     }
-    const trim = async (limits: Partial<HistoryBudget>, ofGroup: Partial<GroupBudget> = {}): Promise<number[]> => {
+    const trim = async (
+      limits: Partial<HistoryBudget>,
+      ofGroup: Partial<GroupBudget> = {},
+    ): Promise<number[]> => {
       const free = { usefulBytes: UNLIMITED, heldAfter: null }
       const budget = { availableBytes: UNLIMITED, bytesMax: UNLIMITED, ...limits }
-      await history.trim({ ...budget, ofGroup: (group) => (group === GROUP ? { ...free, ...ofGroup } : free) })
+      await history.trim({
+        ...budget,
+        ofGroup: (group) => (group === GROUP ? { ...free, ...ofGroup } : free),
+      })
       assert.equal(history.bytes, disk.paths().length * FILE_BYTES_MIN)
       return [GROUP, OTHER].map((group) => disk.paths().filter((path) => path.includes(`/${group}-`)).length)
     }
@@ -167,7 +186,9 @@ test('the budget deletes the oldest files first, and those that a recovery needs
 
 test('the file of format version 1 is read, and a file of another version is deleted', () =>
   inWorld(async ({ disk, open }) => {
-    const bytes = readFileSync(new URL(`../../../test/compatibility/fixtures/log-history-1/${FIXTURE}`, import.meta.url))
+    const bytes = readFileSync(
+      new URL(`../../../test/compatibility/fixtures/log-history-1/${FIXTURE}`, import.meta.url),
+    )
     await disk.disk().makeDirectory(HISTORY_DIRECTORY)
     disk.putFile(`${HISTORY_DIRECTORY}/${FIXTURE}`, bytes)
     disk.putFile(`${HISTORY_DIRECTORY}/1-5-9-92-1767225600000.v2`, bytes)

@@ -79,12 +79,8 @@ function varints(...values: readonly number[]): Write {
   }
 }
 
-function requestBodies(
-  random: SimRandom,
-  mutate: Mutator,
-): Readonly<Record<keyof typeof RequestKind, Write>> {
+function snapshotBodies(random: SimRandom): Record<keyof typeof RequestKind & `snapshot${string}`, Write> {
   const id = { group: GROUP, number: random.u32() }
-  const command = { kind: 'client', args: randomCall(random), session: null } as const
   return {
     snapshotBegin: (writer) => writeBegin(writer, { id, term: makeTerm(0), applied: randomApplied(random) }),
     snapshotChunk: (writer) => writeChunk(writer, { id, ordinal: 0, records: [{ key: 'k', value: 'v' }] }),
@@ -99,8 +95,24 @@ function requestBodies(
     snapshotOpen: (writer) =>
       writeOpen(writer, { id, term: makeTerm(0), applied: randomApplied(random), totalBytes: 1 }),
     snapshotCompare: (writer) =>
-      writeCompare(writer, { id, ordinal: 0, span: { from: 'k', to: null }, bytes: 2, fingerprints: ['12345678'] }),
+      writeCompare(writer, {
+        id,
+        ordinal: 0,
+        span: { from: 'k', to: null },
+        bytes: 2,
+        fingerprints: ['12345678'],
+      }),
     snapshotStatus: varints(GROUP),
+  }
+}
+
+function requestBodies(
+  random: SimRandom,
+  mutate: Mutator,
+): Readonly<Record<keyof typeof RequestKind, Write>> {
+  const command = { kind: 'client', args: randomCall(random), session: null } as const
+  return {
+    ...snapshotBodies(random),
     sendState: varints(GROUP),
     forward: (writer) => {
       // Keep the header's write flag set instead of mutating it: a write that a peer declares to be a read fails an assertion,

@@ -1,0 +1,76 @@
+/** Bugs in catching up from the log history, in resumed snapshots and in repairs, with the tests that detect them. */
+import { edit, type Mutant } from './mutant.ts'
+
+const RECEIVER = 'src/replica/snapshot/snapshot-receiver.ts'
+const TRANSFERS = 'src/replica/snapshot/resumable-transfer.test.ts'
+const ANY_SEQUENCE = { file: TRANSFERS, title: 'after any sequence of senders, changes and restarts' }
+
+export const RECOVERY_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'leftovers-survive-a-resumed-snapshot',
+    source: 'a record that the new sender has deleted stays in the staging area',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/replica/snapshot/record-reuse.ts',
+        '        else changes.set(record.key, { key: record.key, value: null })\n',
+        '',
+      ),
+    ],
+  },
+  {
+    name: 'leftovers-unchecked-after-a-restart',
+    source: 'the records after the checkpoint may come from an earlier sender',
+    isDirectedOnly: true,
+    edits: [edit(RECEIVER, 'this.#reuseIn(recovered.epoch, true)', 'this.#reuseIn(recovered.epoch, false)')],
+  },
+  {
+    name: 'history-with-a-gap',
+    source: 'the files from before a snapshot do not connect to the later ones',
+    isDirectedOnly: true,
+    edits: [
+      edit('src/storage/history/log-history.ts', 'displaced.push(...chain.splice(0))', 'displaced.push()'),
+    ],
+  },
+  {
+    name: 'catch-up-without-backpressure',
+    source: 'a follower takes old entries faster than it applies them',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/replica/history/held-appends.ts',
+        'if (!isOld || !this.#isBacklogged()) return false',
+        'return false',
+      ),
+    ],
+  },
+  {
+    name: 'repair-skips-spilled-entries',
+    source: 'the new engine is behind the log, which has moved on during the copy',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/replica/recovery/engine-repair.ts',
+        'while (replay.index < replica.history.base)',
+        'while (replay.index < 0)',
+      ),
+    ],
+  },
+]
+
+export const RECOVERY_TESTS = {
+  'leftovers-survive-a-resumed-snapshot': ANY_SEQUENCE,
+  'leftovers-unchecked-after-a-restart': ANY_SEQUENCE,
+  'history-with-a-gap': {
+    file: 'src/storage/history/log-history.test.ts',
+    title: 'a repeated compaction replaces its file, and a gap deletes the older files',
+  },
+  'catch-up-without-backpressure': {
+    file: 'src/replica/catching-up.test.ts',
+    title: 'a follower that applies slowly catches up from the log history with bounded memory',
+  },
+  'repair-skips-spilled-entries': {
+    file: 'src/replica/recovery/engine-repair.test.ts',
+    title: 'a replica under repair keeps voting',
+  },
+} as const
