@@ -19,7 +19,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
         'if (initial === null && this.isStopping) throw lostLog(this.#node.identity)',
       ),
       edit(
-        'src/replica/group-host.ts',
+        'src/replica/recovery/recover-groups.ts',
         'if (losses.length > 0 && !known.has(CONTROL_GROUP)) throw lostGroup(CONTROL_GROUP, losses)',
         'if (losses.length > known.size + 64) throw lostGroup(CONTROL_GROUP, losses)',
       ),

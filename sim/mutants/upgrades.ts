@@ -7,8 +7,8 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a downgraded node serves from state that a newer release wrote',
     edits: [
       edit(
-        'src/replica/group-host.ts',
-        '    if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)\n',
+        'src/replica/recovery/recover-groups.ts',
+        '    if (applied !== null) host.requireVersion(group, applied.machineVersion)\n',
         '',
       ),
     ],

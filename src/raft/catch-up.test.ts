@@ -76,6 +76,7 @@ test('a peer behind the log is probed without entries, and then served from the 
     [992, 2],
     [994, 2],
   ])
+  assert.equal(leader.harness.raft.lagOf(PEER), null, 'its gateway must not wait for its own log')
   assert.deepEqual(spansOf(leader.accept(992)), [[996, 2]])
   // The last append comes from the log in memory.
   assert.deepEqual(spansOf(leader.accept(998)), [

@@ -97,6 +97,7 @@ class Replica implements Raft {
   lagOf(member: ReplicaId): number | null {
     const peer = this.#core.peerById.get(member)
     if (peer === undefined || peer.state !== 'replicate' || peer.isRepairing) return null
+    if (peer.next <= this.#core.log.base.index) return null
     return Math.max(0, this.#core.commit - peer.match)
   }
 

@@ -208,7 +208,7 @@ export interface Raft {
   readonly isTransferring: boolean
   /**
    * On the leader, the number of committed entries that `member` has not acknowledged. Null if it is not a
-   * member, is being probed, needs a snapshot or has a corrupt log.
+   * member, is being probed, needs compacted entries or has a corrupt log.
    */
   lagOf(member: ReplicaId): number | null
 

@@ -5,7 +5,8 @@
  * Every replica keeps a history, because any may become the leader. The only member of a group keeps none.
  */
 import type { GroupId } from '../../base/ids.ts'
-import { INDEX_ZERO, type LogIndex, type LogPosition, type Term } from '../../base/log-entry.ts'
+import { INDEX_ZERO, type LogIndex, type LogPosition, payloadBytes, type Term } from '../../base/log-entry.ts'
+import { MESSAGE_ENTRIES_MAX } from '../../raft/message.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { EntryRun } from '../../storage/history/history-format.ts'
 import type { LogHistory } from '../../storage/history/log-history.ts'
@@ -55,7 +56,8 @@ export class ReplicaHistory {
     if (this.#history === undefined || isOnlyMember(raft) || after >= upTo) return false
     const blocks: EntryRun[] = []
     for (let previous = { term: raft.termAt(after) as Term, index: after }; previous.index < upTo; ) {
-      const entries = raft.entriesAfter(previous.index, upTo, this.#blockBytes)
+      const end = Math.min(upTo, previous.index + MESSAGE_ENTRIES_MAX) as LogIndex
+      const entries = raft.entriesAfter(previous.index, end, this.#blockBytes)
       blocks.push({ previous, entries })
       previous = entries.at(-1) as LogPosition
     }
@@ -66,7 +68,15 @@ export class ReplicaHistory {
   async read(after: LogIndex): Promise<EntryRun | null> {
     if (this.#history === undefined) return null
     await this.#history.load()
-    return this.reaches(after) ? this.#history.read(this.#group, after) : null
+    let run = this.reaches(after) ? await this.#history.read(this.#group, after) : null
+    // The last block of each file is short. Join short blocks, because each append costs the receiver a sync.
+    while (run !== null && 2 * payloadBytes(run.entries) < this.#blockBytes) {
+      const last = (after + run.entries.length) as LogIndex
+      const more = last < this.base ? await this.#history.read(this.#group, last) : null
+      if (more === null || run.entries.length + more.entries.length > MESSAGE_ENTRIES_MAX) break
+      run = { previous: run.previous, entries: [...run.entries, ...more.entries] }
+    }
+    return run
   }
 
   /** Deletes the history, and keeps the entries applied so far out of it, because they hold values that must not stay on disk. */
