@@ -1,6 +1,7 @@
 /**
  * `connect()` on three busy but healthy nodes, beside the latest release with its own client. It measures the updates of one row
- * through all addresses and through the leader alone, and the nodes' CPU time for concurrent scans with and without hedges.
+ * through all addresses and through the leader alone, and the nodes' CPU time for concurrent scans and filtered deletes
+ * with and without hedges and retries.
  *
  *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--only row|scans] [--no-previous]
  */
@@ -92,10 +93,10 @@ async function measure(cluster: RealCluster, children: readonly ChildProcess[]):
     const task = { call: 'update', url, options: {}, callers: CALLERS / processes, durationMs } as const
     return sum(await Promise.all(children.slice(0, processes).map((child) => run(child, task))))
   }
-  const scan = async (options: BusyTask['options']): Promise<number> => {
+  const scan = async (call: 'scan' | 'delete', options: BusyTask['options']): Promise<number> => {
     const pids = cluster.nodes.map(({ pid }) => pid)
     const beforeUs = cpuMicroseconds(pids)
-    await run(children[0] as ChildProcess, { call: 'scan', url: all, options, callers: SCANS, durationMs: 0 })
+    await run(children[0] as ChildProcess, { call, url: all, options, callers: SCANS, durationMs: 0 })
     return (cpuMicroseconds(pids) - beforeUs) / 1_000
   }
   const rows: Row[] = []
@@ -107,13 +108,13 @@ async function measure(cluster: RealCluster, children: readonly ChildProcess[]):
     )
     rows.push([`busy row, three addresses against the leader, processes: ${count}`, '≥ 0.7×', ratio])
   }
-  if (values.only !== 'row') {
+  for (const call of values.only === 'row' ? [] : (['scan', 'delete'] as const)) {
     const ratio = await compare(
       'ms',
-      () => scan({ attemptTimeoutMs: 250 }),
-      () => scan({ attemptTimeoutMs: 60_000, hedgeAfterMs: 60_000 }),
+      () => scan(call, { attemptTimeoutMs: 250 }),
+      () => scan(call, { attemptTimeoutMs: 60_000, hedgeAfterMs: 60_000 }),
     )
-    rows.push([`CPU time of ${SCANS} scans, with against without hedges and retries`, 'about 1×', ratio])
+    rows.push([`CPU time of ${SCANS} ${call}s, with against without hedges and retries`, '≤ 1.5×', ratio])
   }
   return [
     ...rows,

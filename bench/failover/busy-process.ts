@@ -5,7 +5,7 @@ import type * as Pool from '../../src/client/host-pool.ts'
 import type * as Library from '../../src/connect.ts'
 
 export type BusyTask = {
-  readonly call: 'update' | 'scan'
+  readonly call: 'update' | 'scan' | 'delete'
   readonly url: string
   readonly options: Library.ConnectOptions
   readonly callers: number
@@ -29,6 +29,7 @@ HostPool.prototype.failed = function (host, reason): void {
 }
 
 /** Gives each scan its own pattern, because a node caches the result of a filter. */
+const nextFilter = (): { filter: string } => ({ filter: `body like "%of%_absent ${scans++}%"` })
 let scans = 0
 
 async function run({ call, url, options, callers, durationMs }: BusyTask): Promise<BusyResult> {
@@ -39,7 +40,8 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
   const work = async (): Promise<void> => {
     do {
       if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
-      else await db.collections.get('texts').count({ filter: `body like "%of%_absent ${scans++}%"` })
+      else if (call === 'scan') await db.collections.get('texts').count(nextFilter())
+      else await db.collections.get('texts').delete(nextFilter())
       calls += 1
     } while (performance.now() < startedMs + durationMs)
   }
