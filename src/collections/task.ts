@@ -55,8 +55,30 @@ export function* runWhile<Result>(task: Task<Result | null>, isWanted: () => boo
   }
 }
 
-/** As `finishWithin`, but yields between the steps, and returns `otherwise` if the task needs more. */
-export function* withinSteps<Result>(task: Task<Result>, stepsMax: number, otherwise: Result): Task<Result> {
-  let steps = 0
-  return (yield* runWhile(task, () => steps++ < stepsMax)) ?? otherwise
+export type TaskBudget = {
+  readonly stepsMax: number
+  /** The limit on the time inside the task's steps. The pauses between them do not count. */
+  readonly workMsMax: number
+  readonly monotonicMs: () => number
+}
+
+/** Ends the task and returns `otherwise` if it needs a further step after it has spent either part of its budget. */
+export function* withinBudget<Result>(
+  task: Task<Result>,
+  budget: TaskBudget,
+  otherwise: Result,
+): Task<Result> {
+  const { stepsMax, workMsMax, monotonicMs } = budget
+  try {
+    for (let steps = 1, workMs = 0; ; steps++) {
+      const startedMs = monotonicMs()
+      const step = task.next()
+      if (step.done === true) return step.value
+      workMs += monotonicMs() - startedMs
+      if (steps === stepsMax || workMs >= workMsMax) return otherwise
+      yield
+    }
+  } finally {
+    task.return(otherwise)
+  }
 }

@@ -1,7 +1,7 @@
 /** The values of a block of consecutive rows, in the form in which they are compared. */
 import type { IndexedRows } from '../text/inverted-index.ts'
 
-/** A multiple of 8, so that blocks start on a byte boundary of a bitmap. */
+/** The rows of a full block. A power of two, so that the smaller blocks of a costly filter also start on a byte boundary of a bitmap. */
 export const BLOCK_ROWS = 2048
 
 /** One byte per row, 1 if the row has no value. Null if all rows have one. */

@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict'
 import { finish, type Task } from '../task.ts'
 import type { IndexedRows } from '../text/inverted-index.ts'
+import { blockRowsAt, loadOf } from './block-size.ts'
 import { BLOCK_ROWS, type Block } from './blocks.ts'
 import { testCaseless } from './caseless.ts'
 import { testExactJson } from './exact-numbers.ts'
@@ -56,9 +57,10 @@ export function* evaluateInSteps(
       `the length of column ${field} differs from the row count`,
     )
   }
-  for (let start = first; start < rows.count; start += BLOCK_ROWS) {
+  const load = loadOf(filter.condition)
+  for (let start = first, count = 0; start < rows.count; start += count) {
     if (start > first) yield
-    const count = Math.min(BLOCK_ROWS, rows.count - start)
+    count = blockRowsAt(filter, load, rows, start)
     const truths = evaluate(filter.condition, { rows, start, count, isSettled: null })
     packTruths(truths, count, bitmap, start / 8)
   }

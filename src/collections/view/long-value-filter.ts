@@ -5,7 +5,7 @@
 import { countBits, setBits } from '../bitmap.ts'
 import { type Column, hasValue } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
-import { evaluateFilter, evaluateInSteps, type FilterResult } from '../filter/evaluate-filter.ts'
+import { evaluateInSteps, type FilterResult } from '../filter/evaluate-filter.ts'
 import type { Condition, Filter, Source } from '../filter/plan.ts'
 import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
 import type { Task } from '../task.ts'
@@ -62,13 +62,14 @@ export class LongValueFilter {
 
   /** Those of `rows` that pass, in the same order. */
   *select(rows: Uint32Array): Task<Uint32Array> {
-    const candidates = this.#passing(this.#relaxed, rows, null)
+    const candidates = yield* this.#passing(this.#relaxed, rows, null)
     let count = 0
+    let steps = 0
     for (const batch of batchesOf([...this.#long.values()], candidates)) {
-      const passing = this.#passing(this.#filter, batch, this.#long)
+      if (steps++ > 0) yield
+      const passing = yield* this.#passing(this.#filter, batch, this.#long)
       candidates.set(passing, count)
       count += passing.length
-      yield
     }
     return candidates.subarray(0, count)
   }
@@ -90,12 +91,17 @@ export class LongValueFilter {
     return { ...this.#short, columns }
   }
 
-  #passing(filter: Filter, rows: Uint32Array, long: Columns | null): Uint32Array {
+  *#passing(filter: Filter, rows: Uint32Array, long: Columns | null): Task<Uint32Array> {
     if (filter.condition === ALWAYS) return rows.slice()
     const columns = new Map<number, Column>()
     for (const [id, column] of this.#short.columns)
       columns.set(id, long?.get(id)?.gather(rows) ?? gatherColumn(column, rows))
-    const bitmap = evaluateFilter(filter, { ...this.#short, count: rows.length, columns, numbers: rows })
+    const bitmap = yield* evaluateInSteps(filter, {
+      ...this.#short,
+      count: rows.length,
+      columns,
+      numbers: rows,
+    })
     return rows.filter((_, at) => hasValue(bitmap, at))
   }
 }

@@ -10,13 +10,13 @@ import { type Column, hasValue, type Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
-import { evaluateFilter, evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
+import { evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
 import { type Filter, matchedFields } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../record-batch.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
-import { finish, type Task } from '../task.ts'
+import type { Task } from '../task.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 import type { Choice } from './choice.ts'
 import { EarlyColumns } from './early-columns.ts'
@@ -430,18 +430,17 @@ export class Segment {
   }
 
   /** Those of `rows` that are visible and pass the filter, in the same order. Reads no other row. */
-  select(rows: Uint32Array, choice: Choice, snapshot: SegmentSnapshot): Uint32Array {
+  *select(rows: Uint32Array, choice: Choice, snapshot: SegmentSnapshot): Task<Uint32Array> {
     const { filter, partitions, sinceSeconds = 0 } = choice
     const { alive } = snapshot
     const short = this.rowsWith(filter?.fields ?? [])
     const long = filter && LongValueFilter.of(filter, short, this.#scalars)
-    if (long !== null) return finish(long.select(this.select(rows, { ...choice, filter: null }, snapshot)))
+    if (long !== null)
+      return yield* long.select(yield* this.select(rows, { ...choice, filter: null }, snapshot))
     const columns = new Map<number, Column>()
     for (const [id, column] of short.columns) columns.set(id, gatherColumn(column, rows))
-    const passing =
-      filter === null
-        ? null
-        : evaluateFilter(filter, { count: rows.length, columns, indexes: this.#indexes, numbers: rows })
+    const gathered = { count: rows.length, columns, indexes: this.#indexes, numbers: rows }
+    const passing = filter === null ? null : yield* evaluateInSteps(filter, gathered)
     const selected = new Uint32Array(rows.length)
     let count = 0
     for (let at = 0; at < rows.length; at++) {

@@ -151,7 +151,7 @@ export class ShardRead {
     let steps = 0
     for (const batch of segment.batchesOf(onDisk, rows)) {
       if (steps++ > 0) yield
-      const selected = this.select(number, batch, isMatched)
+      const selected = yield* this.select(number, batch, isMatched)
       rows.set(selected, count)
       count += selected.length
     }
@@ -159,11 +159,11 @@ export class ShardRead {
   }
 
   /** The chosen ones among a segment's `rows`. `isMatched`: they are known to be live and to pass the filter. */
-  select(number: number, rows: Uint32Array, isMatched: boolean): Uint32Array {
+  *select(number: number, rows: Uint32Array, isMatched: boolean): Task<Uint32Array> {
     const snapshot = this.snapshots[number] as SegmentSnapshot
     const { filter, partitions, sinceSeconds = 0 } = this.choice
     if (rows.length === 0 || (isMatched && this.#isAllVisible(snapshot))) return rows
-    return snapshot.segment.select(
+    return yield* snapshot.segment.select(
       rows,
       { filter: isMatched ? null : filter, partitions, sinceSeconds },
       snapshot,

@@ -52,3 +52,37 @@ test('top shows the queries of the tables that its user may query', async (t) =>
   })
   check(((await page.json()) as DashboardState).activity)
 })
+
+test('costly queries that began in a batch are listed and can be cancelled', async (t) => {
+  const node = await startRbacNode(t)
+  const { redis } = await readEndpointsJson(node.directory)
+  const url = `holdfast://:${ROOT_PASSWORD}@127.0.0.1:${redis.port}`
+  await using db = await connect(url, { deadlineMs: 120_000 })
+  const notes = await db.collections.create('notes', { schema: { body: 'string' } })
+  const users = await db.collections.create('users', { schema: { name: 'string' } })
+  await notes.insert(
+    Array.from({ length: 8_000 }, (_, id) => ({ id, body: `Note ${id} of many. `.repeat(20) })),
+  )
+  await users.insert([{ id: 1, name: 'a' }])
+  await withRawCalls(url, async (call) => {
+    let settled = 0
+    const outcomes = Array.from({ length: 5 }, (_, query) => {
+      const or = Array.from({ length: 100 }, (_, term) => ({ body: { contains: `absent ${query} ${term}` } }))
+      return notes
+        .query({ where: { or } })
+        .then(
+          () => 'finished',
+          (error: { code: string }) => error.code,
+        )
+        .finally(() => settled++)
+    })
+    assert.equal((await users.get([1])).length, 1)
+    let running: ActivityView['running'] = []
+    while (running.length < 5) {
+      assert.equal(settled, 0, 'a query ended before all were listed')
+      running = ((await call('activity', [])) as ActivityView).running
+    }
+    await Promise.all(running.map(({ id }) => call('cancelRead', [id])))
+    assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['cancelled']))
+  })
+})

@@ -12,7 +12,7 @@ import type { RowOrder } from '../../distance/ranking.ts'
 import type { VectorTable } from '../../distance/vector-table.ts'
 import { consecutiveRows, sampleRows } from '../../gather-rows.ts'
 import { DataType } from '../../schema.ts'
-import type { Task } from '../../task.ts'
+import { finish, type Task } from '../../task.ts'
 import type { Segment, SegmentSnapshot } from '../segment.ts'
 import type { ShardRead } from '../shard-read.ts'
 import { graphWeight, planCodeScan, scanCost } from './scan-costs.ts'
@@ -82,7 +82,8 @@ export function planSampledSearch(
   const { table, present } = vectors
   const allowedOf = (rows: Uint32Array): Uint32Array => {
     read.trace.rowsExamined += rows.length
-    return read.select(number, present === null ? rows : rows.filter((row) => hasValue(present, row)), false)
+    const withVector = present === null ? rows : rows.filter((row) => hasValue(present, row))
+    return finish(read.select(number, withVector, false))
   }
   const share = allowedOf(sampleRows(count, SAMPLE_ROWS)).length / SAMPLE_ROWS
   if (share === 0) return null

@@ -21,7 +21,7 @@ import {
   finishWithin,
   runWhile,
   type Task,
-  withinSteps,
+  withinBudget,
 } from '../../../collections/task.ts'
 import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
 import { LiveRows } from '../../../collections/view/live-rows.ts'
@@ -64,6 +64,7 @@ import { RELOADED, ViewPins } from './view-pins.ts'
 const PREPARE_STEPS_MAX = 16
 /** A read in a batch delays the replies to the others, so a longer one is sent again on its own. */
 const BRIEF_STEPS_MAX = 8
+const BRIEF_WORK_MS_MAX = 3
 /** The share of the memory limit that read-only transactions may pin. */
 const PINNED_SHARE = 1 / 4
 
@@ -91,6 +92,8 @@ export class ViewHost {
   readonly #hasMemoryFor: MemoryCheck | undefined
   /** Without a planner, the views decline forwarded reads, and the gateway plans them. */
   planner: ReadPlanner | null = null
+  /** Times the reads of a batch. The default is constant, so that only steps count and a simulation is deterministic. */
+  monotonicMs: () => number = () => 0
   readonly pins: ViewPins
   readonly scalarBuilds: ScalarIndexBuilds = new ScalarIndexBuilds()
   readonly maintenance: ViewMaintenance = new ViewMaintenance()
@@ -351,7 +354,13 @@ export class ViewHost {
           : request.kind === 'forwarded'
             ? runForwarded(request, this.planner, this.#shards, read.checkCancelled)
             : this.#read(read, prepared)
-      return request.isBrief ? withinSteps(task, BRIEF_STEPS_MAX, DECLINED) : task
+      if (!request.isBrief) return task
+      const { monotonicMs } = this
+      return withinBudget(
+        task,
+        { stepsMax: BRIEF_STEPS_MAX, workMsMax: BRIEF_WORK_MS_MAX, monotonicMs },
+        DECLINED,
+      )
     }
     return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
       request.kind === 'forwarded'
