@@ -61,7 +61,7 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   /** False if the hedging budget is spent. */
   readonly takeHedge: () => boolean
   /** False if the budget for repeating the calls of responsive hosts is spent. */
-  readonly takeRetry: () => boolean
+  readonly takeRetry: (ageMs: number) => boolean
 }
 
 /** An attempt counts as slow if another host answered in less than this share of its time. */
@@ -71,6 +71,8 @@ const SPARE_LOAD_RATIO = 0.25
 /** An attempt counts as long after this many attempt timeouts on a healthy host. */
 const LONG_CALL_TIMEOUTS = 1.5
 const PATIENCE_MS_MAX = 1_000
+/** A call that waits for the outcome of a trial checks this many times as often. */
+const TRIAL_CHECKS = 8
 /** A timer that fires this late shows that this process was stalled. */
 const STALL_MS = 20
 
@@ -185,15 +187,15 @@ export class Call<Host extends Endpoint, Result> {
   }
 
   /** Checks the host at intervals. The checks start before the attempt timeout, so that probing does not delay a failover. */
-  #watch(host: Host, leftMs: number): void {
+  #watch(host: Host, leftMs: number, intervalMs = checkIntervalMs(this.#context.policy)): void {
     const { policy, pool, emit } = this.#context
     const { operation, route } = this.#request
-    const intervalMs = checkIntervalMs(policy)
     const delayMs = leftMs % intervalMs || intervalMs
     this.#schedule(delayMs, () => {
       const isUnhealthy = pool.health.shouldLeave(host, route?.group ?? null)
       const next = leftMs > delayMs ? undefined : this.#hostAfterTimeout(host, isUnhealthy)
       if (next === undefined) return this.#watch(host, Math.max(0, leftMs - delayMs))
+      if (this.#awaitsTrial(host)) return this.#watch(host, 0, checkIntervalMs(policy) / TRIAL_CHECKS)
       this.#attempt(next)
       emit('retry', {
         host: host.name,
@@ -205,13 +207,25 @@ export class Call<Host extends Endpoint, Result> {
 
   /** Undefined: the call keeps waiting. */
   #hostAfterTimeout(slow: Host, isUnhealthy: boolean): Host | undefined {
-    const { pool, takeRetry } = this.#context
+    const { clock, pool, takeRetry } = this.#context
     if (!isUnhealthy && !pool.isEjected(slow)) this.#doubtedSinceMs = null
     else if (!this.#hasDoubtedEnough(slow)) return undefined
     if (isUnhealthy) return this.#freeHosts().find((host) => this.#faultsOf(host) < this.#faultsOf(slow))
     if (pool.isEjected(slow)) return this.#alternativesTo(slow)[0]
     const spare = this.#spareHost(slow)
-    return spare !== undefined && takeRetry() ? spare : undefined
+    const ageMs = clock.monotonicMs() - Math.min(...this.#running.values())
+    return spare !== undefined && takeRetry(ageMs) ? spare : undefined
+  }
+
+  /**
+   * A busy host that pauses for a moment looks like one that has stopped, and it would execute every call that left it all the
+   * same. So a few calls leave first, and the others follow once one of those is answered, or the doubt has lasted.
+   */
+  #awaitsTrial(host: Host): boolean {
+    const { clock, pool } = this.#context
+    if (this.#doubtedSinceMs === null || clock.monotonicMs() - this.#doubtedSinceMs >= PATIENCE_MS_MAX)
+      return false
+    return !pool.mayLeave(host, this.#request.operation, this.#running.get(host) ?? 0)
   }
 
   /** A long call costs more to repeat, and is more likely to meet a short pause of a busy host, so its patience grows with its age. */
@@ -290,9 +304,12 @@ export class Call<Host extends Endpoint, Result> {
    */
   #reportSlowHosts(winnerStartedMs: number): void {
     const { clock, pool } = this.#context
+    const { operation } = this.#request
     const nowMs = clock.monotonicMs()
-    for (const [host, startedMs] of this.#running)
+    for (const [host, startedMs] of this.#running) {
+      if (startedMs < winnerStartedMs) pool.endTrial(host, operation)
       if (nowMs - winnerStartedMs < (nowMs - startedMs) * SLOW_RATIO) pool.overtaken(host, startedMs)
+    }
   }
 
   #hasRetriedEnough(): boolean {

@@ -9,12 +9,14 @@ import { HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
 /** Each read earns a tenth of a hedge, so that hedging cannot double the load of a slow cluster. */
 const HEDGES_PER_READ = 0.1
 const HEDGE_BURST = 20
+/** The highest cost of a retry, in attempt timeouts. It bounds how long one old call keeps others from being retried. */
+const RETRY_COST_MAX = 16
 
 export class Failover<Host extends Endpoint> {
   readonly #context: FailoverContext<Host>
   readonly #calls = new InFlight<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
   #hedges = HEDGE_BURST
-  /** When the retry budget is full again. Each retry costs one attempt timeout. */
+  /** When the retry budget is full again. */
   #retriesRepaidMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
@@ -25,7 +27,7 @@ export class Failover<Host extends Endpoint> {
       timers: new DeferredTimers(options.clock),
       calls: this.#calls,
       takeHedge: () => this.#takeHedge(),
-      takeRetry: () => this.#takeRetry(),
+      takeRetry: (ageMs) => this.#takeRetry(ageMs),
     }
   }
 
@@ -67,13 +69,16 @@ export class Failover<Host extends Endpoint> {
     this.#context.timers.startAll()
   }
 
-  /** A full budget suffices to eject a host that answers probes but no calls. */
-  #takeRetry(): boolean {
+  /**
+   * A full budget suffices to eject a host that answers probes but no calls. A retry costs the age of its call, because a call
+   * that has run for long is likely to be expensive. At a fixed cost, a long burst of calls would earn a retry for each.
+   */
+  #takeRetry(ageMs: number): boolean {
     const { clock, policy } = this.#context
     const nowMs = clock.monotonicMs()
-    const owedMs = Math.max(0, this.#retriesRepaidMs - nowMs) + policy.attemptTimeoutMs
-    if (owedMs > policy.ejectAfter * policy.attemptTimeoutMs) return false
-    this.#retriesRepaidMs = nowMs + owedMs
+    const owedMs = Math.max(0, this.#retriesRepaidMs - nowMs)
+    if (owedMs >= policy.ejectAfter * policy.attemptTimeoutMs) return false
+    this.#retriesRepaidMs = nowMs + owedMs + Math.min(ageMs, RETRY_COST_MAX * policy.attemptTimeoutMs)
     return true
   }
 

@@ -47,10 +47,25 @@ type HostRecord = {
   judgedMs: number
   /** The number of attempts in progress, by operation. */
   readonly attempts: Map<string, number>
+  /** By operation. */
+  readonly trials: Map<string, Trial>
+}
+
+/** The first calls that leave a host in doubt. */
+type Trial = {
+  calls: number
+  /** When the latest of them left. */
+  leftMs: number
+  /** When another host last answered a call that had waited for this one. */
+  answeredMs: number
 }
 
 /** A fault that probes find counts towards an ejection after this many attempt timeouts. */
 const LASTING_FAULT_TIMEOUTS = 3
+/** This many calls of an operation may leave a host before any of them has been answered. */
+const TRIAL_CALLS = 8
+/** A trial without an answer expires after this time, so that the next doubt starts a new one. */
+const TRIAL_MS = 1_000
 
 export class HostPool<Host extends Endpoint> {
   readonly health: HostHealth<Host>
@@ -71,6 +86,7 @@ export class HostPool<Host extends Endpoint> {
         timer: null,
         judgedMs: Number.NEGATIVE_INFINITY,
         attempts: new Map(),
+        trials: new Map(),
       })
     this.#next = Math.floor(options.random() * options.hosts.length)
     this.#home = this.#next
@@ -125,6 +141,25 @@ export class HostPool<Host extends Endpoint> {
 
   attemptsOn(host: Host, operation: string): number {
     return this.#recordOf(host).attempts.get(operation) ?? 0
+  }
+
+  /** Whether an attempt that began at `startedMs` may leave the host: as part of a trial, or because a trial has succeeded since. */
+  mayLeave(host: Host, operation: string, startedMs: number): boolean {
+    const trial = this.#trialOf(host, operation)
+    const nowMs = this.#options.clock.monotonicMs()
+    if (trial.answeredMs >= startedMs) return true
+    if (nowMs - trial.leftMs >= TRIAL_MS) trial.calls = 0
+    if (trial.calls === TRIAL_CALLS) return false
+    trial.calls += 1
+    trial.leftMs = nowMs
+    return true
+  }
+
+  /** Reports that another host has answered a call that was sent to this one first. */
+  endTrial(host: Host, operation: string): void {
+    const trial = this.#trialOf(host, operation)
+    trial.answeredMs = this.#options.clock.monotonicMs()
+    trial.calls = 0
   }
 
   succeeded(host: Host): void {
@@ -209,6 +244,14 @@ export class HostPool<Host extends Endpoint> {
         ),
       () => finish(false),
     )
+  }
+
+  #trialOf(host: Host, operation: string): Trial {
+    const { trials } = this.#recordOf(host)
+    const never = Number.NEGATIVE_INFINITY
+    const trial = trials.get(operation) ?? { calls: 0, leftMs: never, answeredMs: never }
+    trials.set(operation, trial)
+    return trial
   }
 
   #recordOf(host: Host): HostRecord {
