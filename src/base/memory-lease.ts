@@ -57,6 +57,11 @@ export interface MemoryLease {
   heldBeside(part: unknown): number
   /** Ends a part whose memory was allocated and is now garbage. */
   free(part: unknown): void
+  /**
+   * Awaits key reads that the call makes while it allocates little else. They take nested leases, which may use this lease's
+   * memory instead of waiting for it. Settles as `reads` does, once those leases have ended.
+   */
+  lendTo<Result>(reads: Promise<Result>): Promise<Result>
   /** Call when the reply is encoded or the caller has gone. */
   release(): void
 }
@@ -94,6 +99,7 @@ export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
     offer: () => Number.POSITIVE_INFINITY,
     heldBeside: () => 0,
     free: () => {},
+    lendTo: (reads) => reads,
     release: () => {},
   }),
 }

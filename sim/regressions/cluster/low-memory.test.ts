@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { HoldfastError } from '../../../src/api/holdfast-error.ts'
+import { MEMORY_COSTS } from '../../../src/base/memory-lease.ts'
+import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
+import { OutboxRelay } from '../../../src/server/collections/outbox/outbox-relay.ts'
+import type { WorkingMemory } from '../../../src/server/space/working-memory.ts'
 import { startScenario, startScenarioOn } from '../../cluster/scenario.ts'
 import { leaderOf } from '../../cluster/scenario-client.ts'
 import { createSimCluster } from '../../cluster/sim-cluster.ts'
@@ -266,3 +270,57 @@ test('a follower that is short of memory limits its unapplied entries, and catch
   await cluster.run(10_000)
   assert.equal(raftOf(follower).appliedIndex, raftOf(leader).appliedIndex)
 })
+
+test('the reads of a retried commit with outbox jobs do not wait for the lease of that commit', (t) =>
+  runConnected(
+    { seed: 'nested lease', nodes: 2, node: { memory: memoryOf(2_048, () => 1_000) } },
+    async ({ cluster, connect }) => {
+      const [db, rival] = [await connect('n1'), await connect('n2')]
+      const schema = { tenant: 'string', text: 'string', n: 'integer' } as const
+      const rows = await db.collections.create('rows', { schema, shardBy: 'tenant' })
+      await rows.insert(Array.from({ length: 20 }, (_, id) => ({ id, tenant: 'a', text: '', n: 0 })))
+      const leases = cluster.nodes[0]?.running?.collections.workingMemory as WorkingMemory
+      const waitsMs: number[] = []
+      /** Takes a lease like that of a read of large values, which fits only without the commit's. */
+      const readLargeValues = async (): Promise<void> => {
+        const { leasedBytes, limitBytes } = leases.usage
+        if (leasedBytes === 0) return
+        const [lease, startedMs] = [leases.open(MEMORY_COSTS.keys), cluster.scheduler.nowMs]
+        await lease.hold('values', limitBytes - leasedBytes / 2)
+        waitsMs.push(Math.round(cluster.scheduler.nowMs - startedMs))
+        lease.release()
+      }
+      /** Runs `step` at the end of the method's next calls. */
+      const extend = (
+        prototype: object,
+        name: string,
+        step: () => Promise<unknown>,
+        times = Infinity,
+      ): void => {
+        const target = prototype as Record<string, (...args: unknown[]) => Promise<unknown>>
+        const original = target[name] ?? assert.fail(name)
+        async function method(this: unknown, ...args: unknown[]): Promise<unknown> {
+          const result = await original.apply(this, args)
+          await step()
+          return result
+        }
+        t.mock.method(target, name, method, { times })
+      }
+      const where = { tenant: 'a' }
+      extend(
+        CommitPlan.prototype,
+        'runAll',
+        () => rival.collections.get('rows').update({ where }, { n: 1 }),
+        1,
+      )
+      extend(OutboxRelay.prototype, 'check', readLargeValues)
+      extend(OutboxRelay.prototype, 'deliver', readLargeValues, 1)
+      const { ok } = await db
+        .atomic()
+        .updateRows(rows, { where }, { text: 'x'.repeat(20_000) })
+        .enqueue('q', 1)
+        .commit()
+      assert(ok)
+      assert.deepEqual(waitsMs, [0, 0], 'the second check and the delivery')
+    },
+  ))

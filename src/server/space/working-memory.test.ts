@@ -253,3 +253,32 @@ test('random calls keep the accounts balanced and leave nothing leased (seed 1)'
   await Promise.all(waits)
   assert.deepEqual([leases.usage.leasedBytes, leases.usage.waitingBytes], [0, 0])
 })
+
+test('a call lends its lease to its own read, and continues when the borrowers have ended', async () => {
+  const { leases, start, pass } = createWorld()
+  const [commit, other] = [start(80), start(60)]
+  const reply = Promise.withResolvers<string>()
+  const outcome: string[] = []
+  void commit.lease.lendTo(reply.promise).then((result) => outcome.push(result))
+  const read = start(90, leases.open(MEMORY_COSTS.keys))
+  await pass(200)
+  assert.deepEqual([read.state, other.state], ['running', 'waiting'])
+  reply.resolve('checked')
+  await pass(200)
+  const late = start(90, leases.open(MEMORY_COSTS.keys))
+  assert.deepEqual(outcome, [], 'the lender and its borrower use the same memory')
+  read.lease.release()
+  await pass(200)
+  assert.deepEqual([outcome, late.state, other.state], [['checked'], 'waiting', 'waiting'])
+})
+
+test('a stalled borrower does not block its lender, and a failed read reaches it', async () => {
+  const { leases, start, pass } = createWorld()
+  const reply = Promise.withResolvers<void>()
+  const failure = assert.rejects(start(80).lease.lendTo(reply.promise), /no leader/)
+  const read = start(90, leases.open(MEMORY_COSTS.keys))
+  await pass(200)
+  assert.equal(read.state, 'running')
+  reply.reject(new Error('no leader'))
+  await Promise.all([failure, pass(11_000)])
+})

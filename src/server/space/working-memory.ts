@@ -3,8 +3,8 @@
  * available memory and the JavaScript heap beside the leases of the running calls. Otherwise it waits, oldest call first, and is
  * refused only if it does not fit while no other call runs.
  *
- * Failure model: a lease stops counting while its call waits here or makes no progress, because the measurement covers what the
- * call has allocated. So neither calls that wait for each other nor a stalled client can block the queue.
+ * Failure model: a lease stops counting while its call waits here, lends it to its own reads or makes no progress, because the
+ * measurement covers what the call has allocated. So neither calls that wait for each other nor a stalled client can block the queue.
  */
 
 import assert from 'node:assert/strict'
@@ -83,12 +83,24 @@ type Wait = PromiseWithResolvers<void> & {
   hasCollected?: boolean
 }
 
+/**
+ * A call lends its memory to nested leases while it awaits its own key reads. A replica fetches the reads of several calls
+ * together, so any nested lease may be the call's. The call therefore stays paused until every borrower has ended.
+ */
+type Loan = {
+  readonly lender: Account
+  readonly borrowers: Set<Account>
+  /** Resumes the call. Null while its reads are running, when further leases may borrow. */
+  resume: (() => void) | null
+}
+
 export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   /** Frees the caches and garbage of the search thread. Must not reject. */
   reclaimViews: (() => Promise<void>) | null = null
   readonly #sources: WorkingMemorySources
   readonly #garbage: GarbageMeter
   readonly #accounts = new Set<Account>()
+  readonly #loans = new Set<Loan>()
   /** Ordered by the age of the calls. */
   #waits: Wait[] = []
   #lastNumber = 0
@@ -155,6 +167,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
         this.#addGarbage(account.parts.get(part) ?? 0)
         this.#set(account, part, 0)
       },
+      lendTo: (reads) => (account.bytes === 0 ? reads : this.#lend(account, reads)),
       release: () => this.#release(account),
     }
   }
@@ -296,6 +309,40 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#addGarbage(account.bytes)
   }
 
+  async #lend<Result>(lender: Account, reads: Promise<Result>): Promise<Result> {
+    const loan: Loan = { lender, borrowers: new Set(), resume: null }
+    this.#loans.add(loan)
+    try {
+      return await reads
+    } finally {
+      if (loan.borrowers.size > 0)
+        await new Promise<void>((resume) => {
+          loan.resume = resume
+          this.#schedule(0)
+        })
+      this.#loans.delete(loan)
+    }
+  }
+
+  /** Resumes each lender whose borrowers have ended or stalled. Returns whether any lender still waits for a borrower. */
+  #resumeLenders(): boolean {
+    const nowMs = this.#sources.clock.monotonicMs()
+    let isWaiting = false
+    for (const { lender, borrowers, resume } of this.#loans) {
+      if (resume === null) continue
+      const isInUse = [...borrowers].some((one) => !one.isReleased && nowMs - one.activeMs < STALLED_MS)
+      if (isInUse && !lender.isReleased) isWaiting = true
+      else resume()
+    }
+    return isWaiting
+  }
+
+  /** The loans whose memory the wait may use. */
+  #loansFor({ account }: Wait): Loan[] {
+    if (!account.isNested) return []
+    return [...this.#loans].filter(({ resume, borrowers }) => resume === null || borrowers.has(account))
+  }
+
   #addGarbage(bytes: number): void {
     this.#unsampledBytes += bytes
     this.#garbageBytes += bytes
@@ -346,7 +393,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
         this.#waits.splice(this.#waits.indexOf(wait), 1)
         wait.account.waitCount -= 1
       }
-      if (this.#waits.length === 0) return
+      const isLenderWaiting = this.#resumeLenders()
+      if (this.#waits.length === 0 && !isLenderWaiting) return
       this.#assertAccounts()
       this.#schedule(POLL_MS)
     })
@@ -354,6 +402,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   /** The oldest wait, unless a running call may be waiting for a nested one. */
   #nextWait(): Wait | undefined {
+    const borrowing = this.#loans.size > 0 && this.#waits.find((wait) => this.#loansFor(wait).length > 0)
+    if (borrowing) return borrowing
     const nested = this.#waits.find(({ account }) => account.isNested)
     const isAwaited = nested !== undefined && [...this.#accounts].some((one) => this.#mayAwait(one, nested))
     return isAwaited ? nested : this.#waits[0]
@@ -366,15 +416,19 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     return idleMs >= SETTLE_MS && idleMs < STALLED_MS
   }
 
-  /** The leases beside a wait: those that may still allocate, and those of waiting or stalled calls. */
-  #othersOf(wait: Wait): { readonly runningBytes: number; readonly stoppedBytes: number } {
+  /** The leases beside a wait: those that may still allocate, and those of waiting, lending or stalled calls. */
+  #othersOf(
+    wait: Wait,
+    loans: readonly Loan[],
+  ): { readonly runningBytes: number; readonly stoppedBytes: number } {
     const nowMs = this.#sources.clock.monotonicMs()
     let [runningBytes, stoppedBytes] = [this.#awaitedBytes, 0]
     for (const other of this.#accounts) {
       if (other === wait.account) continue
-      if (other.waitCount === 0 && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
+      const isPaused = other.waitCount > 0 || loans.some(({ lender }) => lender === other)
+      if (!isPaused && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
       else stoppedBytes += other.bytes
-      if (this.#mayAwait(other, wait))
+      if (!isPaused && this.#mayAwait(other, wait))
         for (const name of REQUEST_PARTS) runningBytes -= other.parts.get(name) ?? 0
     }
     return { runningBytes, stoppedBytes }
@@ -384,7 +438,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #decide(wait: Wait): boolean {
     const { account, part, bytes, bytesMin } = wait
     const nowMs = this.#sources.clock.monotonicMs()
-    const { runningBytes, stoppedBytes } = this.#othersOf(wait)
+    const loans = this.#loansFor(wait)
+    const { runningBytes, stoppedBytes } = this.#othersOf(wait, loans)
     const ownBytes = account.bytes - (account.parts.get(part) ?? 0)
     if (this.#isHeapFull()) {
       // What the call has read may fill the heap itself. Otherwise running calls, unsent replies and unflushed writes may free it.
@@ -400,6 +455,8 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     if (neededBytes < this.#sample.limitBytes) {
       const loneBytes = loneCallBytes(this.#sample)
       if (runningBytes > 0 && neededBytes <= loneBytes + runningBytes + stoppedBytes) return false
+      // The read may belong to another call. A lender then ends soon, and frees what it has allocated.
+      if (loans.length > 0 && nowMs - wait.sinceMs < SETTLE_MS) return false
       // The writes of other gateways have no lease here, but they end too.
       const isReplicating = nowMs - this.#chargedMs < SETTLE_MS && nowMs - wait.sinceMs < STALLED_MS
       const mayFit = neededBytes <= Math.max(MODERATE_BYTES_MAX, this.#sample.availableBytes)
@@ -434,6 +491,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   #grant(wait: Wait, bytes: number): true {
+    for (const { borrowers } of this.#loansFor(wait)) borrowers.add(wait.account)
     this.#set(wait.account, wait.part, bytes)
     wait.resolve()
     return true

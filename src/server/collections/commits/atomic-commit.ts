@@ -277,7 +277,7 @@ class Committer {
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
-        : await checkJobs(call.outbox, deferred, this.#hadStaleLeaseCheck)
+        : await call.lease.lendTo(checkJobs(call.outbox, deferred, this.#hadStaleLeaseCheck))
     return { resolved, deferred, jobs, mustSplit }
   }
 

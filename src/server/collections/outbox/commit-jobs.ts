@@ -97,7 +97,7 @@ export function outboxPartOf(jobs: readonly CheckedJob[], keepsReplies: boolean)
  * if its message is still in the outbox.
  */
 export async function deliverJobs(
-  { outbox, clock, logger }: Call,
+  { outbox, lease, clock, logger }: Call,
   commands: Commit['commands'],
   appended: readonly Appended[],
   keepsReplies: boolean,
@@ -130,7 +130,8 @@ export async function deliverJobs(
   })
   const timeout = Promise.withResolvers<void>()
   const timer = clock.setTimer(DELIVERY_WAIT_MS, timeout.resolve)
-  await Promise.race([Promise.all(sent), timeout.promise]).finally(() => timer.cancel())
+  // A delivery first reads the earlier messages of its lane.
+  await lease.lendTo(Promise.race([Promise.all(sent), timeout.promise]).finally(() => timer.cancel()))
   return replies
 }
 
