@@ -28,7 +28,8 @@ import {
   replicaDeleted,
   replicaRemoved,
 } from './replica-moves.ts'
-import { dataNodes, groupsOf } from './replicas.ts'
+import { chooseReplicas, dataNodes, groupsOf } from './replicas.ts'
+import { placementNodes } from './slow-disks.ts'
 
 const SEEDS = 60
 const FULL: BalancePolicy = { mode: 'full', rebuildsMax: 2 }
@@ -147,6 +148,38 @@ test('balancing ends with even load, zone spread and full replication, also afte
       `seed ${seed}, one dead`,
     )
   }
+})
+
+const SLOW: NodeView = { ...UP, isDiskSlow: true }
+
+function groupsWithAll(catalog: Catalog, nodes: readonly number[]): readonly GroupId[] {
+  return allGroups(catalog).filter((group) =>
+    nodes.every((node) => assignedReplicas(catalog, group).includes(makeReplicaId(node))),
+  )
+}
+
+test('balancing and rebuilding give no group a second slow disk, unless no other node can take the replica', () => {
+  const grown = converge(grow(8, Array(6).fill({})), { 3: SLOW, 4: SLOW }, 'growth')
+  assert.deepEqual(groupsWithAll(grown, [3, 4]), [])
+  assert.ok(groupsWithAll(grown, [4]).length > 0, 'a slow node still receives replicas')
+  const healed = converge(grown, { 1: DEAD, 3: SLOW, 4: SLOW }, 'one dead')
+  assert.deepEqual([groupsWithAll(healed, [1]), groupsWithAll(healed, [3, 4])], [[], []])
+  const cramped = converge(grow(1, Array(4).fill({})), { 1: DEAD, 3: SLOW, 4: SLOW }, 'no choice')
+  assert.deepEqual(groupsWithAll(cramped, [2, 3, 4]), allGroups(cramped))
+})
+
+test('a new group avoids a second slow disk, but not for a dead node or at the cost of a zone', () => {
+  const nodes = (...numbers: number[]): ReplicaId[] => numbers.map(makeReplicaId)
+  const place = (zones: string, reachable = nodes(1, 2, 3, 4, 5)): readonly ReplicaId[] => {
+    const catalog = grow(
+      1,
+      Array.from(zones, (zone) => ({ zone })),
+    )
+    return chooseReplicas(catalog, placementNodes(catalog, { kind: 'addGroup' }, reachable, nodes(4, 5)))
+  }
+  assert.deepEqual(place('aaaaa'), [1, 2, 3])
+  assert.deepEqual(place('aaabc'), [1, 4, 5])
+  assert.deepEqual(place('aaaaaa', nodes(1, 4, 5)), [1, 4, 5])
 })
 
 test('balancing onto added nodes takes the minimum number of moves', () => {

@@ -24,6 +24,8 @@ export type NodeView = {
   /** Null: the node has not reported, or its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
+  /** The node's disk is much slower than those of its peers. A node before release 0.10 does not report this. */
+  readonly isDiskSlow?: boolean
 }
 
 /** The state of a group, as reported by its leader. */
@@ -58,8 +60,13 @@ export type BalancePlan =
   | { readonly kind: 'moving' | 'waiting'; readonly reason: string }
   | { readonly kind: 'balanced' }
 
-/** `zoneGain`: how many zones the group gains; negative if it loses one. */
-type RatedMove = { readonly move: ReplicaMove; readonly zoneGain: number }
+type RatedMove = {
+  readonly move: ReplicaMove
+  /** How many zones the group gains; negative if it loses one. */
+  readonly zoneGain: number
+  /** The target and another replica both have slow disks, so every commit would wait for one of them. */
+  readonly pairsSlowDisks: boolean
+}
 
 /**
  * The free space that a target node needs, as a multiple of the group's data size: the snapshot is staged first, and
@@ -149,13 +156,16 @@ class Placement {
   }
 
   /**
-   * The best move for one replica: the target that spreads the group over the most zones, with ties going to the node with
-   * the fewest replicas.
+   * The best move for one replica: the target that spreads the group over the most zones. Ties go to a node that does not
+   * give the group a second slow disk, and then to the node with the fewest replicas.
    */
   bestMove(group: GroupId, from: ReplicaId): RatedMove | undefined {
     const zoneOf = (node: ReplicaId): string | undefined => this.#records.get(node)?.zone
     const replicas = this.replicas(group)
-    const otherZones = replicas.filter((node) => node !== from).map(zoneOf)
+    const others = replicas.filter((node) => node !== from)
+    const otherZones = others.map(zoneOf)
+    const isSlow = (node: ReplicaId): boolean => this.node(node).isDiskSlow === true
+    const pairsSlowDisks = (node: ReplicaId): boolean => isSlow(node) && others.some(isSlow)
     const addsZone = (node: ReplicaId): number => Number(!otherZones.includes(zoneOf(node)))
     const neededBytes = SPACE_FACTOR * (this.view.groups.get(group)?.dataBytes ?? 0)
     const retiring = this.catalog.groups.find((one) => one.group === group)?.retiring ?? []
@@ -165,10 +175,17 @@ class Placement {
         !retiring.some(({ replica }) => replica === to) &&
         (this.node(to).availableBytes ?? -1) >= neededBytes,
     )
-    const to = targets.find(addsZone) ?? targets[0]
+    const [to] = targets.sort(
+      (left, right) =>
+        addsZone(right) - addsZone(left) || Number(pairsSlowDisks(left)) - Number(pairsSlowDisks(right)),
+    )
     return to === undefined
       ? undefined
-      : { move: { group, from, to }, zoneGain: addsZone(to) - addsZone(from) }
+      : {
+          move: { group, from, to },
+          zoneGain: addsZone(to) - addsZone(from),
+          pairsSlowDisks: pairsSlowDisks(to),
+        }
   }
 }
 
@@ -230,12 +247,11 @@ function balance(placement: Placement): BalancePlan {
   if (leaderless !== undefined) return waiting(`group ${leaderless} has no leader`)
   const sourceLoad = ({ move }: RatedMove): number => placement.load(move.from) - placement.load(move.to)
   const leads = ({ move }: RatedMove): number => Number(view.groups.get(move.group)?.leader === move.from)
+  const evensLoad = (one: RatedMove): boolean =>
+    one.move.group !== CONTROL_GROUP && sourceLoad(one) >= 2 && !one.pairsSlowDisks
   const [best] = placement.groups
     .flatMap((group) => placement.replicas(group).flatMap((from) => placement.bestMove(group, from) ?? []))
-    .filter(
-      (one) =>
-        one.zoneGain > 0 || (one.zoneGain === 0 && one.move.group !== CONTROL_GROUP && sourceLoad(one) >= 2),
-    )
+    .filter((one) => one.zoneGain > 0 || (one.zoneGain === 0 && evensLoad(one)))
     .sort(
       (left, right) =>
         right.zoneGain - left.zoneGain || sourceLoad(right) - sourceLoad(left) || leads(left) - leads(right),

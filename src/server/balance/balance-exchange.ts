@@ -4,7 +4,15 @@
  */
 
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import { isBoolean, isCount, isString, listOf, nullable, objectWith } from '../../base/json/json-shape.ts'
+import {
+  isBoolean,
+  isCount,
+  isString,
+  listOf,
+  nullable,
+  objectWith,
+  optional,
+} from '../../base/json/json-shape.ts'
 import { readJson } from '../../base/json/read-json.ts'
 import type { GroupView } from '../../cluster/balance-plan.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
@@ -18,6 +26,8 @@ export type BalanceRequest = {
   /** True if the control leader balances leaders cluster-wide. The receiving node then suspends its own leader balancing. */
   readonly balancesLeaders: boolean
   readonly transfer: LeaderTransfer | null
+  /** The nodes that report a slow disk, for the node that next adds a group or removes a node. Absent before release 0.10. */
+  readonly slowDisks?: readonly ReplicaId[]
 }
 
 export type NodeReport = {
@@ -26,6 +36,8 @@ export type NodeReport = {
   /** The node's available disk space, or null if its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
+  /** Absent before release 0.10. */
+  readonly isDiskSlow?: boolean
   readonly led: readonly (GroupView & { readonly group: GroupId; readonly term: number })[]
 }
 
@@ -37,6 +49,7 @@ const isRequest = objectWith({
   }),
   balancesLeaders: isBoolean,
   transfer: nullable(objectWith({ group: isCount, from: isCount, to: isCount })),
+  slowDisks: optional(listOf(isCount)),
 })
 const isReport = objectWith({
   connected: listOf(isCount),

@@ -151,6 +151,27 @@ test('a voter with a permanently slow disk does not block balancing', async () =
   await stop()
 })
 
+test('a new group does not go to the two emptiest nodes if their disks are slow', async () => {
+  const cluster = await begin(8, 1, { mode: 'repair' })
+  const [, n2, , n4, n5] = cluster.nodes as Nodes
+  for (const node of [n4, n5]) node.start()
+  await cluster.run(2_000)
+  for (const { disk } of [n4, n5]) disk.setFaults(() => ({ kind: 'delay', delayMs: 200 }))
+  // These nodes have only control replicas, so only changes to the catalog write to their WALs.
+  for (let writes = 0; ![n4, n5].every(hasSlowDisk); writes++) {
+    assert.ok(writes < 100, 'the disks do not count as slow')
+    await place(cluster, n2, 'BALANCING', writes % 2 === 0 ? 'PAUSE' : 'RESUME')
+  }
+  await cluster.run(2_000)
+  await place(cluster, n2, 'ADDGROUP')
+  await until(
+    cluster,
+    'the group has three replicas',
+    () => cluster.nodes.map(dataGroupsOf).reduce((a, b) => a + b) === 6,
+  )
+  assert.deepEqual(cluster.nodes.map(dataGroupsOf), [2, 2, 2, 0, 0])
+})
+
 test('a replica that returns starts above its old term and does not vote while it is empty', async () => {
   const cluster = await begin(2, 2)
   const [n1, n2, n3, n4] = cluster.nodes as Nodes

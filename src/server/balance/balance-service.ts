@@ -125,7 +125,8 @@ export class BalanceService {
 
   #execute(request: BalanceRequest): void {
     this.#heard = { request, atMs: this.#node.world.clock.monotonicMs() }
-    const { transfer } = request
+    const { transfer, slowDisks = [] } = request
+    this.#node.slowDisks = slowDisks
     if (transfer === null || transfer.from !== this.#node.self) return
     const group = this.#node.groupHere(transfer.group)
     if (group?.isLeader !== true || !successorsOf(group).includes(transfer.to)) return
@@ -141,6 +142,7 @@ export class BalanceService {
       connected: cluster.members.filter((member) => transport.isConnected(member)),
       availableBytes: isHealthy ? Math.min(this.#space.availableBytes, Number.MAX_SAFE_INTEGER) : null,
       isDiskFull: budget.shortage !== null,
+      isDiskSlow: host?.isDiskSlow === true,
       led: led.map((group) => ({
         group: group.id,
         term: group.raft.term,

@@ -74,6 +74,7 @@ export class Balancer {
       status: { ...progress, mode: options.mode, unreachable },
       balancesLeaders,
       transfer: isDue ? needed : null,
+      slowDisks: [...view.nodes].flatMap(([node, { isDiskSlow }]) => (isDiskSlow === true ? node : [])),
     }
   }
 

@@ -65,8 +65,12 @@ export class ClusterObserver {
   }
 
   #nodeView(node: ReplicaId): NodeView {
-    const { availableBytes = null, isDiskFull = false } = this.#reports.get(node)?.report ?? {}
-    return { liveness: this.#liveness(this.#unreachableMs.get(node)), availableBytes, isDiskFull }
+    const {
+      availableBytes = null,
+      isDiskFull = false,
+      isDiskSlow = false,
+    } = this.#reports.get(node)?.report ?? {}
+    return { liveness: this.#liveness(this.#unreachableMs.get(node)), availableBytes, isDiskFull, isDiskSlow }
   }
 
   #liveness(unreachableMs: number | undefined): NodeView['liveness'] {

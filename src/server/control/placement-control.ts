@@ -8,6 +8,7 @@ import { type Catalog, type SlotMove, splitMoves } from '../../cluster/catalog.t
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import { pinReason } from '../../cluster/key-slots.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
+import type { PlacingChange } from '../../cluster/slow-disks.ts'
 import { type Clock, clockOffsetOf, logicalNowMs, sleep } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
@@ -31,8 +32,8 @@ export type PlacementSources = {
   readonly leaderOf: (group: GroupId) => ReplicaId | null
   /** Null: the node does not belong to a cluster yet. */
   readonly router: () => ControlRouter | null
-  /** The live nodes, in order of preference. */
-  readonly reachable: () => readonly ReplicaId[]
+  /** The live nodes on which the change should place replicas, in order of preference. */
+  readonly reachable: (change: PlacingChange) => readonly ReplicaId[]
   readonly moves: () => MoveService | null
   readonly random: Random
 }
@@ -60,9 +61,12 @@ export function placementControl(sources: PlacementSources): PlacementControl {
         return refusal === null ? ask({ kind: 'read' }, false) : error(`ERR ${refusal}`)
       }
       if (change.kind === 'acceptClock') return ask(recordClockCommand(sources.clock, true), true)
-      if (change.kind === 'removeNode') return ask({ ...change, reachable: reachable() }, true)
+      if (change.kind === 'removeNode') return ask({ ...change, reachable: reachable(change) }, true)
       if (change.kind !== 'addGroup') return ask(commandOf(change), true)
-      return ask({ kind: 'addGroup', reachable: reachable(), request: 1 + random.u32() }, true)
+      return ask(
+        { kind: 'addGroup', reachable: reachable({ kind: 'addGroup' }), request: 1 + random.u32() },
+        true,
+      )
     },
     show: (configuration) =>
       ask(configuration === null ? { kind: 'read' } : { kind: 'readConfiguration', configuration }, false),

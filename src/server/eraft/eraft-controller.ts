@@ -8,6 +8,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot, moveOfSlot, type NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply, Configuration } from '../../cluster/cluster-machine.ts'
+import type { PlacingChange } from '../../cluster/slow-disks.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
@@ -26,8 +27,8 @@ export type ControllerSources = {
   readonly clock: Clock
   readonly logger: Logger
   readonly router: () => ControlRouter | null
-  /** The live nodes, in order of preference. */
-  readonly reachable: () => readonly ReplicaId[]
+  /** The live nodes on which the change should place replicas, in order of preference. */
+  readonly reachable: (change: PlacingChange) => readonly ReplicaId[]
 }
 
 /** eRaft clients time out after 500 ms. */
@@ -88,7 +89,7 @@ export class EraftController {
       const added = await this.#ask(
         {
           kind: 'addGroup',
-          reachable: this.#sources.reachable(),
+          reachable: this.#sources.reachable({ kind: 'addGroup' }),
           request,
           ...(isNext ? {} : { number: gid }),
         },

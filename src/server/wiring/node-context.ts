@@ -5,6 +5,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type MemoryLeases, type ReplicationMemory, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { type PlacingChange, placementNodes } from '../../cluster/slow-disks.ts'
 import { type Memory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import type { Address } from '../../env/network.ts'
 import type { KvCommand } from '../../kv/command.ts'
@@ -48,6 +49,8 @@ export class NodeContext {
   readonly workingMemory: MemoryLeases & ReplicationMemory
   /** The same object as `workingMemory`; null if the environment does not report its memory. */
   readonly measuredMemory: WorkingMemory | null
+  /** The nodes with a slow disk, as the control leader last announced them. */
+  slowDisks: readonly ReplicaId[] = []
   readonly transport: Transport
   readonly upgrade: UpgradeService
   readonly cuts: CutCoordinator
@@ -178,6 +181,14 @@ export class NodeContext {
       (member) => member !== leader && (member === this.self || this.transport.isConnected(member)),
     )
     return leader === undefined ? others : [leader, ...others]
+  }
+
+  /** The nodes on which the change should place replicas, in order of preference. */
+  placementNodes(change: PlacingChange): readonly ReplicaId[] {
+    const { catalog } = this.cluster
+    return catalog === null
+      ? this.reachable()
+      : placementNodes(catalog, change, this.reachable(), this.slowDisks)
   }
 
   /** Unlimited when the environment does not report it. */

@@ -12,7 +12,7 @@ export function wireEraft(node: NodeContext): EraftServices {
       clock,
       logger,
       router: () => node.routers?.cluster ?? null,
-      reachable: () => node.reachable(),
+      reachable: (change) => node.placementNodes(change),
     },
     groups: () => [...(node.host?.groups.values() ?? [])].sort((left, right) => left.id - right.id),
     logBytes: () => node.log.metrics().bytesOnDisk,

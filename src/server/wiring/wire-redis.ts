@@ -149,7 +149,7 @@ function wireFacts(
       leaderOf: (group) =>
         node.routers?.[group === CONTROL_GROUP ? 'cluster' : 'keys'].leaderOf(group)?.leader ?? null,
       router: () => node.routers?.cluster ?? null,
-      reachable: () => node.reachable(),
+      reachable: (change) => node.placementNodes(change),
       moves: () => node.moves,
       random: node.world.random,
     }),
