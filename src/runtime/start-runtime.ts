@@ -151,6 +151,7 @@ async function start(
     ...options,
     ...hostOptions(host, listeners),
     ...diagnostics.nodeOptions,
+    eventLoopDelayMs: () => loop.read().p99Ms,
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))

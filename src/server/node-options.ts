@@ -108,6 +108,8 @@ export type NodeOptions = {
   readonly cpuMicroseconds?: () => { readonly user: number; readonly system: number }
   /** Process metrics, also used by alerts. Absent: there are none. */
   readonly processMetrics?: () => readonly Metric[]
+  /** See `NodeStatus.eventLoopDelayMs`. Absent: there is no delay. */
+  readonly eventLoopDelayMs?: () => number
   /** The webhook URL for alerts. Absent or null: none. */
   readonly alertWebhook?: string | null
   /** Profiles the process or reports on it; the result is plain data. Absent in the simulator. */

@@ -324,6 +324,7 @@ export class NodeParts implements RunningNode {
       roles: this.#node.options.roles,
       uptimeMs: this.#node.world.clock.monotonicMs() - this.#node.startedMs,
       logsDebug: this.#node.options.logsDebug?.() === true,
+      eventLoopDelayMs: this.#node.options.eventLoopDelayMs?.() ?? 0,
       state: this.#state,
       unreadyReplicas: this.#readiness.unreadyReplicas(),
       catalog: this.#node.cluster.catalog,

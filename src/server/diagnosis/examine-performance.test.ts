@@ -37,6 +37,22 @@ test('a slow link is reported from both ends, and other links are not reported',
   assert.equal(findings(statusesOf(scenario)), '')
 })
 
+test('round trips that wait for a CPU are reported as such, unless the delays are too short to explain them', async () => {
+  let delayMs = 60
+  const scenario = await startScenario({
+    seed: 1,
+    nodes: 3,
+    node: { ...TIMING, eventLoopDelayMs: () => delayMs },
+  })
+  scenario.cluster.network.setLink('n1', 'n3', { minLatencyMs: 160, maxLatencyMs: 161 })
+  await scenario.cluster.run(12_000)
+  const busy = (node: string): string =>
+    `warning node ${node}: short of CPU time: event loop delays of 60 ms (99th percentile) slow its round trips to peers`
+  assert.equal(findings(statusesOf(scenario)), `${busy('n1')}\n${busy('n3')}`)
+  delayMs = 30
+  assert.match(findings(statusesOf(scenario)), /^warning node n1: slow peer.*\nwarning node n3: slow peer.*$/)
+})
+
 test('commits that wait for stalled disks are reported and raise an alert; an idle group does not', async () => {
   const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
   const { nodes } = scenario.cluster

@@ -2,6 +2,7 @@
  * Checks of disk latency, inodes, peer round trips, commit progress, slot and replica moves, and debug logging. They use
  * each node's status and add no load. A node of an earlier release reports none of these measurements and passes the checks.
  */
+import type { NodeId } from '../../base/ids.ts'
 import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import { allMigrations } from '../monitoring/node-status.ts'
@@ -17,6 +18,8 @@ export const PERFORMANCE_LIMITS: PerformanceLimits = { diskLatencyMs: 50, roundT
 
 /** The minimum number of samples for a latency check. A median of fewer samples mostly measures the node's startup. */
 const SAMPLES_MIN = 8
+/** An idle host has shorter event loop delays than this. */
+const BUSY_DELAY_MS_MIN = 20
 const COMMIT_STALL_MS = 3_000
 const MOVE_STALL_MS = 30_000
 
@@ -26,12 +29,12 @@ export function examinePerformance(
 ): readonly Finding[] {
   return [
     ...stalledCommits(statuses),
+    ...slowRoundTrips(statuses, limits),
     ...statuses.flatMap((status) => [
       ...stuckMoves(status),
       ...stuckReplicaMoves(status),
       ...slowDisk(status, limits),
       ...lowInodes(status),
-      ...slowPeers(status, limits),
       ...debugLogging(status),
     ]),
   ]
@@ -68,18 +71,41 @@ function lowInodes({ nodeId, storage, alerts }: NodeStatus): readonly Finding[] 
   ]
 }
 
-function slowPeers({ nodeId, nodes }: NodeStatus, { roundTripMs }: PerformanceLimits): readonly Finding[] {
-  return nodes.flatMap(({ id, roundTrip }) =>
-    !roundTrip || roundTrip.samples < SAMPLES_MIN || roundTrip.medianMs <= roundTripMs
-      ? []
-      : {
+/**
+ * A round trip includes the time that the ping and its reply wait for the event loops of both nodes. If those delays explain
+ * a slow round trip, the finding names the delayed node once, instead of each of its links.
+ */
+function slowRoundTrips(
+  statuses: readonly NodeStatus[],
+  { roundTripMs }: PerformanceLimits,
+): readonly Finding[] {
+  const delayOf = (id: NodeId): number => statuses.find(({ nodeId }) => nodeId === id)?.eventLoopDelayMs ?? 0
+  const delayed = new Set<NodeId>()
+  const slowPeers: Finding[] = []
+  for (const { nodeId, nodes } of statuses)
+    for (const { id, roundTrip } of nodes) {
+      if (!roundTrip || roundTrip.samples < SAMPLES_MIN || roundTrip.medianMs <= roundTripMs) continue
+      const busy = [nodeId, id].filter((one) => delayOf(one) >= BUSY_DELAY_MS_MIN)
+      const delayMs = busy.reduce((sum, one) => sum + delayOf(one), 0)
+      if (roundTrip.medianMs - delayMs <= roundTripMs) for (const one of busy) delayed.add(one)
+      else
+        slowPeers.push({
           severity: 'warning',
           about: `node ${nodeId}`,
           what: `slow peer: the median round trip to ${id} is ${roundTrip.medianMs.toFixed(1)} ms (limit ${roundTripMs} ms)`,
           action:
             'Check the network and the CPU load of both nodes. If they are far apart, raise heartbeat and election-timeout.',
-        },
+        })
+    }
+  const busyNodes = [...delayed].sort().map(
+    (id): Finding => ({
+      severity: 'warning',
+      about: `node ${id}`,
+      what: `short of CPU time: event loop delays of ${delayOf(id).toFixed(0)} ms (99th percentile) slow its round trips to peers`,
+      action: 'Check the CPU load of its host, its CPU quota, and commands on large values (SLOWLOG GET).',
+    }),
   )
+  return [...slowPeers, ...busyNodes]
 }
 
 function debugLogging({ nodeId, logsDebug }: NodeStatus): readonly Finding[] {

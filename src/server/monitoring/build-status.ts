@@ -41,6 +41,7 @@ export type StatusSources = StorageSources & {
   readonly roles: readonly Role[]
   readonly uptimeMs: number
   readonly logsDebug: boolean
+  readonly eventLoopDelayMs: number
   readonly state: NodeState
   readonly unreadyReplicas: readonly UnreadyReplica[]
   readonly catalog: Catalog | null
@@ -71,6 +72,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     nodeId,
     uptimeMs,
     logsDebug: sources.logsDebug,
+    eventLoopDelayMs: sources.eventLoopDelayMs,
     nodes: (catalog?.nodes ?? []).map((node) => summary(node, sources)),
     foreignPeers: sources.transport.foreignPeers,
     groups: [...groups.values()]

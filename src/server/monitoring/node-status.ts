@@ -56,6 +56,8 @@ export type NodeStatus = {
   readonly uptimeMs: number
   /** `log-level` is `debug`. Absent before release 0.3.0. */
   readonly logsDebug?: boolean
+  /** The 99th percentile of the event loop delay over the last minute. Absent before release 0.10. */
+  readonly eventLoopDelayMs?: number
   readonly nodes: readonly NodeSummary[]
   /** Members of other clusters that this node met recently. Absent in the status of an older release. */
   readonly foreignPeers?: readonly ForeignPeer[]
