@@ -163,7 +163,8 @@ export class Group<Command, Reply> {
     const isShort = (): boolean => isOnlyNodeLow(world, id)
     // If all disks are slow, some follower is often one sync ahead by chance.
     const isOutpaced = (): boolean => isOvertaken(raft) && world.disks?.areAllSlow !== true
-    const watched = { ...parts, isOvertaken: isOutpaced, isDegraded, isShort }
+    const peers = world.disks?.applyPeersOf(id, raft)
+    const watched = { ...parts, isOvertaken: isOutpaced, isDegraded, isShort, peers }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#failures = new FailureHandler(this, {
       replicaHealth: this.#replicaHealth,
@@ -695,6 +696,8 @@ export class Group<Command, Reply> {
   }
 
   #offerLeadership(what: string): void {
+    // A report can follow a comparison with the peers, which takes a round trip.
+    if (!this.isRunning || !this.isLeader) return
     const { logger } = this.#world
     if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
       // Step down: this leader cannot send the snapshot that a follower needs, and its heartbeats keep that follower from voting

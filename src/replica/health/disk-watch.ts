@@ -6,15 +6,21 @@
  * long asks the other voters how long theirs take, and counts as slow if most of them are much faster. The request also tells them
  * the result, so that they offer this node no leadership.
  *
+ * The same request lets a leader whose apply has stalled compare itself with the other voters (stall.ts).
+ *
  * Failure model: a peer that does not answer is left out of the comparison. Safety never depends on the result.
  */
-import type { ReplicaId } from '../../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { readGroupId } from '../../base/read-group-id.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import type { Raft } from '../../raft/raft.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
+import { otherVoters } from '../leadership.ts'
 import { RequestKind } from '../request-kinds.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
+import { type ApplyAnswer, ApplyHistory, type ApplyPeers } from './stall.ts'
 
 /** A WAL write is slow if it takes this long, after an allowance for its size. */
 const SLOW_WRITE_MS = 100
@@ -35,10 +41,10 @@ export type DiskWatchWorld = {
   readonly clock: Clock
   readonly logger: Logger
   readonly log: Pick<SharedLog, 'append' | 'pendingWrite'>
-  readonly transport: Pick<Transport, 'handle' | 'request'>
+  readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
 }
 
-export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn' | 'areAllSlow'>
+export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn' | 'areAllSlow' | 'applyPeersOf'>
 
 type Write = {
   readonly number: number
@@ -56,6 +62,7 @@ export class DiskWatch {
   readonly #otherVoters: () => readonly (readonly ReplicaId[])[]
   /** When each peer last reported that its disk is slow. */
   readonly #reportedMs = new Map<ReplicaId, number>()
+  readonly #histories = new Map<GroupId, ApplyHistory>()
   #pending: Write | null = null
   #lastNumber = 0
   /** The excess of the last completed write, and the sum over the consecutive slow writes that end with it. */
@@ -69,14 +76,21 @@ export class DiskWatch {
   /** When a comparison last found no peer much faster. A comparison that finds one resets it. */
   #foundAlikeMs = Number.NEGATIVE_INFINITY
 
-  /** `otherVoters` returns one list for each group that has a replica on this node. */
-  constructor(world: DiskWatchWorld, tickMs: number, otherVoters: () => readonly (readonly ReplicaId[])[]) {
+  /** `votersByGroup` lists the other voters of each group that has a replica on this node. */
+  constructor(world: DiskWatchWorld, tickMs: number, votersByGroup: () => readonly (readonly ReplicaId[])[]) {
     this.#world = world
     this.#tickMs = tickMs
-    this.#otherVoters = otherVoters
+    this.#otherVoters = votersByGroup
     world.transport.handle(RequestKind.diskLatency, (from, body, respond) => {
       if (from !== null && body.u8() === 1) this.#reportedMs.set(from, world.clock.monotonicMs())
-      respond((writer) => writer.varint(Math.ceil(this.#longestRecentMs())))
+      const group = from !== null && body.remaining > 0 ? readGroupId(body) : null
+      respond((writer) => {
+        writer.varint(Math.ceil(this.#longestRecentMs()))
+        if (group === null) return
+        const history = this.#histories.get(group)
+        writer.varint(history?.appliedIndex ?? 0)
+        writer.varint(Math.ceil(history?.longestRecentMs ?? 0))
+      })
     })
   }
 
@@ -92,6 +106,37 @@ export class DiskWatch {
   isSlowOn(peer: ReplicaId): boolean {
     const reportedMs = this.#reportedMs.get(peer)
     return reportedMs !== undefined && this.#world.clock.monotonicMs() - reportedMs < REPORT_MS
+  }
+
+  /** Call when a replica of the group opens. The peers' requests are then answered from the returned history. */
+  applyPeersOf(group: GroupId, raft: Raft): ApplyPeers {
+    const history = new ApplyHistory(this.#world.clock)
+    this.#histories.set(group, history)
+    return {
+      history,
+      appliedIndex: () => raft.appliedIndex,
+      ask: () => otherVoters(raft).map((peer) => this.#askApply(peer, group)),
+    }
+  }
+
+  #askApply(peer: ReplicaId, group: GroupId): Promise<ApplyAnswer> {
+    return timedRequest<ApplyAnswer>(this.#world, peer, {
+      kind: RequestKind.diskLatency,
+      write: (writer) => {
+        writer.u8(Number(this.isSlow))
+        writer.varint(group)
+      },
+      read: (body) => {
+        if (body === null) return this.#world.transport.isConnected(peer) ? 'unknown' : null
+        // Skip the WAL latency.
+        body.varint()
+        return body.remaining === 0
+          ? 'unknown'
+          : { appliedIndex: body.varint(), longestRecentMs: body.varint() }
+      },
+      timeoutMs: COMPARE_MS,
+      timeoutResult: null,
+    })
   }
 
   /** Call once per timer, without catching up on missed ticks. */

@@ -1,7 +1,9 @@
 /**
  * Detects components that stall without failing: the WAL, apply, or an engine flush that a full log waits for. A
- * stalled leader would block the whole group, so it transfers leadership.
+ * stalled leader would block the whole group, so it transfers leadership if another voter would do better. Equally starved
+ * nodes would only pass the leadership around, and each election adds to their load.
  */
+import type { Clock } from '../../env/clock.ts'
 import type { Applier } from '../apply/applier.ts'
 import type { LogCompactor } from '../log-compactor.ts'
 import type { Persister } from '../persister.ts'
@@ -20,6 +22,10 @@ const GRACE_MS_MAX = 9_000
  * transfer does not help if every node's disk is nearly full.
  */
 const SHORTAGE_MS = 10_000
+/** A voter is better if the leader's stall has lasted this many times as long as the voter's longest recent one. */
+const BETTER_FACTOR = 4
+/** Starved nodes stall at different moments, so a comparison looks back this far. */
+const RECENT_MS = 10_000
 
 /** Returns a number that changes whenever the awaited work progresses, or null if nothing is awaited. */
 export type Waiting = () => number | null
@@ -31,6 +37,7 @@ export class StallWatch {
   readonly #ticksMax: number
   #watched: number | null = null
   #ticks = 0
+  #isStalled = false
   #wasLeader = false
 
   /** `onStall` repeats every `stallMs`, because a transfer may fail and other nodes may be stalled too. */
@@ -45,12 +52,18 @@ export class StallWatch {
     return this.#ticks
   }
 
+  /** Whether the last tick found no progress. Unlike `ticks`, it is not reset by a report or an election. */
+  get isStalled(): boolean {
+    return this.#isStalled
+  }
+
   tick(isLeader: boolean, graceTicks = 0): void {
     const waiting = this.#waiting()
+    this.#isStalled = waiting !== null && waiting === this.#watched
     const isNewLeader = isLeader && !this.#wasLeader
     this.#wasLeader = isLeader
     // A new leader gets the full timeout, however long it had been waiting.
-    if (waiting === null || waiting !== this.#watched || isNewLeader) {
+    if (!this.#isStalled || isNewLeader) {
       this.#watched = waiting
       this.#ticks = 0
       return
@@ -60,6 +73,62 @@ export class StallWatch {
     this.#ticks = 0
     this.#onStall()
   }
+}
+
+type ApplyReport = {
+  readonly appliedIndex: number
+  /** The longest stall of apply, or of a flush with a full log, that is in progress or ended recently. */
+  readonly longestRecentMs: number
+}
+
+/** Null: the peer did not answer in time. `unknown`: its release makes no report. */
+export type ApplyAnswer = ApplyReport | 'unknown' | null
+
+/** A replica's recent stalls. They are measured in elapsed time, because a node with a stalled event loop is no better as a leader. */
+export class ApplyHistory implements ApplyReport {
+  appliedIndex = 0
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  /** The last tick before the current stall, or null if there is none. */
+  #sinceMs: number | null = null
+  #tickedMs: number | null = null
+  /** Each is shorter and later than the one before it, so the first that has not expired is the longest. */
+  #ended: { readonly endedMs: number; readonly tookMs: number }[] = []
+
+  constructor(clock: Pick<Clock, 'monotonicMs'>) {
+    this.#clock = clock
+  }
+
+  get stalledMs(): number {
+    return this.#sinceMs === null ? 0 : this.#clock.monotonicMs() - this.#sinceMs
+  }
+
+  get longestRecentMs(): number {
+    const nowMs = this.#clock.monotonicMs()
+    const longest = this.#ended.find(({ endedMs }) => nowMs - endedMs < RECENT_MS)
+    return Math.max(this.stalledMs, longest?.tookMs ?? 0)
+  }
+
+  /** `isStalled`: the replica has made no progress since the previous tick, although it had work. */
+  tick(appliedIndex: number, isStalled: boolean): void {
+    const nowMs = this.#clock.monotonicMs()
+    this.appliedIndex = appliedIndex
+    if (isStalled) this.#sinceMs ??= this.#tickedMs
+    else if (this.#sinceMs !== null) {
+      const tookMs = nowMs - this.#sinceMs
+      this.#ended = this.#ended.filter((one) => one.tookMs > tookMs && nowMs - one.endedMs < RECENT_MS)
+      this.#ended.push({ endedMs: nowMs, tookMs })
+      this.#sinceMs = null
+    }
+    this.#tickedMs = nowMs
+  }
+}
+
+/** How a replica compares its stalls with those of the other voters. */
+export type ApplyPeers = {
+  readonly history: ApplyHistory
+  readonly appliedIndex: () => number
+  /** Asks each other voter. */
+  readonly ask: () => readonly Promise<ApplyAnswer>[]
 }
 
 export type StallParts = {
@@ -72,6 +141,8 @@ export type StallParts = {
   readonly isDegraded: () => boolean
   /** Disk space or memory is low: see `GroupWorld.shortage`. */
   readonly isShort: () => boolean
+  /** Absent: every stall is reported. */
+  readonly peers?: ApplyPeers | undefined
 }
 
 /** All the stall detectors of a replica. */
@@ -84,13 +155,15 @@ export class Stalls {
   readonly #shortage: StallWatch
   readonly #persister: StallParts['persister']
   readonly #store: StallParts['store']
+  readonly #peers: ApplyPeers | undefined
+  readonly #onStall: (what: string) => void
   #graceMs = 0
   #graceAgeMs = 0
   #copiedBytes = 0
 
   /** `onStall` receives a description of what has stalled on the leader. */
   constructor(
-    { persister, applier, store, compactor, isOvertaken, isDegraded, isShort }: StallParts,
+    { persister, applier, store, compactor, isOvertaken, isDegraded, isShort, peers }: StallParts,
     tickMs: number,
     onStall: (what: string) => void,
   ) {
@@ -99,6 +172,8 @@ export class Stalls {
     this.#tickMs = tickMs
     this.#persister = persister
     this.#store = store
+    this.#peers = peers
+    this.#onStall = onStall
     // Report a WAL stall only if a follower has persisted more than the leader. If all disks are equally slow, leadership would
     // otherwise rotate forever, and each election costs more syncs.
     this.#log = new StallWatch(
@@ -108,10 +183,18 @@ export class Stalls {
         if (isOvertaken()) onStall('the WAL has stalled')
       },
     )
-    this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'apply has stalled')
-    this.#compacting = watch(
+    const compared = (waiting: Waiting, what: string, entriesAhead: number): StallWatch =>
+      new StallWatch(waiting, tickMs, () => this.#reportIfPeerIsBetter(waiting, what, entriesAhead))
+    this.#applying = compared(
+      () => (applier.queuedEntries > 0 ? applier.progress : null),
+      'apply has stalled',
+      1,
+    )
+    // A leader with a full log admits no entries, so no voter can be ahead of it.
+    this.#compacting = compared(
       () => (compactor.isFull ? compactor.compactions : null),
       'the engine flush has stalled with a full log',
+      0,
     )
     this.#degraded = watch(() => (isDegraded() ? 0 : null), 'the engine has rejected writes')
     this.#shortage = watch(() => (isShort() ? 0 : null), 'disk space or memory has been low', SHORTAGE_MS)
@@ -146,5 +229,29 @@ export class Stalls {
     this.#compacting.tick(isLeader, graceTicks)
     this.#degraded.tick(isLeader)
     this.#shortage.tick(isLeader)
+    this.#peers?.history.tick(
+      this.#peers.appliedIndex(),
+      this.#applying.isStalled || this.#compacting.isStalled,
+    )
+  }
+
+  /**
+   * A better voter has applied `entriesAhead` more entries, and has had only much shorter stalls. A voter that cannot report
+   * counts as better, so that a stalled leader also hands over during a rolling upgrade.
+   */
+  #reportIfPeerIsBetter(waiting: Waiting, what: string, entriesAhead: number): void {
+    const peers = this.#peers
+    if (peers === undefined) return this.#onStall(what)
+    const awaited = waiting()
+    const isBetter = ({ appliedIndex, longestRecentMs }: ApplyReport): boolean =>
+      appliedIndex >= peers.appliedIndex() + entriesAhead &&
+      longestRecentMs * BETTER_FACTOR <= peers.history.stalledMs
+    let isReported = false
+    for (const answer of peers.ask())
+      void answer.then((report) => {
+        if (isReported || report === null || waiting() !== awaited) return
+        isReported = report === 'unknown' || isBetter(report)
+        if (isReported) this.#onStall(what)
+      })
   }
 }

@@ -129,8 +129,8 @@ export function findNotReady(status: NodeStatus): readonly string[] {
   const self = status.nodes.find(({ id }) => id === status.nodeId)
   if (self === undefined) reasons.push('the node has not loaded its identity yet')
   else if (self.state !== 'serving') reasons.push(`the node is ${self.state}`)
-  for (const { gid, reason, isIncoming } of status.unreadyReplicas ?? [])
-    if (!isIncoming) reasons.push(`group ${gid}: ${reason}`)
+  for (const { gid, reason, isIncoming, isLagShared } of status.unreadyReplicas ?? [])
+    if (!isIncoming && !isLagShared) reasons.push(`group ${gid}: ${reason}`)
   return reasons
 }
 

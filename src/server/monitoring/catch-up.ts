@@ -30,6 +30,7 @@ export class CatchUp {
   #confirmedMs = Number.NEGATIVE_INFINITY
   #leaderSeenMs: number
   #isCaughtUp = false
+  #hasCaughtUp = false
 
   /** `withinMs`: the replica has caught up once it reaches a read index this soon after asking for it. */
   constructor(group: AnyGroup, clock: Clock, withinMs: number) {
@@ -41,6 +42,11 @@ export class CatchUp {
 
   get isCaughtUp(): boolean {
     return this.#isCaughtUp
+  }
+
+  /** Whether the replica has caught up at any time since it was opened. */
+  get hasCaughtUp(): boolean {
+    return this.#hasCaughtUp
   }
 
   /** Requests the next read index from the leader when one is due. */
@@ -80,5 +86,6 @@ export class CatchUp {
   #confirm(askedMs: number, nowMs: number): void {
     this.#confirmedMs = Math.max(this.#confirmedMs, askedMs)
     if (nowMs - askedMs <= this.#withinMs) this.#isCaughtUp = true
+    this.#hasCaughtUp ||= this.#isCaughtUp
   }
 }

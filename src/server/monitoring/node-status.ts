@@ -109,6 +109,8 @@ export type UnreadyReplica = {
   readonly reason: string
   /** The replica was assigned after the node became ready, so it does not make the node unready. */
   readonly isIncoming: boolean
+  /** The replica has fallen behind, but no other node is ready either, so it does not make the node unready. */
+  readonly isLagShared?: true
 }
 
 /** Only the leader of the source group reports `progress`, once it has begun the move. */

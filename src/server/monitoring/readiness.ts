@@ -2,12 +2,13 @@
  * Decides whether this node is ready: every replica that the catalog assigns to it is a caught-up voter
  * (docs/operations/restarts.md). The control group needs only a caught-up learner on nodes that do not vote in it.
  *
- * Two cases do not make a node unready, because they can affect all nodes at once and a load balancer would then drop them all:
+ * Three cases do not make a node unready, because they can affect all nodes at once and a load balancer would then drop them all:
  *
  * - The control group has no leader. Key commands need only their data group.
  * - A replica is assigned to a node that was already ready, as when another node is removed. It counts once it has caught up.
+ * - Replicas that had caught up fall behind, and no other node is ready either (shared-lag.ts).
  *
- * `holdfast cluster can-stop` makes neither exception.
+ * `holdfast cluster can-stop` makes none of these exceptions.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -19,14 +20,17 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { CatchUp } from './catch-up.ts'
 import type { UnreadyReplica } from './node-status.ts'
+import { SharedLag } from './shared-lag.ts'
 
 const POLL_MS = 100
 const CATCH_UP_MS_MIN = 1_000
 /** The catch-up time limit is at least this many election timeouts, so that it outlasts an election. */
 const CATCH_UP_ELECTION_TIMEOUTS = 4
+const NOT_CAUGHT_UP = 'the replica has not caught up with the leader'
 
 export class Readiness {
   readonly #node: NodeContext
+  readonly #sharedLag: SharedLag
   /** Keyed by replica object, so that a reopened replica starts again as not caught up. */
   readonly #catchUps = new WeakMap<AnyGroup, CatchUp>()
   /** The assigned groups whose replica here has been ready. Null until the node is ready for the first time. */
@@ -35,6 +39,7 @@ export class Readiness {
 
   constructor(node: NodeContext) {
     this.#node = node
+    this.#sharedLag = new SharedLag(node)
   }
 
   start(): void {
@@ -65,7 +70,18 @@ export class Readiness {
       const incoming = unready.filter(({ isIncoming }) => isIncoming).map(({ gid }) => gid)
       this.#counted = new Set(assigned.filter((gid) => !incoming.includes(gid)))
     }
-    return unready
+    return this.#markSharedLag(unready)
+  }
+
+  #markSharedLag(unready: readonly UnreadyReplica[]): readonly UnreadyReplica[] {
+    const hasFallenBehind = ({ gid, reason }: UnreadyReplica): boolean =>
+      reason === NOT_CAUGHT_UP && this.#catchUpOf(this.#node.groupHere(gid) as AnyGroup).hasCaughtUp
+    const counted = unready.filter(({ isIncoming }) => !isIncoming)
+    const isLagging = this.#counted !== null && counted.every(hasFallenBehind)
+    const isShared = this.#sharedLag.update(
+      counted.length === 0 ? 'ready' : isLagging ? 'lagging' : 'unready',
+    )
+    return isShared ? unready.map((one) => (one.isIncoming ? one : { ...one, isLagShared: true })) : unready
   }
 
   #findReason(catalog: Catalog, gid: GroupId, self: ReplicaId): string | null {
@@ -74,8 +90,7 @@ export class Readiness {
     const { raft, health } = group
     if (health.kind !== 'healthy' && !group.servesReads) return `the replica is unavailable: ${health.reason}`
     if (raft.isRepairing) return 'the replica is repairing its log and does not vote yet'
-    if (!this.#catchUpOf(group).isCaughtUp)
-      return raft.leader === null ? 'no leader is known' : 'the replica has not caught up with the leader'
+    if (!this.#catchUpOf(group).isCaughtUp) return raft.leader === null ? 'no leader is known' : NOT_CAUGHT_UP
     if (gid === CONTROL_GROUP && this.#counted !== null) return null
     // An older catalog may lack an assignment.
     if (gid === CONTROL_GROUP && raft.leader !== null && this.#node.control?.isCatalogCurrent !== true)

@@ -143,7 +143,7 @@ function requestBodies(
     pause: varints(random.below(3), GROUP, 1, 1, 0),
     cancelShardRead: varints(1),
     viewWarmth: varints(GROUP, random.below(2), SHARD_ID_BYTES, ...new Array<number>(SHARD_ID_BYTES).fill(0)),
-    diskLatency: (writer) => writer.u8(1),
+    diskLatency: varints(1, GROUP),
     silence: (writer) => writer.varint(1),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
     balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
