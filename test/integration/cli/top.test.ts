@@ -61,7 +61,7 @@ test('costly queries that began in a batch are listed and can be cancelled', asy
   const notes = await db.collections.create('notes', { schema: { body: 'string' } })
   const users = await db.collections.create('users', { schema: { name: 'string' } })
   await notes.insert(
-    Array.from({ length: 8_000 }, (_, id) => ({ id, body: `Note ${id} of many. `.repeat(20) })),
+    Array.from({ length: 4_000 }, (_, id) => ({ id, body: `Note ${id} of many. `.repeat(20) })),
   )
   await users.insert([{ id: 1, name: 'a' }])
   await withRawCalls(url, async (call) => {
@@ -69,7 +69,7 @@ test('costly queries that began in a batch are listed and can be cancelled', asy
     const outcomes = Array.from({ length: 5 }, (_, query) => {
       const or = Array.from({ length: 100 }, (_, term) => ({ body: { contains: `absent ${query} ${term}` } }))
       return notes
-        .query({ where: { or } })
+        .count({ where: { or } })
         .then(
           () => 'finished',
           (error: { code: string }) => error.code,

@@ -31,8 +31,8 @@ function load(): HostedShard {
   return shard
 }
 
-function query(expression: string): ViewRequest {
-  return { kind: 'query', choice: where(expression), fields: [], limit: 100 }
+function count(expression: string): ViewRequest {
+  return { kind: 'count', choice: where(expression) }
 }
 
 /** Calls `afterStep` between the steps. */
@@ -45,7 +45,7 @@ function run({ host }: HostedShard, request: ViewRequest, afterStep: () => void 
   }
 }
 
-const countOf = (reply: ViewReply): number => ('rows' in reply ? reply.rows.count : assert.fail(reply.kind))
+const countOf = (reply: ViewReply): number => (reply.kind === 'count' ? reply.count : assert.fail(reply.kind))
 
 for (const [path, expression, matches] of [
   ['a scan', TERMS, 25],
@@ -53,25 +53,21 @@ for (const [path, expression, matches] of [
 ] as const)
   test(`a filter with many terms leaves its batch, and finds its rows alone: ${path}`, () => {
     const shard = load()
-    assert.equal(countOf(run(shard, query('shelf == 1'))), 100)
-    assert.equal(run(shard, { ...query(expression), isBrief: true }), DECLINED)
-    assert.equal(countOf(run(shard, query(expression))), matches)
+    assert.equal(countOf(run(shard, count('shelf == 1'))), 300)
+    assert.equal(run(shard, { ...count(expression), isBrief: true }), DECLINED)
+    assert.equal(countOf(run(shard, count(expression))), matches)
   })
 
 test('a read leaves its batch after a few milliseconds of its own work, and not for the time between its steps', () => {
   const shard = load()
   const clock = { nowMs: 0, stepMs: 0 }
   shard.host.monotonicMs = () => (clock.nowMs += clock.stepMs)
-  const scan = (id: number): ViewRequest => ({
-    kind: 'count',
-    choice: where(`id + 1 == ${id}`),
-    isBrief: true,
-  })
+  const scan = (id: number): ViewRequest => ({ ...count(`id + 1 == ${id}`), isBrief: true })
   assert.deepEqual(
     run(shard, scan(ROWS), () => (clock.nowMs += 1_000)),
     { kind: 'count', count: 1 },
   )
   clock.stepMs = 5
   assert.equal(run(shard, scan(ROWS - 1)), DECLINED)
-  assert.equal(countOf(run(shard, { ...query('id == 7'), isBrief: true })), 1, 'one step is never wasted')
+  assert.equal(countOf(run(shard, { ...count('id == 7'), isBrief: true })), 1, 'one step is never wasted')
 })
