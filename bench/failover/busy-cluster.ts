@@ -3,7 +3,7 @@
  * through all addresses and through the leader alone, and the nodes' CPU time for concurrent scans and filtered deletes
  * with and without hedges and retries.
  *
- *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--only row|scans] [--no-previous]
+ *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--texts 30000] [--only row|scans] [--no-previous]
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
@@ -25,7 +25,6 @@ import type { BusyResult, BusyTask } from './busy-process.ts'
 const CALLERS = 16
 const PROCESSES = 4
 const SCANS = 60
-const TEXTS = 30_000
 /** A new cluster balances its leaders, which must not count as a move under load. */
 const BALANCE_MS = 5_000
 
@@ -34,11 +33,13 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
+    texts: { type: 'string', default: '30000' },
     only: { type: 'string' },
     previous: { type: 'boolean', default: true },
   },
 })
 const rounds = numberOption('--rounds', values.rounds)
+const textCount = numberOption('--texts', values.texts)
 const durationMs = numberOption('--seconds', values.seconds) * 1_000
 
 const urlOf = (nodes: readonly NodeProcess[]): string =>
@@ -63,7 +64,7 @@ async function createTables(url: string): Promise<void> {
   await counters.insert([{ id: 1, n: 0 }])
   if (values.only === 'row') return
   const texts = await db.collections.create('texts', { schema: { body: 'string' } })
-  for (let first = 0; first < TEXTS; first += 500)
+  for (let first = 0; first < textCount; first += 500)
     await texts.insert(
       Array.from({ length: 500 }, (_, at) => ({
         id: first + at,
