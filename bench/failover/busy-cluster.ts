@@ -84,10 +84,13 @@ async function measure(cluster: RealCluster, children: readonly ChildProcess[]):
     )
   const termsBefore = await terms()
   let ejections = 0
+  /** The attempts of each task so far. */
+  const attempts: number[] = []
   const run = async (child: ChildProcess, task: BusyTask): Promise<number> => {
     child.send(task)
     const [result] = (await once(child, 'message')) as [BusyResult]
     ejections += result.ejections
+    attempts.push(result.attempts)
     return result.perSecond
   }
   const update = async (url: string, processes: number): Promise<number> => {
@@ -116,6 +119,12 @@ async function measure(cluster: RealCluster, children: readonly ChildProcess[]):
       () => scan(call, { attemptTimeoutMs: 60_000, hedgeAfterMs: 60_000 }),
     )
     rows.push([`CPU time of ${SCANS} ${call}s, with against without hedges and retries`, '≤ 1.5×', ratio])
+    const repeating = attempts.slice(-2 * (rounds + 1)).filter((_, at) => at % 2 === 0)
+    rows.push([
+      `attempts of ${SCANS} ${call}s, in each round from the warm-up on`,
+      `≤ ${1.5 * SCANS}`,
+      repeating.join(', '),
+    ])
   }
   return [
     ...rows,

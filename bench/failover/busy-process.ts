@@ -12,7 +12,7 @@ export type BusyTask = {
   /** Each caller makes at least one call. */
   readonly durationMs: number
 }
-export type BusyResult = { readonly perSecond: number; readonly ejections: number }
+export type BusyResult = { readonly perSecond: number; readonly ejections: number; readonly attempts: number }
 
 const load = (path: string): Promise<unknown> =>
   import(pathToFileURL(join(process.argv[2] as string, path)).href)
@@ -28,6 +28,14 @@ HostPool.prototype.failed = function (host, reason): void {
   if (!wasEjected && this.isEjected(host)) ejections += 1
 }
 
+// A repeated scan or delete runs again on its node. Unlike CPU time, that count does not vary with the compiler's choices.
+let attempts = 0
+const countAttempt = Reflect.get(HostPool.prototype, 'countAttempt')
+HostPool.prototype.countAttempt = function (host, operation, change): void {
+  countAttempt.call(this, host, operation, change)
+  if (change === 1 && (operation === 'count' || operation === 'delete')) attempts += 1
+}
+
 /** Gives each scan its own pattern, because a node caches the result of a filter. */
 const nextFilter = (): { filter: string } => ({ filter: `body like "%of%_absent ${scans++}%"` })
 let scans = 0
@@ -37,6 +45,7 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
   const startedMs = performance.now()
   let calls = 0
   ejections = 0
+  attempts = 0
   const work = async (): Promise<void> => {
     do {
       if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
@@ -48,7 +57,7 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
   await Promise.all(Array.from({ length: callers }, work))
   const perSecond = (calls / (performance.now() - startedMs)) * 1_000
   await db.close()
-  return { perSecond, ejections }
+  return { perSecond, ejections, attempts }
 }
 
 process.on('message', (task: BusyTask) => void run(task).then((result) => process.send?.(result)))
