@@ -43,7 +43,7 @@ export function drawOptions(random: SimRandom): HostOptions {
     maxUncommittedBytes: random.pick([1, 200, 2000, 1_000_000]),
     maxApplyBytes: random.pick([1, 50, 1_000_000]),
     maxCampaignLagBytes: random.pick([1, 50, 1_000_000]),
-    hasHistory: random.fork('history').chance(0.5),
+    historyWindowBytes: random.fork('history').pick([undefined, undefined, 1, 400]),
     random: () => 0,
   }
 }

@@ -12,7 +12,7 @@ const PEER = id(3)
 class Leader {
   readonly harness = new RaftHarness(
     { base: position(1, BASE), term: 1 },
-    { hasHistory: true, maxMessageBytes: 200, maxInflightBytes: 600 },
+    { historyWindowBytes: 600 },
   ).lead(2)
   readonly requests: HistoryRequest[] = []
   readonly snapshots: number[] = []

@@ -17,13 +17,14 @@ import type { HistoryBatch, HistoryRequest } from './raft.ts'
 /** Call when the entry before `peer.next` is compacted. Reading from disk is expensive, so only recently active peers are served. */
 export function catchUp(core: Core, peer: Progress): void {
   if (!peer.isRecentlyActive) return
-  if (core.options.hasHistory !== true) return requestSnapshot(core, peer)
+  const { historyWindowBytes } = core.options
+  if (historyWindowBytes === undefined) return requestSnapshot(core, peer)
   const after = (peer.next - 1) as LogIndex
   const previous = peer.historyPosition?.index === after ? peer.historyPosition : null
   // An empty append finds the match point, or reveals that an earlier append was lost.
   if (previous !== null && peer.isDue) sendBatch(core, peer, previous, [])
-  const hasCapacity =
-    peer.state === 'replicate' && peer.inflights.hasCapacityFor(core.options.maxMessageBytes)
+  const { state, inflights } = peer
+  const hasCapacity = state === 'replicate' && inflights.bytes < historyWindowBytes && inflights.hasCapacityFor(1)
   if (peer.isReadingHistory || (previous !== null && !hasCapacity)) return
   peer.isReadingHistory = true
   core.historyToRead.push({ to: peer.id, after })

@@ -89,7 +89,7 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
 /** Once the logs match, resumes pipelining, unless the match point is compacted and the log history cannot continue from it. */
 function resumePipeline(core: Core, peer: Progress, isAgreed: boolean): void {
   if (!isAgreed || peer.state === 'replicate') return
-  const mayUseHistory = core.options.hasHistory === true && peer.state === 'probe'
+  const mayUseHistory = core.options.historyWindowBytes !== undefined && peer.state === 'probe'
   if (peer.match < core.log.base.index && !mayUseHistory) return
   peer.toReplicate()
 }

@@ -38,8 +38,11 @@ export type RaftOptions = {
    * yet.
    */
   readonly maxCampaignLagBytes: number
-  /** The host keeps compacted entries on disk and answers `Ready.historyToRead`. Otherwise a peer that needs them gets a snapshot. */
-  readonly hasHistory?: boolean
+  /**
+   * Set if the host keeps compacted entries on disk and answers `Ready.historyToRead`. No further batch is read for a peer while this
+   * many bytes are in flight, because the peer may have to hold them all in memory. Without it, such a peer gets a snapshot.
+   */
+  readonly historyWindowBytes?: number | undefined
   /**
    * Uniform in [0, 1). Used for election timeouts, and to distinguish this incarnation's requests from
    * earlier ones.

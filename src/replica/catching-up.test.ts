@@ -134,3 +134,21 @@ test('a follower that applies slowly catches up from the log history with bounde
     assert(!cluster.log.lines.some(({ message }) => message === 'sending a snapshot'))
   })
 })
+
+test('the log history is held for a follower that is catching up, but not once it makes no progress', () => {
+  const cluster = new ReplicaCluster(9, { logBytesMax: 10_000, logKeepBytes: 2_500, maxMessageBytes: 2_000, tickMs: 100 })
+  cluster.keepsHistory = true
+  return cluster.run(async () => {
+    await cluster.found(3)
+    const leader = await cluster.leader()
+    const behind = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    await cluster.execute({ kind: 'set', key: 'first', value: VALUE })
+    await cluster.stop(behind)
+    for (let at = 0; at < 100; at++) await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE })
+    assert.equal(groupOf(leader)?.historyHeldAfter, null)
+    await cluster.start(behind)
+    await cluster.until('the history is held', () => groupOf(leader)?.historyHeldAfter !== null)
+    await groupOf(behind)?.retire()
+    await cluster.until('the hold has ended', () => groupOf(leader)?.historyHeldAfter === null, 70_000)
+  })
+})

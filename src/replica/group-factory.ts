@@ -114,7 +114,7 @@ export class GroupFactory {
     const options: RaftOptions = {
       id: this.#self,
       ...groupOptions,
-      hasHistory: this.#world.logHistory !== undefined,
+      historyWindowBytes: this.#world.logHistory === undefined ? undefined : groupOptions.logBytesMax,
       random: () => this.#world.random.next(),
     }
     const raft = (this.#world.makeRaft ?? makeRaft)(id, options, state.raft)

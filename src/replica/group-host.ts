@@ -133,7 +133,7 @@ export class GroupHost {
       self: this.#self,
       groups: this.#groups,
       factory: this.#factory,
-      options: this.#options,
+      options: shareOf(this.#options, this.#dataGroups),
       machineOf: (id) => this.#callbacks.machineOf(id).machine,
       requireVersion: (id, machineVersion) => this.#requireVersion(id, machineVersion),
       isStopped: () => this.#isStopped,

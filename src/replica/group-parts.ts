@@ -169,13 +169,14 @@ function makeRecoveryParts<Command, Reply>(
   hooks: GroupHooks,
 ): Pick<GroupParts<Command, Reply>, 'history' | 'historySender' | 'snapshots' | 'receiver'> {
   const history = new ReplicaHistory(id, raft, world.logHistory, options.maxMessageBytes)
-  const historySender = new HistorySender(id, raft, history, world, hooks)
   const sending = { ...world, chunkBytes: options.snapshotChunkBytes }
   const snapshots = new RaftSnapshotDispatch(id, raft, { store, history }, sending, {
     maySend: hooks.maySendState,
     onEnd: hooks.onSnapshotSent,
     onEngineFault: (error) => hooks.onError('reading the engine for a snapshot failed', error, false),
   })
+  const followsSnapshot = (peer: ReplicaId): boolean => snapshots.hasServed(peer)
+  const historySender = new HistorySender(id, raft, history, world, { ...hooks, followsSnapshot })
   const receiver = new RaftSnapshotReceiver({
     store,
     clock: world.clock,

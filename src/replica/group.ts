@@ -500,7 +500,7 @@ export class Group<Command, Reply> {
   /** A recovery needs the entries after this index, so the log history keeps them beyond its usual budget. Null if none is running. */
   get historyHeldAfter(): LogIndex | null {
     if (this.#isSpilling) return INDEX_ZERO
-    const indexes = this.#historySender.catchingUp().map(({ match }) => match)
+    const indexes = [...this.#historySender.neededAfter()]
     const needed = this.#snapshots.neededAfter
     if (needed !== null) indexes.push(needed)
     return indexes.length === 0 ? null : (Math.min(...indexes) as LogIndex)
@@ -699,7 +699,7 @@ export class Group<Command, Reply> {
     // A report can follow a comparison with the peers, which takes a round trip.
     if (!this.isRunning || !this.isLeader) return
     const { logger } = this.#world
-    if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
+    if (!this.#isFit && quorumNeedsSnapshot(this.raft, this.history)) {
       // Step down: this leader cannot send the snapshot that a follower needs, and its heartbeats keep that follower from voting
       // for a replica that can.
       this.resign()

@@ -1,5 +1,6 @@
 /** Detects leadership changes in a group and chooses the next leader. */
 import type { ReplicaId } from '../base/ids.ts'
+import type { LogIndex } from '../base/log-entry.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { quorumValue } from '../raft/quorum.ts'
 import type { Raft } from '../raft/raft.ts'
@@ -104,14 +105,16 @@ export function isOvertaken(raft: Raft): boolean {
 }
 
 /** Leader only. Whether the active voters form a quorum only with a voter that needs a snapshot. */
-export function quorumNeedsSnapshot(raft: Raft): boolean {
+export function quorumNeedsSnapshot(raft: Raft, history: { reaches(index: LogIndex): boolean }): boolean {
   const { progress, membership, firstIndex } = raft.status()
   const next = quorumValue(membership, (voter) => {
     if (voter === raft.id) return firstIndex
     const peer = progress?.get(voter)
     return peer?.recentlyActive === true ? peer.next : 0
   })
-  return next > 0 && next < firstIndex
+  if (next === 0 || next >= firstIndex) return false
+  // An empty replica always gets a snapshot.
+  return next === 1 || !history.reaches((next - 1) as LogIndex)
 }
 
 export function isStaying(raft: Raft): boolean {

@@ -142,15 +142,16 @@ export class LogCompactor {
 
   /**
    * Like `consider`, for a replica that has stopped applying entries because its engine will be replaced. The entries that leave
-   * memory remain only in the log history, where the new engine finds them.
+   * memory remain only in the log history, where the new engine finds them. `LogRetention` does not apply, because the replica
+   * would have to stop voting instead.
    */
   considerSpilling(): void {
-    if (this.isDue && !this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill())
+    if (!this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill())
   }
 
   /** The log is too large to take more entries, and a running compaction will shorten it. */
   get isOverflowing(): boolean {
-    return this.#compaction !== null && this.#unheldBytes >= FULL_FACTOR * this.#options.logBytesMax
+    return this.#compaction !== null && this.#raft.logBytes >= FULL_FACTOR * this.#options.logBytesMax
   }
 
   /** Resolves once the log's base no longer moves. */
@@ -209,8 +210,7 @@ export class LogCompactor {
     const raft = this.#raft
     const { history } = this.#world
     if (history === undefined) return
-    const durable = Math.min(raft.commit, raft.status().persistedIndex)
-    const upTo = Math.min(durable, this.#heldAfter ?? durable) as LogIndex
+    const upTo = Math.min(raft.commit, raft.status().persistedIndex) as LogIndex
     const last = raft.entriesAfter(history.base, upTo, raft.logBytes - this.#options.logKeepBytes).at(-1)
     if (last === undefined) return
     const base = {

@@ -305,7 +305,8 @@ function restart(group: GroupId, raft: RaftState): LogRecord {
   }
 }
 
-async function removeGarbage(
+/** Deletes the records of all epochs but those of the state and of `staged`. */
+export async function removeGarbage(
   engine: Engine,
   applied: AppliedRecord,
   staged: StagedSnapshot | null,

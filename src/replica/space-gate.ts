@@ -26,8 +26,7 @@ export interface SpaceGate {
   acceptsSnapshot(group: GroupId): boolean
   isPeerPaused(group: GroupId, peer: ReplicaId): boolean
   peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean
-  /** The peer's disk is full, so it must not replay old entries, which may add data that has since been deleted. */
-  peerNeedsSnapshot(group: GroupId, peer: ReplicaId): boolean
+  isPeerFull(peer: ReplicaId): boolean
   /** The size of the local replica's engine; 0 until it has been measured. */
   dataBytesOf(group: GroupId): number
 }

@@ -12,6 +12,12 @@ import { untilSendable } from '../transport/bulk-data.ts'
 import type { Transport } from '../transport/transport.ts'
 import type { ReplicaHistory } from './replica-history.ts'
 
+/** The history is no longer held for a peer that has acknowledged nothing new for this long. */
+const STALL_MS_MAX = 60_000
+
+/** `sinceMs` is when the peer's log reached `match`. */
+type CatchUp = { readBytes: number; match: LogIndex; sinceMs: number }
+
 export type HistorySenderWorld = {
   readonly clock: Clock
   readonly logger: Logger
@@ -21,6 +27,8 @@ export type HistorySenderWorld = {
 
 export type HistorySenderCallbacks = {
   readonly isRunning: () => boolean
+  /** The peer has just received a snapshot, and needs the entries that follow it. */
+  readonly followsSnapshot: (peer: ReplicaId) => boolean
   /** Schedules a run of the Raft core. */
   readonly schedule: () => void
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
@@ -32,8 +40,7 @@ export class HistorySender {
   readonly #history: ReplicaHistory
   readonly #world: HistorySenderWorld
   readonly #callbacks: HistorySenderCallbacks
-  /** The peers that are catching up, and the size of the entries that were read for each. */
-  readonly #readBytes = new Map<ReplicaId, number>()
+  readonly #catchUps = new Map<ReplicaId, CatchUp>()
 
   constructor(
     group: GroupId,
@@ -49,24 +56,26 @@ export class HistorySender {
     this.#callbacks = callbacks
   }
 
-  /** The peers that are catching up from the history, with the index that each has acknowledged. */
-  catchingUp(): readonly {
-    readonly peer: ReplicaId
-    readonly match: LogIndex
-    readonly readBytes: number
-  }[] {
-    if (this.#readBytes.size === 0) return []
+  /** The connected peers that are catching up from the history, with the size of the entries that were read for each. */
+  catchingUp(): readonly (Readonly<CatchUp> & { readonly peer: ReplicaId })[] {
+    if (this.#catchUps.size === 0) return []
     const { progress, firstIndex } = this.#raft.status()
-    return [...this.#readBytes].flatMap(([peer, readBytes]) => {
+    return [...this.#catchUps].flatMap(([peer, catchUp]) => {
       const found = progress?.get(peer)
       if (found === undefined || found.state === 'snapshot' || found.match >= firstIndex - 1) {
-        this.#readBytes.delete(peer)
+        this.#catchUps.delete(peer)
         return []
       }
       const match = (found.state === 'probe' ? found.next - 1 : found.match) as LogIndex
-      // A peer that is down must not keep the history from being trimmed. A busy one may miss a few heartbeats.
-      return this.#world.transport.isConnected(peer) ? [{ peer, match, readBytes }] : []
+      if (match !== catchUp.match) Object.assign(catchUp, { match, sinceMs: this.#world.clock.monotonicMs() })
+      return this.#world.transport.isConnected(peer) ? [{ peer, ...catchUp }] : []
     })
+  }
+
+  /** For each peer that is making progress, the index after which it needs the entries. */
+  neededAfter(): readonly LogIndex[] {
+    const nowMs = this.#world.clock.monotonicMs()
+    return this.catchingUp().flatMap(({ match, sinceMs }) => (nowMs - sinceMs < STALL_MS_MAX ? [match] : []))
   }
 
   answer(request: HistoryRequest): void {
@@ -82,20 +91,26 @@ export class HistorySender {
   }
 
   async #read({ to, after }: HistoryRequest): Promise<HistoryBatch | null> {
-    const { space, logger } = this.#world
-    const group = this.#group
-    // A new replica gets the state, which is cheaper than all the entries that produced it. So does a peer with a full disk: the
-    // state may fit although the data that the entries add and later delete does not.
-    const isUseful = after > 0 && space?.peerNeedsSnapshot(group, to) !== true
-    const batch = isUseful ? await this.#history.read(after) : null
+    const { clock, logger } = this.#world
+    // A new replica gets the state, which is cheaper than all the entries that produced it.
+    const batch = after > 0 && this.#hasSpaceForEntries(to) ? await this.#history.read(after) : null
     if (batch === null) {
-      this.#readBytes.delete(to)
+      this.#catchUps.delete(to)
       return null
     }
-    const known = this.#readBytes.get(to)
-    if (known === undefined) logger.info('sending entries from the log history', { group, to, after })
-    this.#readBytes.set(to, (known ?? 0) + payloadBytes(batch.entries))
+    const catchUp = this.#catchUps.get(to) ?? { readBytes: 0, match: after, sinceMs: clock.monotonicMs() }
+    if (!this.#catchUps.has(to)) logger.info('sending entries from the log history', { group: this.#group, to, after })
+    this.#catchUps.set(to, catchUp)
+    catchUp.readBytes += payloadBytes(batch.entries)
     await untilSendable(this.#world, to, () => !this.#callbacks.isRunning())
     return batch
+  }
+
+  /** On a full disk, the current state may fit although the data that old entries add and later delete does not. */
+  #hasSpaceForEntries(peer: ReplicaId): boolean {
+    const { space } = this.#world
+    if (space?.isPeerFull(peer) !== true) return true
+    if (space.isPeerPaused(this.#group, peer)) return false
+    return this.#callbacks.followsSnapshot(peer) || !space.peerAcceptsSnapshot(this.#group, peer)
   }
 }

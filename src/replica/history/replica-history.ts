@@ -61,7 +61,11 @@ export class ReplicaHistory {
       blocks.push({ previous, entries })
       previous = entries.at(-1) as LogPosition
     }
-    return this.#history.add(this.#group, blocks)
+    const isSaved = await this.#history.add(this.#group, blocks)
+    if (this.#purgedTo <= after) return isSaved
+    // A purge came while the file was being written.
+    await this.#history.clear(this.#group)
+    return false
   }
 
   /** Returns some compacted entries that follow `after`. Returns null unless all later entries are available too. */

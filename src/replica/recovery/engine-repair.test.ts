@@ -79,11 +79,37 @@ for (const how of ['stop', 'crash'] as const) {
     }))
 }
 
-test('a repair whose log history is lost takes a newer snapshot', () =>
+test('a repair whose log history is lost takes a newer snapshot into the same engine', () =>
   duringRepair(3, async (repair) => {
     await writeMuch(repair, 'a')
     for (const path of repair.victim.disk.paths())
       if (path.startsWith('log-history/')) repair.victim.disk.loseFile(path)
+    const { cluster, victim } = repair
+    await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
+    assert.equal(countOf(cluster, 'sending a snapshot'), 2)
+    assert.equal(countOf(cluster, 'replica recovery failed; retrying'), 0)
+  }))
+
+test('a restart after a failed attempt keeps the old engine and the vote', () =>
+  duringRepair(5, async (repair) => {
+    const { cluster, victim } = repair
+    await writeMuch(repair, 'a')
+    await cluster.stop(victim)
+    await victim.engines.destroy('refill-0')
+    await cluster.start(victim)
+    assert.equal(groupOf(victim)?.raft.isRepairing, false)
+    await writeMuch(repair, 'b')
+  }))
+
+test('a failed write of the log history loses none of the entries that left memory', () =>
+  duringRepair(6, async (repair) => {
+    const { cluster, victim } = repair
+    await writeMuch(repair, 'a')
+    let failures = 1
+    victim.disk.setFaults(({ path }) => (path.endsWith('.partial') && failures-- > 0 ? { kind: 'error', errno: 'EMFILE' } : null))
+    await append(cluster, 40)
+    await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
+    assert.deepEqual([failures < 0, countOf(cluster, 'sending a snapshot')], [true, 1])
   }))
 
 test('a replica whose engine only rejects writes keeps its entries in the WAL, to replay them into the same engine', () => {

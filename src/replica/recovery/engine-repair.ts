@@ -6,18 +6,22 @@
  *
  * Failure model: the new engine is consistent at every step, so a later attempt continues with it after a restart.
  */
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import { type LogIndex, payloadBytes } from '../../base/log-entry.ts'
 import type { Machine } from '../../base/machine.ts'
 import type { Engine } from '../../env/engine.ts'
 import { LogReplay } from '../apply/log-replay.ts'
 import type { AnyGroup } from '../group-factory.ts'
 import type { GroupOptions } from '../group-options.ts'
-import { readApplied } from '../open-group.ts'
+import { emptyApplied, readApplied, removeGarbage } from '../open-group.ts'
 import { EVERYTHING } from '../state/engine-records.ts'
 import { readStagedSnapshot } from '../state/staging-area.ts'
+import { StoredHash } from '../state/stored-hash.ts'
 import { describeCopy, type ReplicaRecovery } from './replica-recovery.ts'
 import { StateTransfer, type StateTransferWorld } from './state-transfer.ts'
+
+/** The old replica keeps its cache during the repair, so the replay gets only this share of the same budget. */
+const REPLAY_CACHE_SHARE = 1 / 8
 
 export type EngineRepairTarget = {
   readonly replica: AnyGroup
@@ -59,33 +63,33 @@ export class EngineRepair {
    * calls `resumeSpilling`. The caller closes the engine, which makes it durable.
    */
   async run(): Promise<void> {
-    const { replica, engine, machine, options } = this.#target
-    if ((await readApplied(engine)) === null) await this.#receive()
-    const { clock } = this.#world
-    const replay = await LogReplay.open({ group: replica.id, engine, machine, clock, limits: options.store })
-    this.#replay = replay
-    try {
-      await this.#replayHistory(replay)
-      await replica.pauseSpilling()
-      await this.#replayHistory(replay)
-    } finally {
-      await replay.close()
+    const { engine, replica } = this.#target
+    const [applied, staged] = [await readApplied(engine), await readStagedSnapshot(engine)]
+    if (applied !== null) await removeGarbage(engine, applied, staged)
+    // Records with neither a state nor a checkpoint come from an attempt that cannot be continued.
+    else if (staged === null && (await engine.range({ ...EVERYTHING, limit: 1 })).length > 0)
+      await engine.write([{ kind: 'deleteRange', ...EVERYTHING }])
+    if (applied === null || staged !== null) await this.#receive()
+    while (!(await this.#replayToLog())) {
+      // The history has a gap. The next snapshot reuses the records of this one.
+      replica.resumeSpilling()
+      await this.#receive()
     }
-    if (replay.store.failure !== null) throw replay.store.failure
   }
 
   async #receive(): Promise<void> {
     const { replica, engine, machine, ...target } = this.#target
-    const staged = await readStagedSnapshot(engine)
-    // Records without a checkpoint come from an attempt that cannot be continued.
-    if (staged === null && (await engine.range({ ...EVERYTHING, limit: 1 })).length > 0)
-      await engine.write([{ kind: 'deleteRange', ...EVERYTHING }])
+    const found = {
+      applied: (await readApplied(engine)) ?? emptyApplied(new Uint8Array(0)),
+      hash: await StoredHash.read(engine),
+      staged: await readStagedSnapshot(engine),
+    }
     this.#transfer = new StateTransfer(this.#world, {
       ...target,
       group: replica.id,
       raft: replica.raft,
       engine,
-      staged,
+      found,
       partitionOf: (key) => machine.partitionOf(key),
       oldState: replica.store.readStored,
       reaches: (index) => replica.history.reaches(index),
@@ -97,19 +101,36 @@ export class EngineRepair {
     }
   }
 
-  async #replayHistory(replay: LogReplay): Promise<void> {
+  /** Returns false if the history lacks an entry. */
+  async #replayToLog(): Promise<boolean> {
+    const { replica, engine, machine, options } = this.#target
+    const limits = { ...options.store, cacheBytes: Math.floor(options.store.cacheBytes * REPLAY_CACHE_SHARE) }
+    const replay = await LogReplay.open({ group: replica.id, engine, machine, clock: this.#world.clock, limits })
+    this.#replay = replay
+    let hasReached: boolean
+    try {
+      // Stop the log only when it is within reach, because its entries then accumulate in memory.
+      hasReached = await this.#replayHistory(replay)
+      if (hasReached) await replica.pauseSpilling()
+      hasReached &&= await this.#replayHistory(replay)
+    } finally {
+      this.#replay = null
+      await replay.close()
+    }
+    if (replay.store.failure !== null) throw replay.store.failure
+    return hasReached
+  }
+
+  async #replayHistory(replay: LogReplay): Promise<boolean> {
     const { replica, obstacle } = this.#target
     while (replay.index < replica.history.base) {
       const reason = obstacle()
       if (reason !== null) throw reason
       const run = await replica.history.read(replay.index as LogIndex)
-      if (run === null) {
-        throw storageError('engineDamaged', {
-          message: `the log history of group ${replica.id} lacks the entries after ${replay.index}, so the repair needs a newer snapshot`,
-        })
-      }
+      if (run === null) return false
       await replay.apply(run.entries, [])
       this.#replayedBytes += payloadBytes(run.entries)
     }
+    return true
   }
 }

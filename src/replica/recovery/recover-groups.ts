@@ -78,9 +78,9 @@ async function openGroup(
     const applied = await readApplied(engine)
     // Check the version first, because recovery modifies the engine.
     if (applied !== null) host.requireVersion(group, applied.machineVersion)
-    // The log has moved on without this engine. Continuing the repair keeps both the vote and the progress.
-    if (wasUnderRepair && mayRepair && (applied?.position.index ?? 0) < base.index)
-      throw new EngineFault('corruption', groupEngineName(group), 'its repair was interrupted')
+    // A repair lets the log move on without the engine. Continuing it keeps the vote, the old engine and the progress.
+    if (mayRepair && (applied !== null || wasUnderRepair) && (applied?.position.index ?? 0) < base.index)
+      throw new EngineFault('corruption', groupEngineName(group), 'it is behind the compacted log')
     return recoverGroupState(engine, found, host.self, logger, true)
   }
   try {

@@ -4,11 +4,12 @@ import { createMemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { recordingLogger, STORE_LIMITS } from '../../../test/support/replica-helpers.ts'
+import { INITIAL_APPLIED, recordingLogger, STORE_LIMITS } from '../../../test/support/replica-helpers.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { makeGroupId, makeReplicaId } from '../../base/ids.ts'
 import { INDEX_ZERO } from '../../base/log-entry.ts'
 import type { Raft } from '../../raft/raft.ts'
+import { StoredHash } from '../state/stored-hash.ts'
 import { StateTransfer } from './state-transfer.ts'
 
 const [self, leader] = [1, 2].map(makeReplicaId)
@@ -30,7 +31,7 @@ test('a snapshot request that gets no response is retried', async () => {
       group: makeGroupId(1),
       raft: raft as unknown as Raft,
       engine,
-      staged: null,
+      found: { applied: INITIAL_APPLIED, hash: new StoredHash() },
       options: { store: STORE_LIMITS, logBytesMax: 1_000 },
       oldState: () => assert.fail('no snapshot arrives'),
       reaches: () => true,

@@ -18,13 +18,11 @@ import { allMembers } from '../../raft/membership.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { GroupHealth } from '../group-contract.ts'
 import { checkpointBytesOf, type GroupOptions } from '../group-options.ts'
-import { emptyApplied } from '../open-group.ts'
 import { RequestKind } from '../request-kinds.ts'
 import type { ReadPage } from '../snapshot/record-reuse.ts'
 import { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
-import type { StagedSnapshot } from '../state/staging-area.ts'
+import type { FoundState } from '../state/state-memory.ts'
 import { StateStore } from '../state/state-store.ts'
-import { StoredHash } from '../state/stored-hash.ts'
 import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
 
@@ -46,8 +44,8 @@ export type StateTransferTarget = {
   readonly group: GroupId
   readonly raft: Raft
   readonly engine: Engine
-  /** What an interrupted attempt left in `engine`. */
-  readonly staged: StagedSnapshot | null
+  /** What earlier attempts left in `engine`: a part of a snapshot, or a state that the log history no longer reaches. */
+  readonly found: FoundState
   readonly options: Pick<GroupOptions, 'store' | 'logBytesMax'>
   /** Reads the corrupt engine. The sender omits the records that are intact there. */
   readonly oldState: ReadPage
@@ -70,11 +68,10 @@ export class StateTransfer {
   #accepted: LogPosition | null = null
 
   constructor(world: StateTransferWorld, target: StateTransferTarget) {
-    const { raft, engine, staged, options, partitionOf, requireVersion, oldState, reaches } = target
+    const { raft, engine, found, options, partitionOf, requireVersion, oldState } = target
     this.#world = world
     this.#target = target
     this.raft = raft
-    const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash(), staged }
     this.#store = new StateStore(engine, found, options.store, { onFlushed: () => {}, onFailure: () => {} })
     this.receiver = new RaftSnapshotReceiver({
       store: this.#store,
@@ -84,8 +81,8 @@ export class StateTransfer {
       logger: world.logger,
       term: () => raft.term,
       checkpointBytes: checkpointBytesOf(options),
-      oldState: () => oldState,
-      isObsolete: (index) => this.#accepted !== null || !reaches(index),
+      oldState: () => (found.applied.position.index === 0 ? oldState : this.#store.readStored),
+      isObsolete: (index) => !this.#isUseful(index),
       offer: (position) => this.#offer(position),
     })
   }
@@ -138,8 +135,12 @@ export class StateTransfer {
     return this.#accepted
   }
 
+  #isUseful(index: LogIndex): boolean {
+    return this.#accepted === null && index > this.#store.applied.position.index && this.#target.reaches(index)
+  }
+
   #offer(position: LogPosition): boolean {
-    const isUseful = this.#accepted === null && this.#target.reaches(position.index)
+    const isUseful = this.#isUseful(position.index)
     if (isUseful) this.#accepted = position
     return isUseful
   }

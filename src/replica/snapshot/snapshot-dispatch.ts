@@ -122,6 +122,11 @@ export class RaftSnapshotDispatch {
     }
   }
 
+  /** Whether the peer has received a snapshot, and is still catching up after it. */
+  hasServed(peer: ReplicaId): boolean {
+    return this.#served.has(peer)
+  }
+
   /** Acknowledged bytes of the snapshot in transfer to a peer; null if there is none. */
   bytesSentTo(peer: ReplicaId): number | null {
     return this.#transfers.get(peer)?.sentBytes ?? null

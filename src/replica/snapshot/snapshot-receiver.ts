@@ -275,7 +275,8 @@ export class RaftSnapshotReceiver {
       const isAccepted = isComplete && this.#offer(receiving, receiving.header)
       if (isAccepted === null) return respond(null)
       if (isAccepted) this.#receiving = null
-      else await this.#discard()
+      // The records of a resumable snapshot that came too late are kept for the next one.
+      else if (!isComplete || receiving.reuse === null) await this.#discard()
       respond((writer) => writer.u8(isAccepted ? 1 : 0))
     })
   }

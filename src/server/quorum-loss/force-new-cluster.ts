@@ -129,8 +129,9 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
     // Check first, because opening a missing engine would create it.
     if (!names.includes(groupEngineName(group))) throw refusal(`the engine of group ${group} is missing`)
     const applied = await withEngine(engines, group, readApplied)
-    const isBehind = (applied?.position.index ?? 0) < found.base.index
-    if (isBehind || (applied !== null && !covers(found, applied.position))) throw unfinished(group)
+    if ((applied?.position.index ?? 0) < found.base.index)
+      throw refusal(`the engine of group ${group} is behind its log, as during an unfinished repair`)
+    if (applied !== null && !covers(found, applied.position)) throw unfinished(group)
     refuseNewerVersion({ found, applied })
     groups.push({ found, applied })
   }

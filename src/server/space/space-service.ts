@@ -124,6 +124,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
   /** Resolves after the first measurement, so that a node on a full disk never reports itself healthy. */
   async start(): Promise<void> {
     this.#timer = startPeriodicTask(this.#node.world.clock, RECLAIM_INTERVAL_MS, () => this.#reclaimer?.run())
+    // The first measurement must know the size of the log history, or it would underestimate the history's budget.
+    await this.logHistory.load()
     await this.monitor.start()
     this.#isStarted = true
   }
@@ -194,10 +196,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
     return this.#peers.replicaOf(group, peer)?.acceptsSnapshot ?? true
   }
 
-  peerNeedsSnapshot(group: GroupId, peer: ReplicaId): boolean {
-    return (
-      this.#peers.isFull(peer) && (this.isPeerPaused(group, peer) || this.peerAcceptsSnapshot(group, peer))
-    )
+  isPeerFull(peer: ReplicaId): boolean {
+    return this.#peers.isFull(peer)
   }
 
   dataBytesOf(group: GroupId): number {

@@ -4,8 +4,8 @@
  *
  * The files of a group form a chain without gaps. Memory holds only their names, and no file is read until a replica needs it.
  *
- * Failure model: the history is a cache, so no method rejects. A file that cannot be written or read is logged and
- * dropped with all older ones, and a replica that needed those entries receives a snapshot.
+ * Failure model: no disk fault makes a method reject. A file that cannot be written is omitted, and one that cannot be read is
+ * dropped with all older ones. Both are logged, and a replica that needed those entries receives a snapshot.
  */
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
@@ -101,15 +101,16 @@ export class LogHistory {
   async add(group: GroupId, blocks: readonly EntryRun[]): Promise<boolean> {
     await this.load()
     const partial = `${group}.partial`
+    if (!this.#fits(group, blocks)) return false
     try {
-      const file = this.#fits(group, blocks) ? await this.#write(group, blocks, partial) : null
-      await this.#remove((file === null ? this.#takeChain(group) : this.#link(file)).map(fileName))
+      await this.#remove(this.#link(await this.#write(group, blocks, partial)).map(fileName))
       await this.trim()
-      return file !== null
+      return true
     } catch (error) {
       const message = 'writing the log history failed; a lagging replica will need a snapshot'
       this.#world.logger.warning(message, { group, error })
-      await this.#remove([partial, ...this.#takeChain(group).map(fileName)])
+      // Keep the older files: a replica under repair has no other copy of their entries, and offers the new ones again.
+      await this.#remove([partial])
       return false
     }
   }
@@ -203,11 +204,7 @@ export class LogHistory {
   /** Deletes all files of a group. */
   async clear(group: GroupId): Promise<void> {
     await this.load()
-    await this.#remove(this.#takeChain(group).map(fileName))
-  }
-
-  #takeChain(group: GroupId): readonly HistoryFile[] {
-    return this.#chains.get(group)?.splice(0) ?? []
+    await this.#remove((this.#chains.get(group)?.splice(0) ?? []).map(fileName))
   }
 
   /** A file that remains is found again by the next start. */
