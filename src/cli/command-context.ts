@@ -14,6 +14,8 @@ export type CommandContext = {
   readonly ask?: (question: string) => Promise<string>
   /** Only a drill's nodes have it (drill/faulty-node-worker.ts). The `holdfast` command never sets it. */
   readonly wrapDevices?: WorldParts['wrapDevices']
+  /** A `ChildOptions.launcher` for each node of a recovery drill. A test sets it, to limit their memory. */
+  readonly launcherOfDrillNode?: (id: string) => readonly string[]
   /** Exits the process immediately. */
   exit(code: number): never
 }

@@ -7,22 +7,7 @@
 import nodeModule from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { findNodeProblem, findPlatformProblem } from '../runtime/platform-check.js'
-
-/**
- * By default glibc keeps an arena per thread and never returns large freed buffers, which accounts for a fifth of a
- * node's memory (docs/internals/design/cpu-and-memory.md).
- */
-const ALLOCATOR = {
-  MALLOC_ARENA_MAX: '2',
-  MALLOC_MMAP_THRESHOLD_: String(128 * 1024),
-  MALLOC_TRIM_THRESHOLD_: String(4 * 1024 * 1024),
-}
-
-/**
- * V8's young generation, in MiB. A scavenge copies all live objects while the event loop waits, so half of the default
- * size halves the longest pause at the same throughput.
- */
-const YOUNG_SPACE = '--max-semi-space-size=8'
+import { ALLOCATOR, YOUNG_SPACE } from './process-settings.js'
 
 /** Commands that load RocksDB. The others also work on hosts that cannot run a node. */
 const STORAGE_COMMANDS = /^(start|demo|backup restore|cluster unsafe-recover)\b/
@@ -35,7 +20,7 @@ function exitOn(problem) {
 
 exitOn(findNodeProblem())
 
-// Both settings are read only at process start, so the process re-executes itself, keeping its pid and standard streams.
+// The allocator's and V8's settings are read only at process start, so the process re-executes itself, keeping its pid and standard streams.
 const isNode = process.platform === 'linux' && process.argv[2] === 'start' && process.send === undefined
 // Do not re-execute under the profiler: its timer survives execve, and its signal would kill the new process.
 const isProfiled = process.execArgv.includes('--cpu-prof') || /--cpu-prof/.test(process.env.NODE_OPTIONS)

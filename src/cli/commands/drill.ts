@@ -1,5 +1,6 @@
 /** `holdfast drill`: rehearses faults and measures failovers on a temporary local cluster. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { durationKind, sizeKind } from '../../runtime/options/value-kinds.ts'
 import type { CommandContext } from '../command-context.ts'
 import {
   type DrillPlan,
@@ -7,10 +8,18 @@ import {
   FAULTS,
   type FaultDrillFlags,
   type FaultDrillName,
+  RECOVERY_DRILLS,
+  type RecoveryDrillFlags,
+  type RecoveryDrillName,
+  type RecoveryStep,
   STANDBYS,
   TARGETS,
 } from '../drill/drill-plan.ts'
 import { durationFlag } from './duration-flag.ts'
+
+const OUTAGE_MS_DEFAULT = 20_000
+const OUTAGE = durationKind(1_000, 24 * 3_600_000)
+const DATA = sizeKind(2 ** 20, 16 * 2 ** 40)
 
 export function addDrillCommand(
   program: Command,
@@ -26,12 +35,7 @@ export function addDrillCommand(
         `Starts temporary nodes on this host under an application's load, to ${summary}. Prints a timeline, the longest ` +
           'pause, and the failed calls and lost writes, and exits with 1 if a drill fails. It never touches an existing cluster.',
       )
-      .addOption(
-        durationFlag('--max-pause', 'fail if a call or job waits longer', 5_000, {
-          minMs: 1,
-          maxMs: 600_000,
-        }),
-      )
+      .addOption(maxPauseFlag())
       .option('--json', 'print JSON, and the timeline on standard error')
       .action(async (flags: FaultDrillFlags) => {
         const { runFaultDrills } = await import('../drill/run-fault-drills.ts')
@@ -40,7 +44,75 @@ export function addDrillCommand(
   const names = Object.keys(FAULT_DRILLS) as FaultDrillName[]
   for (const name of names) addFaultCommand(name, FAULT_DRILLS[name], [name])
   addFaultCommand('all', 'rehearse each fault in turn', names)
+  addRecoveryCommand(drill, context, finish)
   addFailoverCommand(drill, context, finish)
+}
+
+function maxPauseFlag(): Option {
+  return durationFlag('--max-pause', 'fail if a call or job waits longer', 5_000, {
+    minMs: 1,
+    maxMs: 600_000,
+  })
+}
+
+function addRecoveryCommand(drill: Command, context: CommandContext, finish: (code: number) => void): void {
+  const summaries = Object.entries(RECOVERY_DRILLS).map(([name, summary]) => `  ${name.padEnd(25)}${summary}`)
+  drill
+    .command('recovery')
+    .summary('measure how replicas recover, with data of a given size')
+    .description(
+      'Starts three temporary nodes on this host, loads them, and runs the drills in turn under steady writes. Reports the time ' +
+        'until redundancy returned, the bytes sent and the latency, and exits with 1 if a drill fails. It never touches an existing cluster.',
+    )
+    .argument(
+      '[drills...]',
+      'drills to run (default: all); an outage takes a duration, as in outage:5m (default: 20s)',
+      (text: string, earlier: readonly RecoveryStep[] | undefined) => [...(earlier ?? []), parseStep(text)],
+    )
+    .addOption(
+      new Option('--data <SIZE>', 'size of the values to load, 1 KB each')
+        .default(1e9, '1GB')
+        .argParser(parseDataSize),
+    )
+    .option('--writes <N>', 'writes of 1 KB per second during the drills', count(0, 100_000), 500)
+    .option(
+      '--dir <DIR>',
+      'keep the nodes and their logs here, so that a later drill need not load them again',
+    )
+    .addOption(maxPauseFlag())
+    .option('--json', 'print JSON, and the timeline on standard error')
+    .addHelpText('after', `\nDrills:\n${summaries.join('\n')}`)
+    .action(async (steps: readonly RecoveryStep[], flags: RecoveryDrillFlags) => {
+      const { runRecoveryDrills } = await import('../drill/run-recovery-drills.ts')
+      finish(
+        await runRecoveryDrills(
+          steps.length > 0 ? steps : Object.keys(RECOVERY_DRILLS).map(parseStep),
+          flags,
+          context,
+        ),
+      )
+    })
+}
+
+/** Parses `NAME` or `NAME:DURATION`. */
+function parseStep(text: string): RecoveryStep {
+  const [name = '', duration] = text.split(/:(.*)/)
+  if (!Object.hasOwn(RECOVERY_DRILLS, name))
+    throw new InvalidArgumentError(`It must be one of ${Object.keys(RECOVERY_DRILLS).join(', ')}.`)
+  const drill = name as RecoveryDrillName
+  if (!drill.startsWith('outage')) {
+    if (duration !== undefined) throw new InvalidArgumentError('Only an outage takes a duration.')
+    return { drill }
+  }
+  const outageMs = duration === undefined ? OUTAGE_MS_DEFAULT : OUTAGE.parse(duration)
+  if (outageMs === null) throw new InvalidArgumentError(`The outage must be ${OUTAGE.allowed}.`)
+  return { drill, outageMs }
+}
+
+function parseDataSize(text: string): number {
+  const bytes = DATA.parse(text)
+  if (bytes === null) throw new InvalidArgumentError(`It must be ${DATA.allowed}.`)
+  return bytes
 }
 
 function addFailoverCommand(drill: Command, context: CommandContext, finish: (code: number) => void): void {

@@ -9,6 +9,7 @@ import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
+import { ALLOCATOR, YOUNG_SPACE } from '../process-settings.js'
 
 const SERVE_TIMEOUT_MS = 60_000
 const READY_PATTERN = / is serving: /
@@ -35,6 +36,10 @@ export type ChildOptions = {
   readonly environment?: NodeJS.ProcessEnv
   /** The entry point to run instead of `holdfast`. It gets an IPC channel. */
   readonly program?: URL
+  /** Receives the messages of a `program`. */
+  readonly onMessage?: (message: unknown) => void
+  /** The start of a command line that runs the rest of it under the same process ID. */
+  readonly launcher?: readonly string[]
 }
 
 /** The arguments with which Node.js runs this program again. */
@@ -45,11 +50,20 @@ export function holdfastArguments(
   return [...process.execArgv, fileURLToPath(program), ...words]
 }
 
-export function startChild({ id, directory, flags, onLine, environment, program }: ChildOptions): ChildNode {
-  const child = spawn(process.execPath, holdfastArguments(['start', ...flags], program), {
+export function startChild(options: ChildOptions): ChildNode {
+  const { id, directory, flags, onLine, onMessage, environment, program, launcher = [] } = options
+  // `holdfast start` applies these settings by executing itself again, which would close a program's IPC channel.
+  const needsSettings = program !== undefined && process.platform === 'linux'
+  const [command, ...words] = [
+    ...launcher,
+    process.execPath,
+    ...(needsSettings ? [YOUNG_SPACE] : []),
+    ...holdfastArguments(['start', ...flags], program),
+  ]
+  const child = spawn(command as string, words, {
     stdio: program === undefined ? 'pipe' : ['pipe', 'pipe', 'pipe', 'ipc'],
     detached: true,
-    env: environment ?? childEnvironment(process.env),
+    env: { ...(needsSettings && ALLOCATOR), ...(environment ?? childEnvironment(process.env)) },
   }) as ChildProcessWithoutNullStreams
   const exited = new Promise<ChildExit>((resolve) => {
     child.once('close', (code, signal) => resolve({ code, signal }))
@@ -67,6 +81,7 @@ export function startChild({ id, directory, flags, onLine, environment, program 
     })
   })
   forEachLine(child.stderr, onLine)
+  if (onMessage !== undefined) child.on('message', onMessage)
   return {
     id,
     pid: child.pid ?? 0,

@@ -11,7 +11,7 @@ import type { increment } from '../../api/increment.ts'
 import type { QueueWorker } from '../../api/queue-types.ts'
 import type { RowOf, TypedCollection } from '../../api/schema-types.ts'
 import type { connectDatabase } from '../../library/remote/connect.ts'
-import { Callers, CheckedCounter, sumAudits } from './callers.ts'
+import { auditThrough, Callers, CheckedCounter, sumAudits } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 
 export const INSTANCES = 3
@@ -66,20 +66,8 @@ export class ApplicationLoad {
   }
 
   /** Checks the acknowledged writes through each URL, and returns the worst counts. Close the callers first. */
-  async audit(urls: readonly string[]): Promise<Audit> {
-    const audits: Audit[] = []
-    for (const url of urls) {
-      const db = await this.#library.connect(url, { strict: true })
-      try {
-        audits.push(await this.#auditThrough(db))
-      } finally {
-        await db.close()
-      }
-    }
-    return {
-      lostWrites: Math.max(...audits.map(({ lostWrites }) => lostWrites)),
-      doubledWrites: Math.max(...audits.map(({ doubledWrites }) => doubledWrites)),
-    }
+  audit(urls: readonly string[]): Promise<Audit> {
+    return auditThrough(urls, this.#library.connect, (db) => this.#auditThrough(db))
   }
 
   async close(): Promise<void> {

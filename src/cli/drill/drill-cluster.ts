@@ -42,10 +42,14 @@ export function makeDrillDirectory(): string {
 export class DrillCluster {
   readonly nodes: DrillNode[] = []
   readonly directory: string
+  /** `use` leaves the directory in place. */
+  protected readonly isKept: boolean = false
   readonly #signal: AbortSignal
   readonly #children = new Map<DrillNode, ChildNode>()
+  /** The nodes that the drill has started and not stopped. One that has crashed is still here, so a wait for it fails. */
+  readonly #started = new Set<DrillNode>()
   readonly #commands = new Set<ChildProcess>()
-  #nextNumber = 1
+  #lastNumber = 0
   #sharedFlags: readonly string[] = []
   readonly #environment = Object.fromEntries(
     Object.entries(process.env).filter(
@@ -57,6 +61,11 @@ export class DrillCluster {
   constructor(directory: string, signal: AbortSignal) {
     this.directory = directory
     this.#signal = signal
+  }
+
+  /** The nodes that should be serving. */
+  get running(): readonly DrillNode[] {
+    return this.nodes.filter((node) => this.#started.has(node))
   }
 
   get store(): string {
@@ -80,16 +89,28 @@ export class DrillCluster {
   /** Assigns the ID, directory and ports of a new node, without starting it. */
   async addNode(isGateway: boolean): Promise<DrillNode> {
     const [redis, milvus, http, peer] = (await takeFreePorts(4)) as [number, number, number, number]
-    const id = `n${this.#nextNumber++}`
+    const id = `n${++this.#lastNumber}`
     const node = { id, directory: join(this.directory, id), isGateway, ports: { redis, milvus, http, peer } }
     this.nodes.push(node)
     return node
   }
 
+  /** Adds a node that an earlier drill left in the directory, without starting it. */
+  protected adopt({ id, ports }: Pick<DrillNode, 'id' | 'ports'>): void {
+    this.#lastNumber = Math.max(this.#lastNumber, Number(id.slice(1)))
+    this.nodes.push({ id, directory: join(this.directory, id), isGateway: false, ports })
+  }
+
   /** Kills a node for good, and drops it from `nodes`. */
   async destroy(node: DrillNode): Promise<void> {
     this.nodes.splice(this.nodes.indexOf(node), 1)
-    this.signal(node, 'SIGKILL')
+    await this.stop(node, 'SIGKILL')
+  }
+
+  /** Resolves once the node has exited. */
+  async stop(node: DrillNode, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
+    this.#started.delete(node)
+    this.signal(node, signal)
     await this.exited(node)
   }
 
@@ -120,12 +141,18 @@ export class DrillCluster {
     }
     const child = this.spawn(node, { id, directory, flags, onLine, environment: this.#environment })
     this.#children.set(node, child)
+    void child.exited.then(() => this.#children.get(node) === child && this.#children.delete(node))
     await child.serving.catch((cause: Error) => {
       throw storageError('connectionFailed', {
         message: cause.message,
         hint: `Its last output: ${lines.join(' | ')}`,
       })
     })
+    this.#started.add(node)
+  }
+
+  protected hasProcess(node: DrillNode): boolean {
+    return this.#children.has(node)
   }
 
   protected spawn(_node: DrillNode, options: ChildOptions): ChildNode {
@@ -199,8 +226,10 @@ export class DrillCluster {
    * process exits early, as after a second Ctrl-C or a closed pipe.
    */
   async use<Result>(work: () => Promise<Result>): Promise<Result> {
-    // A node that was killed but has not exited yet can still create a file.
-    const remove = (): void => rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
+    const remove = (): void => {
+      // A node that was killed but has not exited yet can still create a file.
+      if (!this.isKept) rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
+    }
     const onExit = (): void => {
       void this.killAll()
       remove()

@@ -17,6 +17,29 @@ export type FaultDrillName = keyof typeof FAULT_DRILLS
 /** `maxPause` is in milliseconds. */
 export type FaultDrillFlags = { readonly maxPause: number; readonly json?: true }
 
+/** The summary of each recovery drill, in the default order. A quarantined engine stays on the disk, so its drill is the last. */
+export const RECOVERY_DRILLS = {
+  outage: 'a follower is down for a while',
+  'outage-new-leader': 'the same, and it returns to another leader',
+  'rolling-restart': 'each node restarts in turn',
+  replacement: 'a new node replaces a dead follower',
+  'interrupted-replacement': 'the same, with a leader change and a restart of the new node',
+  'lost-sender': "the same without writes, and the copy's sender is killed",
+  'corrupt-block': "bits flip in a table file on a follower's disk",
+} as const
+
+export type RecoveryDrillName = keyof typeof RECOVERY_DRILLS
+
+/** Only the outage drills have `outageMs`. */
+export type RecoveryStep = { readonly drill: RecoveryDrillName; readonly outageMs?: number }
+
+/** `data` is in bytes, and `writes` per second. */
+export type RecoveryDrillFlags = FaultDrillFlags & {
+  readonly data: number
+  readonly writes: number
+  readonly dir?: string
+}
+
 export const TARGETS = ['data-leader', 'control-leader', 'gateway'] as const
 export const FAULTS = ['kill', 'stop', 'freeze'] as const
 export const STANDBYS = ['hot', 'warm', 'cold', 'follow'] as const

@@ -68,6 +68,17 @@ export function percentile(values: readonly number[], share: number): number {
   return values.toSorted((left, right) => left - right)[Math.ceil(values.length * share) - 1] as number
 }
 
+/** Formats a size in the decimal units of `--data 5GB`, with three significant digits. */
+export function showDataSize(bytes: number): string {
+  const units = ['B', 'KB', 'MB', 'GB', 'TB']
+  const rounded = Number(bytes.toPrecision(3))
+  const power = Math.max(
+    0,
+    units.findLastIndex((_, at) => rounded >= 1_000 ** at),
+  )
+  return `${rounded / 1_000 ** power} ${units[power]}`
+}
+
 function showTimes(values: readonly number[]): string {
   if (values.length === 0) return '-'
   const shares = values.length === 1 ? [1] : [0.5, 0.99, 1]

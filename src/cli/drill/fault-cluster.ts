@@ -25,11 +25,13 @@ export type FaultClusterOptions = {
   readonly delayMs?: number
   /** The nodes' entry point, which must call `receiveFaults`. Default: faulty-node-worker.ts. */
   readonly program?: URL
+  /** The nodes send `NodeUsage` messages. */
+  readonly reportsUsage?: boolean
 }
 
 /** The relay through which `from` dials `to`. */
 type Link = { readonly from: DrillNode | 'clients'; readonly to: DrillNode; readonly relay: TcpRelay }
-type DeviceFaults = Partial<Omit<InjectedFaults, 'peerRelays'>>
+type DeviceFaults = Partial<Omit<InjectedFaults, 'peerRelays' | 'reportsUsage'>>
 
 export class FaultCluster extends DrillCluster {
   readonly #options: FaultClusterOptions
@@ -67,13 +69,14 @@ export class FaultCluster extends DrillCluster {
     return `holdfast://${nodes.map((node) => showAddress(this.clientAddress(node))).join()}`
   }
 
-  /** Waits until the nodes agree on a group's leader, and returns it. */
-  async leaderOf(gid: number): Promise<DrillNode> {
+  /** Waits until the running nodes, apart from `except`, agree on a group's leader, and returns it. */
+  async leaderOf(gid: number, except?: DrillNode): Promise<DrillNode> {
     let leader: DrillNode | undefined
     await this.until(`a leader of group ${gid}`, POLL_MS, async () => {
-      const statuses = await Promise.all(this.nodes.map((node) => this.status(node)))
+      const nodes = this.running.filter((node) => node !== except)
+      const statuses = await Promise.all(nodes.map((node) => this.status(node)))
       const named = statuses.map(({ groups }) => groups.find((group) => group.gid === gid)?.leader)
-      leader = this.nodes.find(({ id }) => named.every((name) => name === id))
+      leader = nodes.find(({ id }) => named.every((name) => name === id))
       return leader !== undefined
     })
     return leader as DrillNode
@@ -81,8 +84,11 @@ export class FaultCluster extends DrillCluster {
 
   async makeLeader(gid: number, node: DrillNode): Promise<void> {
     const leader = await this.leaderOf(gid)
-    if (leader !== node)
-      await this.command(['cluster', 'transfer-leader', String(gid), node.id, '--data-dir', leader.directory])
+    if (leader !== node) await this.transferLeadership(gid, leader, node)
+  }
+
+  async transferLeadership(gid: number, from: DrillNode, to: DrillNode): Promise<void> {
+    await this.command(['cluster', 'transfer-leader', String(gid), to.id, '--data-dir', from.directory])
   }
 
   /** Replaces the faults of a node's disk and clock, so `{}` repairs both. */
@@ -124,6 +130,7 @@ export class FaultCluster extends DrillCluster {
   #message(node: DrillNode, faults: DeviceFaults): InjectedFaults {
     const links = this.#links.filter(({ from }) => from === node)
     const peerRelays = Object.fromEntries(links.map(({ to, relay }) => [to.ports.peer, relay.address]))
-    return { disk: 'working', syncDelayMs: 0, clockOffsetMs: 0, ...faults, peerRelays }
+    const { reportsUsage = false } = this.#options
+    return { disk: 'working', syncDelayMs: 0, clockOffsetMs: 0, ...faults, peerRelays, reportsUsage }
   }
 }

@@ -3,16 +3,14 @@
  * progress while the fault lasts, and repairs it only afterwards.
  */
 import assert from 'node:assert/strict'
-import { open, readdir, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { stat } from 'node:fs/promises'
 import type { DrillNode } from './drill-cluster.ts'
 import type { FaultDrillName } from './drill-plan.ts'
 import { DATA_GROUP, type FaultClusterOptions, SLOW_SYNC_MS } from './fault-cluster.ts'
-import { KeyHost } from './key-host.ts'
 import type { Rehearsal } from './rehearsal.ts'
+import { CORRUPT_BYTES, flipBytes, listTableFiles, scrub } from './table-corruption.ts'
 
 const CLOCK_ERROR_HOURS = 2
-const CORRUPT_BYTES = 16
 const AT_THE_DISK = "injected at the node's disk interface"
 
 export type FaultDrill = Pick<FaultClusterOptions, 'relays'> & {
@@ -43,8 +41,7 @@ async function corruption(drill: Rehearsal, leader: DrillNode): Promise<void> {
   const { cluster } = drill
   // So little data is still in the engine's memory. A graceful restart flushes it to a table file.
   const node = drill.peerOf(leader)
-  cluster.signal(node, 'SIGTERM')
-  await cluster.exited(node)
+  await cluster.stop(node, 'SIGTERM')
   await cluster.start(node)
   await drill.expectHealthy(node)
   await cluster.makeLeader(DATA_GROUP, node)
@@ -54,12 +51,12 @@ async function corruption(drill: Rehearsal, leader: DrillNode): Promise<void> {
   await drill.begin(`${CORRUPT_BYTES} bytes flip in the leader's file ${file}`)
   await flipBytes(file)
   drill.note('repair', `SCRUB starts the daily check of ${node.id} early`)
-  const finding = await scrub(drill, node)
+  const finding = await scrub(cluster, node)
   assert(finding !== null, 'the scrub did not find the corruption')
   drill.note('error', `${node.id}: ${finding}`)
   await drill.expectHealthy(node)
   await drill.expectProgress('after the corruption')
-  const remaining = await scrub(drill, node)
+  const remaining = await scrub(cluster, node)
   assert(remaining === null, `a second scrub still fails: ${remaining}`)
   drill.note('healed', 'a second scrub finds no corruption')
   await drill.expectAlert(node, 'HoldfastDataCorruption')
@@ -155,38 +152,8 @@ async function deadNode(drill: Rehearsal, leader: DrillNode): Promise<void> {
   await drill.askDoctor(survivor)
 }
 
-/** Runs the SCRUB command, and returns its error, or null if the node's data is intact. */
-async function scrub({ cluster }: Rehearsal, node: DrillNode): Promise<string | null> {
-  const host = new KeyHost(node.id, cluster.clientAddress(node))
-  try {
-    await host.send(['SCRUB'])
-    return null
-  } catch (error) {
-    return (error as Error).message
-  } finally {
-    host.close()
-  }
-}
-
 async function largestTableFile(node: DrillNode): Promise<string> {
-  const engine = join(node.directory, 'engines', `group-${DATA_GROUP}`)
-  const names = (await readdir(engine)).filter((name) => name.endsWith('.sst'))
-  const sizes = await Promise.all(names.map(async (name) => (await stat(join(engine, name))).size))
-  return join(engine, names[sizes.indexOf(Math.max(...sizes))] ?? assert.fail(`${node.id} has no table file`))
-}
-
-/** Inverts the first bytes of a table file, which belong to a data block. */
-async function flipBytes(path: string): Promise<void> {
-  const file = await open(path, 'r+')
-  try {
-    const { buffer } = await file.read(new Uint8Array(CORRUPT_BYTES), 0, CORRUPT_BYTES, 0)
-    await file.write(
-      buffer.map((byte) => ~byte),
-      0,
-      CORRUPT_BYTES,
-      0,
-    )
-  } finally {
-    await file.close()
-  }
+  const files = await listTableFiles(node)
+  const sizes = await Promise.all(files.map(async (file) => (await stat(file)).size))
+  return files[sizes.indexOf(Math.max(...sizes))] ?? assert.fail(`${node.id} has no table file`)
 }

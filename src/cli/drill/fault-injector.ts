@@ -11,6 +11,7 @@ import { type Disk, DiskFault, type DiskFile } from '../../env/disk.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
 import type { Address } from '../../env/network.ts'
 import type { Devices } from '../../runtime/compose-world.ts'
+import { reportUsage } from './node-usage.ts'
 
 /** The faults of one node. Each message of the drill replaces all of them. */
 export type InjectedFaults = {
@@ -21,6 +22,8 @@ export type InjectedFaults = {
   readonly clockOffsetMs: number
   /** Maps a peer's port to the relay that the node dials instead. */
   readonly peerRelays: Readonly<Record<number, Address>>
+  /** See node-usage.ts. Only the first message decides. */
+  readonly reportsUsage: boolean
 }
 
 /** Waits for the parent's first message, and returns the function that wraps the node's devices. */
@@ -50,12 +53,14 @@ class FaultInjector {
 
   wrap({ clock, disk, engines, peerNetwork, keepalive }: Devices): Devices {
     const route = (address: Address): Address => this.#faults.peerRelays[address.port] ?? address
+    const network = this.#faults.reportsUsage ? reportUsage(peerNetwork) : peerNetwork
     return {
       clock: { ...clock, wallMs: () => clock.wallMs() + this.#faults.clockOffsetMs },
       disk: this.#wrapDisk(disk),
       engines: override(engines, { open: async (name) => this.#wrapEngine(name, await engines.open(name)) }),
       peerNetwork: override(peerNetwork, {
-        connect: (address, options) => peerNetwork.connect(route(address), options),
+        listen: (...args) => network.listen(...args),
+        connect: (address, options) => network.connect(route(address), options),
       }),
       keepalive: override(keepalive, {
         add: (target) => keepalive.add({ ...target, address: route(target.address) }),

@@ -15,6 +15,7 @@ import type { FaultCluster } from './fault-cluster.ts'
 /** Twice the client's deadline, so that a stalled call fails and is counted before the drill gives up. */
 const STEP_TIMEOUT_MS = 30_000
 const POLL_MS = 100
+const WATCH_POLL_MS = 250
 const DOCTOR_POLL_MS = 1_000
 /** The rounds that each caller completes to show that it works. */
 const ROUNDS = 5
@@ -22,7 +23,7 @@ const ROUNDS = 5
 export type TimelineEntry = {
   /** Milliseconds since the fault. */
   readonly atMs: number
-  readonly kind: 'fault' | 'error' | 'alert' | 'leader' | 'calls' | 'doctor' | 'repair' | 'healed'
+  readonly kind: 'fault' | 'error' | 'alert' | 'leader' | 'calls' | 'doctor' | 'repair' | 'sent' | 'healed'
   readonly text: string
 }
 
@@ -44,7 +45,7 @@ export class Rehearsal {
 
   /** Starts the timeline and the measurement of pauses. Call it just before causing the fault. */
   async begin(fault: string): Promise<void> {
-    await this.#observe()
+    await this.observe()
     this.#faultMs = performance.now()
     this.#callers.resetPauses()
     this.note('fault', fault)
@@ -61,7 +62,14 @@ export class Rehearsal {
 
   /** Waits for a condition, and meanwhile notes what the nodes report. */
   expect(what: string, isMet: () => Promise<boolean> | boolean, pollMs: number = POLL_MS): Promise<void> {
-    return this.cluster.until(what, pollMs, () => this.#observe().then(isMet), STEP_TIMEOUT_MS)
+    return this.cluster.until(what, pollMs, () => this.observe().then(isMet), STEP_TIMEOUT_MS)
+  }
+
+  /** Lets time pass, and meanwhile notes what the nodes report. */
+  watch(durationMs: number): Promise<void> {
+    const endMs = performance.now() + durationMs
+    const hasEnded = (): Promise<boolean> => this.observe().then(() => performance.now() >= endMs)
+    return this.cluster.until('time to pass', WATCH_POLL_MS, hasEnded, Number.POSITIVE_INFINITY)
   }
 
   expectStatus(node: DrillNode, what: string, isMet: (status: NodeStatus) => boolean): Promise<void> {
@@ -136,8 +144,10 @@ export class Rehearsal {
     return (JSON.parse(output) as { readonly findings: readonly Finding[] }).findings
   }
 
-  async #observe(): Promise<void> {
-    for (const node of this.cluster.nodes) {
+  /** Returns the statuses of the running nodes, and notes their news. */
+  async observe(): Promise<readonly NodeStatus[]> {
+    const nodes = this.cluster.running
+    for (const node of nodes) {
       const status = await this.cluster.status(node).catch((cause: unknown) => {
         throw new Error(`${node.id} does not report its status`, { cause })
       })
@@ -151,6 +161,7 @@ export class Rehearsal {
         if (leader !== null) this.#noteOnce(`${gid} ${term}`, 'leader', `${leader} leads the ${group} group`)
       }
     }
+    return nodes.map((node) => this.#statuses.get(node) as NodeStatus)
   }
 
   #noteOnce(key: string, kind: TimelineEntry['kind'], text: string): void {

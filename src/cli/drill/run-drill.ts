@@ -2,6 +2,7 @@
 import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
 import { watchStopSignals } from '../start/stop-signals.ts'
+import { watchHost } from './busy-host.ts'
 import { DrillCluster, makeDrillDirectory } from './drill-cluster.ts'
 import { type DrillPlan, type Round, STANDBYS, type Standby } from './drill-plan.ts'
 import { hasPassed, renderReport, type StandbyResult } from './drill-report.ts'
@@ -16,11 +17,13 @@ export async function exitCodeOf(
   const interrupt = new AbortController()
   const signals = watchStopSignals(process, () => context.exit(EXIT_INTERRUPTED), null)
   void signals.requested.then(() => interrupt.abort())
+  const describeHost = watchHost()
   try {
     return (await drill(interrupt.signal)) ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
     if (interrupt.signal.aborted) return EXIT_INTERRUPTED
     reportError(context, 'the drill failed', thrown)
+    reportBusyHost(context, describeHost())
     return EXIT_FAILED
   } finally {
     signals.dispose()
@@ -29,6 +32,7 @@ export async function exitCodeOf(
 
 export function runDrill(plan: DrillPlan, context: CommandContext): Promise<number> {
   return exitCodeOf(context, async (interrupt) => {
+    const describeHost = watchHost()
     const results: StandbyResult[] = []
     for (const standby of plan.standby === 'all' ? STANDBYS : [plan.standby]) {
       const print = (text: string): void => context.writeError(`${standby}: ${text}\n`)
@@ -41,8 +45,13 @@ export function runDrill(plan: DrillPlan, context: CommandContext): Promise<numb
       typeof value === 'number' ? Math.round(value * 10) / 10 : value
     if (json === true) context.write(`${JSON.stringify({ ...settings, passed, results }, round, 2)}\n`)
     else context.write(`\n${renderReport(plan, results)}`)
+    if (!passed) reportBusyHost(context, describeHost())
     return passed
   })
+}
+
+function reportBusyHost(context: CommandContext, description: string | null): void {
+  if (description !== null) context.writeError(`${description}\n`)
 }
 
 async function runStandby(

@@ -8,6 +8,7 @@ import { increment } from '../../api/increment.ts'
 import { connectDatabase } from '../../library/remote/connect.ts'
 import type { CommandContext } from '../command-context.ts'
 import { ApplicationLoad } from './application-load.ts'
+import { watchHost } from './busy-host.ts'
 import type { CallReport } from './callers.ts'
 import { makeDrillDirectory } from './drill-cluster.ts'
 import type { Audit, FaultDrillFlags, FaultDrillName } from './drill-plan.ts'
@@ -17,44 +18,75 @@ import { Rehearsal, type TimelineEntry } from './rehearsal.ts'
 import { exitCodeOf } from './run-drill.ts'
 
 /** The counts of lost and duplicated writes are absent if a step failed before the audit. */
-type Outcome = CallReport &
+export type Outcome = CallReport &
   Partial<Audit> & { readonly failures: readonly string[]; readonly timeline: readonly TimelineEntry[] }
 
-export type FaultDrillResult = Outcome & {
-  readonly drill: FaultDrillName
-  readonly method: string
+export type Verdict = {
   readonly passed: boolean
   readonly durationMs: number
+  readonly failures: readonly string[]
+  /** Present if the drill failed while the host's CPUs were busy. */
+  readonly busyHost?: string
 }
+
+export type FaultDrillResult = Outcome & Verdict & { readonly drill: FaultDrillName; readonly method: string }
 
 export function runFaultDrills(
   names: readonly FaultDrillName[],
   flags: FaultDrillFlags,
   context: CommandContext,
 ): Promise<number> {
-  const print = (line: string): void =>
-    flags.json === true ? context.writeError(`${line}\n`) : context.write(`${line}\n`)
+  const print = printerOf(flags, context)
   return exitCodeOf(context, async (interrupt) => {
     const results: FaultDrillResult[] = []
     for (const drill of names) {
       const script = SCRIPTS[drill]
       const { nodes, method } = script
       print(`${drill}: ${nodes === 1 ? 'one node' : 'three nodes'} under load (${method})`)
-      const startMs = performance.now()
+      const start = { startMs: performance.now(), describeHost: watchHost() }
       const cluster = new FaultCluster(makeDrillDirectory(), interrupt, script)
       const outcome = await cluster.use(() => rehearse(drill, cluster, (entry) => print(renderEntry(entry))))
-      const failures = [...outcome.failures, ...judgeLoad(outcome, flags.maxPause)]
-      const durationMs = Math.round(performance.now() - startMs)
-      const result = { drill, method, passed: failures.length === 0, durationMs, ...outcome, failures }
+      const result = { drill, method, ...outcome, ...conclude(outcome, flags.maxPause, start) }
       results.push(result)
       print(renderVerdict(result) + (names.length > 1 ? '\n' : ''))
     }
-    const failed = results.filter(({ passed }) => !passed).map(({ drill }) => drill)
-    const passed = failed.length === 0
-    if (names.length > 1) print(passed ? `All ${names.length} drills PASSED` : `FAILED: ${failed.join(', ')}`)
-    if (flags.json === true) context.write(`${JSON.stringify({ passed, results }, null, 2)}\n`)
-    return passed
+    return reportResults(results, flags, context)
   })
+}
+
+/** With `--json`, standard output has only the results. */
+export function printerOf({ json }: FaultDrillFlags, context: CommandContext): (line: string) => void {
+  return (line) => (json === true ? context.writeError(`${line}\n`) : context.write(`${line}\n`))
+}
+
+export function conclude(
+  outcome: Outcome,
+  maxPauseMs: number,
+  start: { readonly startMs: number; readonly describeHost: () => string | null },
+): Verdict {
+  const failures = [...outcome.failures, ...judgeLoad(outcome, maxPauseMs)]
+  const passed = failures.length === 0
+  const busyHost = passed ? null : start.describeHost()
+  return {
+    passed,
+    durationMs: Math.round(performance.now() - start.startMs),
+    failures,
+    ...(busyHost !== null && { busyHost }),
+  }
+}
+
+/** Prints the summary of all drills, and returns whether they passed. */
+export function reportResults(
+  results: readonly (Verdict & { readonly drill: string })[],
+  flags: FaultDrillFlags,
+  context: CommandContext,
+): boolean {
+  const failed = results.filter(({ passed }) => !passed).map(({ drill }) => drill)
+  const passed = failed.length === 0
+  if (results.length > 1)
+    printerOf(flags, context)(passed ? `All ${results.length} drills PASSED` : `FAILED: ${failed.join(', ')}`)
+  if (flags.json === true) context.write(`${JSON.stringify({ passed, results }, null, 2)}\n`)
+  return passed
 }
 
 async function rehearse(
@@ -92,16 +124,17 @@ export function judgeLoad(load: CallReport & Partial<Audit>, maxPauseMs: number)
   return failures
 }
 
-function renderEntry({ atMs, kind, text }: TimelineEntry): string {
+export function renderEntry({ atMs, kind, text }: TimelineEntry): string {
   return `${(atMs / 1_000).toFixed(1).padStart(5)} s  ${kind.padEnd(6)}  ${text}`
 }
 
-function renderVerdict(result: FaultDrillResult): string {
+export function renderVerdict(result: Outcome & Verdict): string {
   const { passed, durationMs, longestPauseMs, calls, failedCalls, lostWrites, doubledWrites } = result
   const writes =
     lostWrites === undefined ? 'writes not checked' : `${lostWrites} writes lost, ${doubledWrites} duplicated`
   return [
     `${passed ? 'PASSED' : 'FAILED'} in ${Math.round(durationMs / 1_000)} s: longest pause ${longestPauseMs} ms; ${failedCalls} of ${calls} calls failed; ${writes}`,
     ...result.failures.map((failure) => `  ${failure}`),
+    ...(result.busyHost === undefined ? [] : [result.busyHost]),
   ].join('\n')
 }

@@ -1,0 +1,225 @@
+/**
+ * The three nodes of the recovery drills, with their data. The cluster adds up what each node consumes across its restarts, and
+ * reads the copies from the nodes' logs.
+ *
+ * Loading takes minutes, so the directory can be kept. `drill.json` then lists the nodes and counts the loaded keys. It is valid at
+ * any moment: after an interruption, the next drill finishes the load or the replacement that was running.
+ */
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Database } from '../../api/api.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import { readFreeSpace } from '../../env-node/files/free-space.ts'
+import { connectDatabase } from '../../library/remote/connect.ts'
+import type { ChildNode, ChildOptions } from '../demo/child-node.ts'
+import { type DrillNode, makeDrillDirectory } from './drill-cluster.ts'
+import { showDataSize } from './drill-report.ts'
+import { DATA_GROUP, FaultCluster } from './fault-cluster.ts'
+import { VALUE_BYTES } from './key-series.ts'
+import type { NodeUsage } from './node-usage.ts'
+import { LOADED_KEYS } from './steady-load.ts'
+
+const NODES = 3
+const STATE_FILE = 'drill.json'
+const COPY_STARTED = new RegExp(`sending a snapshot node=\\S+ group=${DATA_GROUP}\\b`)
+/** The disk holds three replicas with their histories, a copy, a quarantined engine and the output of compactions. */
+const DISK_FACTOR = 7
+/** The nodes' WALs, reserve files and preallocations. */
+const DISK_BYTES_BASE = 1_000_000_000
+const LOAD_BATCH_KEYS = 250
+const LOAD_CALLERS = 8
+/** The load saturates the cluster, so a batch may wait for a compaction. */
+const LOAD_DEADLINE_MS = 300_000
+const LOAD_PROGRESS_MS = 5_000
+
+type KeptState = { readonly nodes: readonly Pick<DrillNode, 'id' | 'ports'>[]; readonly loadedKeys: number }
+
+export type LoadedClusterOptions = {
+  /** The directory to keep. Default: a temporary one. */
+  readonly directory: string | undefined
+  readonly launcherOf: ((id: string) => readonly string[]) | undefined
+}
+
+export class LoadedCluster extends FaultCluster {
+  /** The sender of each copy of the data group that has started. */
+  readonly copySenders: DrillNode[] = []
+  protected override readonly isKept: boolean
+  readonly #launcherOf: LoadedClusterOptions['launcherOf']
+  /** The latest report of each process that a node has had. */
+  readonly #usages = new Map<DrillNode, NodeUsage[]>()
+  #loadedKeys = 0
+
+  constructor({ directory, launcherOf }: LoadedClusterOptions, signal: AbortSignal) {
+    const state = directory === undefined ? null : readKeptState(directory)
+    super(directory ?? makeDrillDirectory(), signal, { reportsUsage: true })
+    this.isKept = directory !== undefined
+    this.#launcherOf = launcherOf
+    for (const node of state?.nodes ?? []) this.adopt(node)
+    this.#loadedKeys = state?.loadedKeys ?? 0
+  }
+
+  /** The size of the loaded values. */
+  get loadedBytes(): number {
+    return this.#loadedKeys * VALUE_BYTES
+  }
+
+  get loadedKeys(): number {
+    return this.#loadedKeys
+  }
+
+  /** Throws if the disk is too small for a drill with this much data. */
+  async requireDiskSpace(dataBytes: number): Promise<void> {
+    const { loadedBytes } = this
+    const neededBytes = DISK_BYTES_BASE + DISK_FACTOR * Math.max(dataBytes, loadedBytes) - NODES * loadedBytes
+    const { freeBytes } = await readFreeSpace(this.directory)
+    if (freeBytes >= neededBytes) return
+    throw storageError('diskFull', {
+      message: `the drill needs ${showDataSize(neededBytes)} of free disk space in ${this.directory}, which has ${showDataSize(freeBytes)}`,
+      healsByItself: false,
+      hint: 'Lower --data, or name a directory on a larger disk with --dir.',
+    })
+  }
+
+  /**
+   * Starts the nodes that take the load. A new cluster is loaded on its first node, and the others join afterwards, because a
+   * copy costs less CPU time than executing every write.
+   */
+  async startForLoad(): Promise<void> {
+    while (this.nodes.length < NODES) await this.addNode(false)
+    this.#save()
+    const [first, ...others] = this.nodes
+    if (others.some(({ directory }) => existsSync(directory))) await this.startAll()
+    else await this.start(first as DrillNode)
+  }
+
+  /** Starts the nodes that are down, and removes those that were replaced. */
+  async startAll(): Promise<void> {
+    await Promise.all(this.nodes.filter((node) => !this.hasProcess(node)).map((node) => this.start(node)))
+    const leader = await this.leaderOf(CONTROL_GROUP)
+    for (const { id } of (await this.status(leader)).nodes)
+      if (this.nodes.every((node) => node.id !== id))
+        await this.command(['cluster', 'remove-node', id, '--data-dir', leader.directory])
+  }
+
+  /** Kills a node and deletes its data. Returns its replacement, which has not started. */
+  async replace(node: DrillNode): Promise<DrillNode> {
+    const replacement = await this.addNode(false)
+    await this.destroy(node)
+    this.#save()
+    await rm(node.directory, { recursive: true })
+    return replacement
+  }
+
+  /** Writes keys as fast as the cluster takes them, until their values have this size. */
+  async load(dataBytes: number, print: (line: string) => void): Promise<void> {
+    const [firstKey, endKey] = [this.#loadedKeys, Math.ceil(dataBytes / VALUE_BYTES)]
+    if (firstKey >= endKey)
+      return print(`using the ${showDataSize(this.loadedBytes)} that are loaded already`)
+    const startMs = performance.now()
+    const report = (): void => {
+      const rate = ((this.#loadedKeys - firstKey) * VALUE_BYTES * 1_000) / (performance.now() - startMs)
+      print(
+        `loaded ${showDataSize(this.loadedBytes)} of ${showDataSize(dataBytes)} at ${showDataSize(rate)}/s`,
+      )
+      this.#save()
+    }
+    await this.#withDatabase(async (db) => {
+      const timer = setInterval(report, LOAD_PROGRESS_MS).unref()
+      await this.#loadUpTo(db, endKey).finally(() => clearInterval(timer))
+    })
+    report()
+  }
+
+  /** The size of all values, including those that earlier drills wrote. */
+  async measureData(): Promise<number> {
+    return Number(await this.#withDatabase((db) => db.keys.command('DBSIZE'))) * VALUE_BYTES
+  }
+
+  usageOf(node: DrillNode): NodeUsage {
+    const usages = this.#usages.get(node) ?? []
+    return {
+      receivedBytes: usages.reduce((sum, { receivedBytes }) => sum + receivedBytes, 0),
+      cpuMs: usages.reduce((sum, { cpuMs }) => sum + cpuMs, 0),
+    }
+  }
+
+  protected override spawn(node: DrillNode, options: ChildOptions): ChildNode {
+    const usages = this.#usages.get(node) ?? []
+    this.#usages.set(node, usages)
+    const at = usages.push({ receivedBytes: 0, cpuMs: 0 }) - 1
+    return super.spawn(node, {
+      ...options,
+      launcher: this.#launcherOf?.(node.id) ?? [],
+      onMessage: (usage) => {
+        usages[at] = usage as NodeUsage
+      },
+      onLine: (line) => {
+        if (COPY_STARTED.test(line)) this.copySenders.push(node)
+        if (this.isKept) appendFileSync(`${node.directory}.log`, `${line}\n`)
+        options.onLine(line)
+      },
+    })
+  }
+
+  /** Batches may finish out of order, so they are awaited in order: `loadedKeys` never covers a missing key. */
+  async #loadUpTo(db: Database, endKey: number): Promise<void> {
+    const write = async (first: number, earlier: Promise<void> | undefined): Promise<void> => {
+      const values = LOADED_KEYS.values(first, Math.min(LOAD_BATCH_KEYS, endKey - first))
+      const words = values.flatMap((value, at) => [LOADED_KEYS.key(first + at), value])
+      await Promise.all([earlier, db.keys.command('MSET', ...words)])
+      this.#loadedKeys = first + values.length
+    }
+    const batches: Promise<void>[] = []
+    for (let first = this.#loadedKeys; first < endKey; first += LOAD_BATCH_KEYS) {
+      batches.push(write(first, batches.at(-1)))
+      // The newest batch rejects if any does.
+      if (batches.length === LOAD_CALLERS) await Promise.race([batches.shift(), batches.at(-1)])
+    }
+    await batches.at(-1)
+  }
+
+  async #withDatabase<Result>(use: (db: Database) => Promise<Result>): Promise<Result> {
+    const db = await connectDatabase(this.url(this.running), { strict: true, deadlineMs: LOAD_DEADLINE_MS })
+    try {
+      return await use(db)
+    } finally {
+      await db.close()
+    }
+  }
+
+  #save(): void {
+    if (!this.isKept) return
+    const state: KeptState = {
+      nodes: this.nodes.map(({ id, ports }) => ({ id, ports })),
+      loadedKeys: this.#loadedKeys,
+    }
+    const path = join(this.directory, STATE_FILE)
+    writeFileSync(`${path}.new`, `${JSON.stringify(state)}\n`)
+    renameSync(`${path}.new`, path)
+  }
+}
+
+/** Returns null for a new or empty directory. Refuses any other that is not a drill's, because drills delete and corrupt files. */
+function readKeptState(directory: string): KeptState | null {
+  mkdirSync(directory, { recursive: true })
+  const path = join(directory, STATE_FILE)
+  if (readdirSync(directory).length === 0) return null
+  const state = (existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}) as Partial<KeptState>
+  const { nodes, loadedKeys } = state
+  if (nodes?.length === NODES && nodes.every(({ id }) => /^n\d+$/.test(id)) && loadedKeys !== undefined)
+    return { nodes, loadedKeys }
+  throw storageError('invalidConfiguration', {
+    message: `${directory} is not empty, and has no valid ${STATE_FILE} of an earlier drill`,
+    hint: 'Give --dir a new or empty directory.',
+  })
+}
