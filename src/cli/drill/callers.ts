@@ -8,8 +8,7 @@ import type { Database } from '../../api/api.ts'
 import type { connectDatabase } from '../../library/remote/connect.ts'
 import type { Audit } from './drill-plan.ts'
 
-/** The time between two calls of one caller. */
-const THINK_MS = 50
+const THINK_MS_DEFAULT = 50
 /** The number of different error messages that a report keeps. */
 const ERRORS_MAX = 3
 
@@ -26,6 +25,7 @@ export type CallReport = {
 type Wait = { readonly kind: string; readonly startMs: number }
 
 export class Callers {
+  readonly #thinkMs: number
   readonly #loops: { rounds: number; hasEnded: boolean }[] = []
   readonly #waits = new Set<Wait>()
   readonly #errors = new Set<string>()
@@ -33,6 +33,11 @@ export class Callers {
   #calls = 0
   #failedCalls = 0
   #state: 'running' | 'draining' | 'closed' = 'running'
+
+  /** `thinkMs` is the time between two calls of one caller. */
+  constructor(thinkMs: number = THINK_MS_DEFAULT) {
+    this.#thinkMs = thinkMs
+  }
 
   /** Starts a caller that repeats `round`, which makes its calls through `time`. */
   add(round: () => Promise<unknown>): void {
@@ -42,7 +47,7 @@ export class Callers {
       while (this.#state === 'running') {
         await round()
         loop.rounds += 1
-        await sleep(THINK_MS)
+        await sleep(this.#thinkMs)
       }
       loop.hasEnded = true
     }
@@ -60,7 +65,7 @@ export class Callers {
       } catch (error) {
         this.recordFailure(kind, error)
       }
-      await sleep(THINK_MS)
+      await sleep(this.#thinkMs)
     }
     this.#waits.delete(wait)
     this.#recordPause(wait)

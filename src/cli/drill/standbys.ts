@@ -19,7 +19,7 @@ import type { DrillPlan, Phases, Round, Standby, Traffic } from './drill-plan.ts
 import type { Workload, Written } from './workload.ts'
 
 const SIGNALS = { kill: 'SIGKILL', stop: 'SIGTERM', freeze: 'SIGSTOP' } as const
-/** Requests that each loop completes before the fault, and again after recovery. */
+/** Requests that each caller completes before the fault, and again after recovery. */
 const REQUESTS_AROUND = 20
 const POLL_MS = 5
 
@@ -114,20 +114,19 @@ async function underLoad<Result>(
   written: Written,
   fail: (begin: () => () => number) => Promise<Result>,
 ): Promise<Result & Traffic> {
-  const load = workload.start(written)
+  const { callers, stop } = workload.start(written)
   try {
-    await cluster.until('the first requests', POLL_MS, load.mark(REQUESTS_AROUND))
+    await cluster.until('the first requests', POLL_MS, callers.expectRounds(REQUESTS_AROUND))
     const result = await fail(() => {
       const faultMs = performance.now()
-      load.resetGaps()
+      callers.resetPauses()
       return () => performance.now() - faultMs
     })
-    await cluster.until('requests to succeed again', POLL_MS, load.mark(REQUESTS_AROUND))
-    return { ...result, ...(await load.stop()) }
-  } catch (error) {
-    workload.close()
-    await load.stop()
-    throw error
+    await cluster.until('requests to succeed again', POLL_MS, callers.expectRounds(REQUESTS_AROUND))
+    await cluster.until('the last requests', POLL_MS, callers.drain())
+    return { ...result, ...stop() }
+  } finally {
+    callers.close()
   }
 }
 

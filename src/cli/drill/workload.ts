@@ -1,9 +1,8 @@
 /**
- * The load of a drill: key writes, vector inserts and strong searches, each in a loop of its own through the failover
+ * The load of a failover drill: key writes, vector inserts and strong searches, each by a caller of its own through the failover
  * logic of `holdfast/client`. It records every acknowledged write, to check it afterwards.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Request } from '../../client/call.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { Failover } from '../../client/failover.ts'
@@ -12,12 +11,14 @@ import { classifyMilvus } from '../../client/milvus-errors.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { classifyRedis } from '../../client/redis-errors.ts'
 import { RequestIds } from '../../client/request-ids.ts'
+import { Callers } from './callers.ts'
 import { type DrillNode, LOOPBACK } from './drill-cluster.ts'
 import type { Audit, Traffic } from './drill-plan.ts'
 import { KeyHost } from './key-host.ts'
 import { VectorHost } from './vector-host.ts'
 
-const PAUSE_MS = 5
+/** The time between two requests of one caller, and so the resolution of a gap. */
+const THINK_MS = 5
 const BATCH = 1_000
 /**
  * The deadline is longer than a restore takes. The backoff is short, so that the client's own pauses do not inflate the
@@ -25,14 +26,10 @@ const BATCH = 1_000
  */
 const POLICY = { ...DEFAULT_POLICY, deadlineMs: 120_000, backoffMaxMs: 50, ejectMaxMs: 1_000 }
 
-type Stream = { completed: number; failed: number; lastMs: number; gapMs: number }
-
 export type RunningLoad = {
-  /** The returned function is true once every loop has completed `count` more requests. */
-  mark(count: number): () => boolean
-  /** Restarts the measurement of the longest time without a completed request. */
-  resetGaps(): void
-  stop(): Promise<Traffic>
+  readonly callers: Callers
+  /** Closes the callers, and reports them. */
+  readonly stop: () => Traffic
 }
 
 /** The numbers of the keys and rows whose writes were acknowledged. */
@@ -85,42 +82,30 @@ export class Workload {
   }
 
   start(written: Written): RunningLoad {
-    const steps = [
-      async () => {
+    const calls = {
+      key: async () => {
         const key = this.#next++
         await this.#write(['INCR', keyName(key)])
         written.keys.push(key)
       },
-      async () => {
+      insert: async () => {
         const row = this.#next++
         await this.#onVectors('once', (host) => host.insert([row]))
         written.rows.push(row)
       },
-      () => this.#onVectors('read', (host) => host.search()),
-    ]
-    const stopped = new AbortController()
-    const streams = steps.map(
-      (): Stream => ({ completed: 0, failed: 0, lastMs: performance.now(), gapMs: 0 }),
-    )
-    const loops = steps.map((step, index) => repeat(step, streams[index] as Stream, stopped.signal))
-    this.#retries = 0
-    return {
-      mark: (count) => {
-        const goals = streams.map(({ completed }) => completed + count)
-        return () => streams.every(({ completed }, index) => completed >= (goals[index] as number))
-      },
-      resetGaps: () => {
-        for (const stream of streams) stream.gapMs = 0
-      },
-      stop: async () => {
-        stopped.abort()
-        await Promise.all(loops)
-        const [keyGapMs = 0, insertGapMs = 0, searchGapMs = 0] = streams.map(({ gapMs }) => gapMs)
-        const failed = streams.reduce((sum, stream) => sum + stream.failed, 0)
-        const requests = streams.reduce((sum, stream) => sum + stream.completed, failed)
-        return { keyGapMs, insertGapMs, searchGapMs, requests, retries: this.#retries, failed }
-      },
+      search: () => this.#onVectors('read', (host) => host.search()),
     }
+    const callers = new Callers(THINK_MS)
+    this.#retries = 0
+    for (const [kind, call] of Object.entries(calls)) callers.add(() => callers.time(kind, call))
+    const stop = (): Traffic => {
+      const { calls: requests, failedCalls: failed, pausesMs } = callers.close()
+      // A gap lasts from the end of one request to the end of the next.
+      const gapOf = (kind: keyof typeof calls): number => THINK_MS + (pausesMs[kind] ?? 0)
+      const gaps = { keyGapMs: gapOf('key'), insertGapMs: gapOf('insert'), searchGapMs: gapOf('search') }
+      return { ...gaps, requests, retries: this.#retries, failed }
+    }
+    return { callers, stop }
   }
 
   /**
@@ -159,20 +144,6 @@ export class Workload {
     send: (host: VectorHost) => Promise<Result>,
   ): Promise<Result> {
     return this.#vectors.run({ operation: 'a vector request', kind, send, classify: classifyMilvus })
-  }
-}
-
-async function repeat(step: () => Promise<unknown>, stream: Stream, stopped: AbortSignal): Promise<void> {
-  while (!stopped.aborted) {
-    const [{ status }] = await Promise.allSettled([step()])
-    if (status === 'rejected') stream.failed += 1
-    else {
-      const nowMs = performance.now()
-      stream.completed += 1
-      stream.gapMs = Math.max(stream.gapMs, nowMs - stream.lastMs)
-      stream.lastMs = nowMs
-    }
-    await sleep(PAUSE_MS)
   }
 }
 
