@@ -65,6 +65,8 @@ export class ControlService {
   readonly #watcher: CatalogWatcher
   /** The addresses in peers' hellos, which may be newer than those in the catalog. */
   readonly #helloAddresses = new Map<ReplicaId, Address>()
+  /** By address: the replica whose hello last gave it. */
+  readonly #lastSeenAt = new Map<string, ReplicaId>()
   readonly #knownPeers: KnownPeers
   /** The addresses saved by an earlier process, used if no other source is available. */
   #recalled: ReadonlyMap<ReplicaId, Address> = new Map()
@@ -165,6 +167,10 @@ export class ControlService {
   learnAddress(peer: ReplicaId, address: Address): void {
     const known = this.#helloAddresses.get(peer)
     if (known === undefined || !isSameAddress(known, address)) this.#helloAddresses.set(peer, address)
+    if (this.#lastSeenAt.get(addressKey(address)) !== peer) {
+      this.#lastSeenAt.set(addressKey(address), peer)
+      this.#connectedBy = []
+    }
     // Connect even without a catalog: a new node receives one only by responding to its leader.
     this.#connectPeers()
   }
@@ -346,7 +352,11 @@ export class ControlService {
       ...this.#helloAddresses,
     ]
     for (const [peer, address] of hints) {
-      const isNeeded = catalog === null || this.#isMember(peer) || this.#hasJoinedSince(catalog, peer)
+      // A wiped node's former replica stays a member until the new one has its data. Each attempt to reach it would end with a
+      // closed connection, which the node at that address takes for the death of this one.
+      const isReplaced = (this.#lastSeenAt.get(addressKey(address)) ?? peer) !== peer
+      const isNeeded =
+        catalog === null || (this.#isMember(peer) && !isReplaced) || this.#hasJoinedSince(catalog, peer)
       if (isNeeded) peers.set(peer, address)
     }
     for (const { replicaId, peer } of catalog?.nodes ?? []) {
@@ -384,4 +394,8 @@ function removalError(reason: string): StorageError {
     context: { isRemoved: true },
     hint: 'Its data directory is obsolete. To add the host again, start the node with --join and an empty data directory.',
   })
+}
+
+function addressKey({ host, port }: Address): string {
+  return `${host} ${port}`
 }
