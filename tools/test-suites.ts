@@ -82,6 +82,7 @@ const SWEEPS = [
   'sim/regressions/cluster/old-copies.test.ts',
   'sim/regressions/library/queues.test.ts',
   'sim/regressions/cluster/readiness.test.ts',
+  'sim/regressions/cluster/recovery-monitoring.test.ts',
   'sim/regressions/cluster/strong-reads.test.ts',
 ]
 

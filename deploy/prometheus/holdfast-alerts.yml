@@ -58,14 +58,16 @@ groups:
           action: Do not restore disk snapshots of single members. `holdfast quarantine delete` deletes the
             copy and clears the alert.
       - alert: HoldfastRecoveryFailed
-        expr: holdfast_storage_state{state="degraded"} > 0
+        expr: (holdfast_storage_state{state="degraded"} > 0) unless ignoring (state)
+          holdfast_storage_repair_progressing > 0
         for: 300s
         labels:
           severity: critical
         annotations:
           summary: Storage has not recovered within 5 minutes
-          description: A storage component rejects writes or is waiting for peers. The node keeps retrying,
-            and its groups stay available while the other replicas have a quorum.
+          description: A storage component rejects writes or is waiting for peers; a repair that makes
+            progress does not count. The node keeps retrying, and its groups stay available while
+            the other replicas have a quorum.
           action: See `/healthz?format=json` for the cause, then free space, repair the disk or start the
             missing peers. No restart is needed; `RESUME` retries immediately.
       - alert: HoldfastStorageNeedsOperator
@@ -218,6 +220,47 @@ groups:
             removal waits for it.
           action: "`holdfast doctor` names the target node. Check its disk and its connection to the leader of
             the group."
+      - alert: HoldfastRecoveryDiskFull
+        expr: holdfast_recovery_blocked{obstacle="disk-full"} > 0
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica cannot recover, because its disk is full
+          description: A copy is stored beside the old state of the replica. The recovery continues once the
+            data fits.
+          action: Free space on the replica's node, enlarge its disk, or replace it with an empty node.
+      - alert: HoldfastRecoveryHistoryLost
+        expr: holdfast_recovery_blocked{obstacle="history-lost"} > 0
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica cannot recover, because the log history could not hold the writes during its copy
+          description: The copy was obsolete on arrival, so it is repeated. The alert clears when a copy
+            succeeds.
+          action: Free disk space on the group's leader and on the replica's node, raise the limit with
+            `holdfast cluster set-copy-rate`, or reduce the writes.
+      - alert: HoldfastRecoveryOutpaced
+        expr: holdfast_recovery_blocked{obstacle="outpaced"} > 0
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica cannot recover, because writes arrive faster than it catches up
+          description: The replica makes progress, but its remainder has not shrunk for 3 minutes.
+          action: Reduce the writes until it has caught up, or check the CPU, disk and network of the
+            replica's node. The copy rate does not limit a catch-up.
+      - alert: HoldfastRecoveryStalled
+        expr: holdfast_recovery_blocked{obstacle="stalled"} > 0
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica cannot recover, because it makes no progress
+          description: It has received or applied nothing for 1 minute. The node keeps retrying.
+          action: Check with `holdfast status` that the group has a healthy leader, then the disk of the
+            replica's node and its connection to the leader.
       - alert: HoldfastReplicaUnhealthy
         expr: holdfast_group_healthy < 1
         for: 30s
@@ -226,8 +269,8 @@ groups:
         annotations:
           summary: A replica on this node is unhealthy
           description: It rejects writes, and the group tolerates one failure fewer.
-          action: Run `holdfast status` for the cause. If it is a disk error, the replica recovers when the
-            disk does.
+          action: Run `holdfast status` for the cause, and for the progress of a repair. After a disk error,
+            the replica recovers when the disk does.
       - alert: HoldfastNodeUnreachable
         expr: holdfast_node_state{state="unreachable"} > 0
         for: 60s
@@ -360,9 +403,10 @@ groups:
           severity: warning
         annotations:
           summary: A replica is more than 10,000 entries behind its leader
-          description: It cannot become leader until it catches up, and will need a snapshot if the log is
-            compacted first.
-          action: Check that the node is running and that its disk and network keep up with the write rate.
+          description: It cannot become leader until it catches up, and will need a copy if it falls behind
+            the log history.
+          action: If `holdfast status` shows its recovery progressing, wait. Otherwise check that the node is
+            running and that its disk and network keep up with the write rate.
       - alert: HoldfastApplyLag
         expr: holdfast_group_apply_lag_entries > 10000 or (holdfast_group_apply_lag_entries > 1000 and
           ignoring (alertname, alertstate, severity)
@@ -372,7 +416,8 @@ groups:
           severity: warning
         annotations:
           summary: More than 10,000 committed entries are not yet applied on this node
-          description: Reads on this node are delayed, because the CPU or the engine cannot keep up with writes.
+          description: Reads on this node are delayed, because the CPU or the engine cannot keep up with
+            writes, or the replica is being repaired.
           action: Check CPU usage, `holdfast_event_loop_busy_ratio` and engine latency.
       - alert: HoldfastEventLoopDelay
         expr: holdfast_event_loop_delay_seconds{quantile="0.99"} > 0.1 or

@@ -111,6 +111,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is not quiescent while a reply awaits its flush',
   },
   'library-redirected-write-overtaken': { file: PINNED, title: 'a slot that has just returned' },
+  'copy-rate-before-its-version': {
+    file: 'sim/regressions/cluster/copy-rate.test.ts',
+    title: 'cannot be set while a node runs release 0.9',
+  },
   'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
   'library-overtaken-write-applied': {
     file: 'sim/regressions/cluster/call-order.test.ts',

@@ -60,4 +60,12 @@ const BUGS: readonly Mutant[] = [
   },
 ]
 
-export const UPGRADE_MUTANTS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, extra: 'upgrades' }))
+export const UPGRADE_MUTANTS: readonly Mutant[] = [
+  ...BUGS.map((bug): Mutant => ({ ...bug, extra: 'upgrades' })),
+  {
+    name: 'copy-rate-before-its-version',
+    source: 'a node of release 0.9 cannot apply the command that sets the copy rate',
+    edits: [edit('src/server/upgrade/command-versions.ts', 'FEATURE_VERSIONS.copyRate', '9')],
+    isDirectedOnly: true,
+  },
+]

@@ -156,4 +156,6 @@ export const FEATURE_VERSIONS = {
   rowAges: 10,
   /** Raft snapshots that survive leader changes and restarts, and reuse the receiver's records. */
   resumableSnapshots: 10,
+  /** The catalog's limit on the rate of Raft snapshots. */
+  copyRate: 10,
 } as const

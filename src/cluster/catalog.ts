@@ -94,6 +94,9 @@ export type SlotMove = {
   readonly isCancelled: boolean
 }
 
+/** A limit in bytes per second. */
+export type CopyRate = number | 'unlimited'
+
 export type Catalog = {
   readonly clusterId: string
   readonly replicationFactor: number
@@ -118,6 +121,8 @@ export type Catalog = {
   /** The voters of the control group, ascending. Absent until one of them has moved. */
   readonly controlVoters?: readonly ReplicaId[]
   readonly isBalancingPaused?: true
+  /** Overrides the `copy-rate` option of every node (copy-rate.ts). */
+  readonly copyRate?: CopyRate
   /** Names two keys or collections in different slots that one library call has used (key-slots.ts). */
   readonly crossSlotCall?: string
   /** Absent until the wall clock is first set back. */

@@ -17,12 +17,14 @@ import { META_PARTITION, META_PREFIX } from '../base/machine.ts'
 import { unreachable } from '../base/unreachable.ts'
 import {
   type Catalog,
+  type CopyRate,
   type Decision,
   decodeCatalog,
   encodeCatalog,
   type GroupRecord,
   type NodeFacts,
 } from './catalog.ts'
+import { setCopyRate } from './copy-rate.ts'
 import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from './groups.ts'
 import { pinReason, recordCrossSlotCall, unlessPinned } from './key-slots.ts'
 import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
@@ -127,6 +129,7 @@ export type ClusterCommand =
     }
   | { readonly kind: 'replicaDeleted'; readonly group: GroupId; readonly move: number }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
+  | { readonly kind: 'setCopyRate'; readonly rate: CopyRate | null }
   /** Pins the key slots, so that a command moves them only if it `isForced`. Null unpins them. */
   | { readonly kind: 'recordCrossSlotCall'; readonly example: string | null }
   /** Stores the clock offset as of the logical time `timeMs`. `isAccepted` makes the offset permanent. */
@@ -289,6 +292,8 @@ function decide(catalog: Catalog, command: Change): Decision {
       return { catalog: recordClock(catalog, command) }
     case 'pauseBalancing':
       return { catalog: pauseBalancing(catalog, command.isPaused) }
+    case 'setCopyRate':
+      return setCopyRate(catalog, command.rate)
     default:
       return unreachable(command)
   }

@@ -14,6 +14,7 @@ import {
 } from './data-cards.ts'
 import { formatClock } from './format.ts'
 import { alertList, plots, summary } from './overview.ts'
+import { recoveriesCard } from './recoveries-card.ts'
 import type { DashboardState } from './state.ts'
 import { useLiveState } from './use-live-state.ts'
 import { useTheme } from './use-theme.ts'
@@ -78,7 +79,15 @@ function cards(state: DashboardState, traffic: ComponentChildren): ComponentChil
   const queues = [queuesCard(state), schedulesCard(state)]
   if (state.isEmbedded) return [collectionsCard(state), queues, traffic, nodesCard(state)]
   const placement = h('div', { class: 'pairs' }, balancingCard(state), movesCard(state))
-  return [traffic, nodesCard(state), groupsCard(state), placement, queues, collectionsCard(state)]
+  return [
+    traffic,
+    nodesCard(state),
+    groupsCard(state),
+    recoveriesCard(state),
+    placement,
+    queues,
+    collectionsCard(state),
+  ]
 }
 
 function origin({ clusterId, clusterVersion, servedBy, timeMs }: DashboardState): string {

@@ -19,6 +19,8 @@ export type DashboardState = {
   readonly moves: readonly MoveView[]
   readonly balancing: BalancingView | null
   readonly replicaMoves: readonly ReplicaMoveView[]
+  /** Absent before release 0.10: an open page can outlive a rollback of its node. */
+  readonly recoveries?: readonly RecoveryView[]
   /** Nodes and groups that are being added or removed. */
   readonly changes: readonly string[]
   readonly collections: Listing<CollectionView>
@@ -130,6 +132,19 @@ export type ReplicaMoveView = {
   readonly snapshotBytes: number | null
   readonly stalledMs: number
   readonly views?: object
+}
+
+export type RecoveryView = {
+  readonly group: number
+  readonly node: string
+  readonly source: string | null
+  readonly phase: string
+  readonly doneBytes: number
+  readonly remainingBytes: number | null
+  readonly bytesPerSecond: number | null
+  readonly remainingMs: number | null
+  /** Why the recovery cannot finish; null while it makes progress. */
+  readonly obstacle: string | null
 }
 
 export type CollectionView = {

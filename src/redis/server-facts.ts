@@ -122,6 +122,8 @@ export type PlacementChange =
   | { readonly kind: 'unpin' }
   | { readonly kind: 'acceptClock' }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
+  /** `rate` is in bytes per second. Null returns every node to its own option. */
+  | { readonly kind: 'setCopyRate'; readonly rate: number | 'unlimited' | null }
   | { readonly kind: 'moveBuckets'; readonly first: number; readonly last: number; readonly to: number }
   | { readonly kind: 'cancel'; readonly move: number }
   | { readonly kind: 'addGroup' }

@@ -119,6 +119,8 @@ function clusterOptionsFrom(values: OptionValues): Partial<NodeOptions> {
     },
     maxReadTimeMs: values['max-read-time'],
     snapshotThresholdBytes: values['raft-snapshot-threshold'],
+    logHistoryBytesMax: values['max-log-history'],
+    copyRate: values['copy-rate'],
   }
 }
 

@@ -9,6 +9,7 @@
 import type { Access } from '../auth/access.ts'
 import type { HealthReport } from '../base/health-report.ts'
 import type { NodeId } from '../base/ids.ts'
+import type { CopyRate } from '../cluster/catalog.ts'
 import type { ActivityView, DashboardState } from '../dashboard/state.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Disk } from '../env/disk.ts'
@@ -155,6 +156,8 @@ export type NodeOptions = {
   readonly snapshotThresholdBytes?: number | null
   /** The most log history that the node keeps while no recovery needs more. */
   readonly logHistoryBytesMax?: number
+  /** Limits the Raft snapshots that the node sends, unless the catalog has a limit. Absent: the default. */
+  readonly copyRate?: CopyRate
   /** The number of data groups in a new cluster. Ignored after bootstrap. */
   readonly dataGroups: number
   /** The password of the built-in users; null: clients need not authenticate. */

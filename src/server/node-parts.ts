@@ -9,6 +9,7 @@ import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type NodeId, type ReplicaId } from '../base/ids.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import type { Catalog, NodeFacts } from '../cluster/catalog.ts'
+import { copyRateOf } from '../cluster/copy-rate.ts'
 import { groupsOf } from '../cluster/replicas.ts'
 import type { Timer } from '../env/clock.ts'
 import type { Address, Connection } from '../env/network.ts'
@@ -52,6 +53,8 @@ import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
 import { QueueMonitor } from './monitoring/queue-monitor.ts'
 import { Readiness } from './monitoring/readiness.ts'
+import { RecoveryProgress } from './monitoring/recovery-progress.ts'
+import { recoveryReportsOf } from './monitoring/recovery-reports.ts'
 import { ReplicaMoveProgress } from './monitoring/replica-move-progress.ts'
 import type { NodeEndpoints, NodeOptions, RunningNode } from './node-options.ts'
 import { type LocalSubscription, subscribeLocally } from './redis/pubsub/local-subscriber.ts'
@@ -92,6 +95,7 @@ export class NodeParts implements RunningNode {
   readonly #readiness: Readiness
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
+  readonly #recoveries: RecoveryProgress
   readonly #warmUp: VoterWarmUp
   #peerAddress: Address | null = null
   #peerLocator: Timer | null = null
@@ -130,6 +134,9 @@ export class NodeParts implements RunningNode {
     this.healthProbe = new HealthProbe(node, this.#readiness)
     this.#clockRecorder = new ClockRecorder(node, () => this.#monitor.poll())
     this.#commits = new CommitProgress(world.clock)
+    this.#recoveries = new RecoveryProgress(world.clock, (group) =>
+      node.host === null ? [] : recoveryReportsOf(group, node.host, this.#space),
+    )
     this.#calls = new Activity(world.clock, world.measurements)
     this.#monitor = new NodeMonitor(
       world,
@@ -332,6 +339,7 @@ export class NodeParts implements RunningNode {
       recoveryOf: (group) => this.#node.host?.recoveryOf(group) ?? null,
       transport: this.transport,
       log: this.#node.log.metrics(),
+      logHistoryBytes: this.#space.logHistory.bytes,
       isDiskSlow: this.#node.host?.isDiskSlow === true,
       syncLatency: this.#node.world.measurements.openCalls.recent('log-append'),
       engines: this.#space.monitor.budget.latest?.engines,
@@ -339,6 +347,8 @@ export class NodeParts implements RunningNode {
       clockOffsetMs: this.#clockRecorder.refresh(),
       crossGroupCalls: this.crossSlotCalls.refused,
       replicaMoves: this.#replicaMoves,
+      recoveries: this.#recoveries,
+      copyRate: copyRateOf(this.#node.cluster.catalog, this.#node.options.copyRate),
       progressOf: (move) => this.#node.moves?.progressOf(move) ?? null,
       warmthOf: (group) => this.#collections.feeds.warmthOf(group, this.#collections.catalog.isRead),
       logFailure: this.#node.logFailure,
@@ -347,7 +357,7 @@ export class NodeParts implements RunningNode {
       shortage: this.#space.shortage,
       rows: this.#space.rows,
       workingMemory: this.#node.measuredMemory?.usage,
-      availableBytes: this.#space.availableBytes,
+      availableBytes: this.#space.availableForDataBytes,
       scrub: this.#scrubber.status,
       collections: this.#collections.catalog.counts,
       milvusAddress: this.#node.options.milvusAddress ?? null,

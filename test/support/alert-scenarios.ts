@@ -75,6 +75,29 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     bad: 1,
   },
   {
+    alert: 'HoldfastRecoveryFailed',
+    // Storage stays degraded, and the alert follows the progress of its repair.
+    metric: 'holdfast_storage_repair_progressing',
+    labels: {},
+    good: 1,
+    bad: 0,
+    others: [{ metric: 'holdfast_storage_state', labels: { state: 'degraded' }, value: 1 }],
+    alertLabels: { state: 'degraded' },
+  },
+  ...Object.entries({
+    'disk-full': 'HoldfastRecoveryDiskFull',
+    'history-lost': 'HoldfastRecoveryHistoryLost',
+    outpaced: 'HoldfastRecoveryOutpaced',
+    stalled: 'HoldfastRecoveryStalled',
+  }).map(([obstacle, alert]) => ({
+    alert,
+    metric: 'holdfast_recovery_blocked',
+    labels: { ...group, node: 'n2', obstacle },
+    // The series does not exist while the recovery makes progress.
+    good: Number.NaN,
+    bad: 1,
+  })),
+  {
     alert: 'HoldfastStorageNeedsOperator',
     metric: 'holdfast_storage_state',
     labels: { state: 'needs-operator' },

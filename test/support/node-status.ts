@@ -19,6 +19,7 @@ import type {
   NodeStatusSource,
 } from '../../src/server/monitoring/node-status.ts'
 import { queueMetrics } from '../../src/server/monitoring/queue-monitor.ts'
+import type { ReplicaRecoveryStatus } from '../../src/server/monitoring/recovery-progress.ts'
 
 export const N1 = makeNodeId('n1')
 
@@ -42,6 +43,19 @@ export const GROUP: GroupStatus = {
     [20, 20],
   ],
   local: LOCAL,
+}
+
+export const RECOVERY: ReplicaRecoveryStatus = {
+  group: makeGroupId(1),
+  node: makeNodeId('n2'),
+  source: N1,
+  phase: 'copy',
+  doneBytes: 2 ** 30,
+  remainingBytes: 3 * 2 ** 30,
+  bytesPerSecond: 2 ** 24,
+  remainingMs: 192_000,
+  stalledMs: 0,
+  obstacle: null,
 }
 
 export const STATUS: NodeStatus = {

@@ -14,7 +14,7 @@ import type { AlertRule } from '../../src/server/alerts/alert-rule.ts'
 import { ALERT_RULES } from '../../src/server/alerts/alert-rules.ts'
 import { limitOf } from '../../src/server/alerts/alert-thresholds.ts'
 import type { Metric } from '../../src/server/monitoring/metrics-text.ts'
-import { nodeWith, STATUS } from '../../test/support/node-status.ts'
+import { nodeWith, RECOVERY, STATUS } from '../../test/support/node-status.ts'
 import { PROJECT_ROOT } from '../source-files.ts'
 import { GRAFANA_DASHBOARD, renderGrafanaDashboard } from './grafana-dashboard.ts'
 import { conditionOf, PROMETHEUS_RULES, renderPrometheusRules } from './prometheus-rules.ts'
@@ -27,7 +27,11 @@ export function allMetrics(): readonly Metric[] {
   limits.port('redis')
   const processMetrics = makeProcessMetrics(createEventLoopMonitor(), () => listenerMetrics(limits))
   const roundTrip = { samples: 1, medianMs: 1, maxMs: 1 }
-  const status = { ...STATUS, nodes: STATUS.nodes.map((node) => ({ ...node, roundTrip })) }
+  const status = {
+    ...STATUS,
+    nodes: STATUS.nodes.map((node) => ({ ...node, roundTrip })),
+    recoveries: [{ ...RECOVERY, obstacle: 'stalled' as const }],
+  }
   const node = nodeWith(status, ({ errors, latencies }) => {
     errors.answered(storageError('diskFull'))
     latencies.histogram('command-write', 'success').add(1)

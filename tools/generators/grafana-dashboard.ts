@@ -74,6 +74,7 @@ const ROWS: Readonly<Record<string, readonly Panel[]>> = {
     ]),
     panel('Replication lag, entries', 'short', maxBy('node', 'holdfast_group_replica_lag_entries')),
     panel('Apply lag, entries', 'short', maxBy('instance', 'holdfast_group_apply_lag_entries')),
+    panel('Recovery time left', 's', maxBy('node', 'holdfast_recovery_remaining_seconds')),
     panel('Peer round trip', 's', ['{{instance}} to {{node}}', select('holdfast_peer_round_trip_seconds')]),
   ],
   Storage: [

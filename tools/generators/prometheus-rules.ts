@@ -27,8 +27,16 @@ export function annotationsOf({ summary, meaning, action }: AlertRule): Readonly
   return { summary, description: meaning, action }
 }
 
+export function conditionOf(rule: AlertRule): string {
+  const { value, unless } = rule
+  if (unless === undefined) return thresholdConditionOf(rule)
+  // The two series then match on the labels of the scrape target.
+  const labels = Object.keys(value.kind === 'metric' ? (value.where ?? {}) : {})
+  return `(${thresholdConditionOf(rule)}) unless ignoring (${labels.join(', ')}) ${unless} > 0`
+}
+
 /** Hysteresis: if `clearsAt` differs from the threshold, a firing alert continues until the value crosses `clearsAt`. */
-export function conditionOf({ name, value, fires, threshold, clearsAt }: AlertRule): string {
+function thresholdConditionOf({ name, value, fires, threshold, clearsAt }: AlertRule): string {
   const read = expressionOf(value)
   const sign = fires === 'above' ? '>' : '<'
   const condition = `${read} ${sign} ${threshold}`

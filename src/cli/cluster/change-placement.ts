@@ -2,7 +2,13 @@
 
 import { setTimeout } from 'node:timers/promises'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { type GroupRecord, hasBuckets, type NodeRecord, type ReportedMove } from '../../cluster/catalog.ts'
+import {
+  type CopyRate,
+  type GroupRecord,
+  hasBuckets,
+  type NodeRecord,
+  type ReportedMove,
+} from '../../cluster/catalog.ts'
 import { joinRanges } from '../../cluster/placement.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { describeWarmth, type Warmth } from '../../server/collections/warmth/warmth.ts'
@@ -32,6 +38,8 @@ type Placement = {
   /** The leader of group 0. Absent before release 0.9. */
   readonly controlLeader?: string | null
   readonly pinReason?: string | null
+  /** Null if each node uses its option. Absent before release 0.10. */
+  readonly copyRate?: CopyRate | null
   readonly changes?: readonly string[]
   readonly moves?: readonly Move[]
   readonly bucketMoves?: readonly Move[]
@@ -92,6 +100,7 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   const [kind, subject] = words
   if (kind === 'SHOW') return ''
   if (kind === 'BALANCING') return `automatic balancing ${subject === 'PAUSE' ? 'paused' : 'resumed'}\n`
+  if (kind === 'COPYRATE') return describeCopyRate(accepted)
   if (kind === 'ACCEPTCLOCK') return "the host's clock is accepted as correct\n"
   if (kind === 'UNPIN') return 'key slots unpinned\n'
   if (kind === 'CANCEL') return `cancellation of move ${subject} requested\n`
@@ -108,6 +117,11 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   if (kind === 'REBALANCE' && latest.pinReason)
     return 'nothing to move: while the key slots are pinned, only tables with shardBy spread over the groups\n'
   return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''
+}
+
+function describeCopyRate({ copyRate = null }: Placement): string {
+  if (copyRate === null) return 'each node uses its copy-rate option\n'
+  return `copy rate of each node: ${copyRate === 'unlimited' ? copyRate : `${showBytes(copyRate)}/s`}\n`
 }
 
 /** A rollback creates a new configuration. Slots and buckets whose former group no longer exists are not moved. */

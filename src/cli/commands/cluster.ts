@@ -1,6 +1,7 @@
 /** `holdfast cluster …`: shows and changes the nodes, groups and slot assignments. */
 
 import { type Command, InvalidArgumentError } from 'commander'
+import { copyRateKind } from '../../runtime/options/recovery-options.ts'
 import type { CanStopFlags } from '../cluster/can-stop.ts'
 import type { PlacementFlags } from '../cluster/change-placement.ts'
 import type { SurvivorFlags } from '../cluster/unsafe-recover.ts'
@@ -133,11 +134,27 @@ function addMemberCommands(add: Add, run: Run): void {
   add('resume-balancing', 'Resume automatic replica moves.').action((flags: PlacementFlags) =>
     run(['BALANCING', 'RESUME'], flags),
   )
+  add(
+    'set-copy-rate',
+    'Limit the bytes per second at which each node copies replicas, including running copies.',
+  )
+    .argument(
+      '<rate>',
+      "a size such as 50MiB, unlimited, or default for each node's copy-rate option",
+      parseCopyRate,
+    )
+    .action((rate: string, flags: PlacementFlags) => run(['COPYRATE', rate], flags))
   add('remove-node', 'Permanently remove a running or failed node.')
     .argument('<node>', 'node ID')
     .option('--force', 'remove the node even if groups become under-replicated')
     .option('--wait', 'wait until the node is removed')
     .action((node: string, flags: PlacementFlags) => run(['REMOVENODE', node], flags))
+}
+
+function parseCopyRate(text: string): string {
+  const rate = text.toLowerCase() === 'default' ? 'default' : copyRateKind.parse(text)
+  if (rate === null) throw new InvalidArgumentError(`It must be default, ${copyRateKind.allowed}.`)
+  return String(rate)
 }
 
 function parseSlots(text: string): readonly string[] {

@@ -27,7 +27,7 @@ export function addDoctorCommand(
   withNodeFlags(program.command('doctor'))
     .summary('diagnose problems and suggest remedies')
     .description(
-      'Checks every node of a cluster: reachability, leaders, commit progress, saturation, slot migrations, disk latency, space, inodes, peer round trips and clocks. Exit code: 0 healthy, 1 warnings, 2 critical problems or no reachable node.',
+      'Checks every node of a cluster: reachability, leaders, commit progress, saturation, replica recoveries, slot migrations, disk latency, space, inodes, peer round trips and clocks. Exit code: 0 healthy, 1 warnings, 2 critical problems or no reachable node.',
     )
     .option('--json', 'print JSON')
     .addOption(
@@ -60,15 +60,19 @@ async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<n
   const { status, tls } = found
   const { askAllNodes } = await import('../doctor/ask-all-nodes.ts')
   const { examine } = await import('../../server/diagnosis/examine.ts')
+  const { mergeRecoveries } = await import('../../server/diagnosis/examine-recoveries.ts')
+  const { renderRecoveries } = await import('../status/render-status.ts')
   const nodes = await askAllNodes(status.nodes, tls)
   const limits = { diskLatencyMs: flags.maxDiskLatency, roundTripMs: flags.maxRoundTrip }
   const needsQueries = nodes.some(({ answer }) => answer !== null && isSaturated(answer.status))
   const findings = examine(nodes, limits, needsQueries ? await askQueries(flags, context) : [])
+  const recoveries = mergeRecoveries(nodes.flatMap(({ answer }) => answer?.status ?? []))
   const { length } = status.nodes
   const all = length === 1 ? 'the only node responds' : `all ${length} nodes respond`
-  if (flags.json === true) context.write(`${JSON.stringify({ findings }, null, 2)}\n`)
+  if (flags.json === true) context.write(`${JSON.stringify({ findings, recoveries }, null, 2)}\n`)
   else if (findings.length === 0) context.write(`no problems found: ${all}, every group has a leader\n`)
   else context.write(findings.map(render).join('\n'))
+  if (flags.json !== true) context.write(renderRecoveries(recoveries))
   if (findings.some(({ severity }) => severity === 'critical')) return EXIT_CRITICAL
   return findings.length > 0 ? EXIT_WARNINGS : EXIT_HEALTHY
 }

@@ -1,11 +1,12 @@
-/** A node reports only its own replicas and Milvus address; its peers supply the rest. */
+/** A node reports only its own replicas, recoveries and Milvus address; its peers supply the rest. */
 import type { TlsSettings } from '../../client/tls-socket.ts'
+import { mergeRecoveries } from '../../server/diagnosis/examine-recoveries.ts'
 import { newestOfGroups } from '../../server/diagnosis/newest-of-groups.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { askStatus } from './fetch-status.ts'
 
 /**
- * The timeout for a peer that is asked only for its Milvus address. It is short, so that a stalled peer does not delay the
+ * The timeout for a peer that is asked only for its Milvus address and recoveries. It is short, so that a stalled peer does not delay the
  * status for long.
  */
 const ADDRESS_TIMEOUT_MS = 1_000
@@ -33,10 +34,12 @@ export async function withAllGroups(status: NodeStatus, tls?: TlsSettings): Prom
   const others = newestOfGroups(peerGroups.filter(({ gid }) => missing.has(gid)))
   const groups = [...status.groups, ...others.map((group) => ({ ...group, local: null }))]
   const silent = status.groupsElsewhere.filter((gid) => !others.some((group) => group.gid === gid))
+  const all = [status, ...peers]
   return {
     ...status,
     nodes,
     groups: groups.sort((left, right) => left.gid - right.gid),
     groupsElsewhere: silent,
+    ...(all.some(({ recoveries }) => recoveries !== undefined) && { recoveries: mergeRecoveries(all) }),
   }
 }

@@ -2,6 +2,7 @@
 
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { RECOVERY_ALERTS } from '../../server/alerts/recovery-rules.ts'
 import type { BalanceStatus, UnreachableNode } from '../../server/balance/balance-status.ts'
 import type {
   GroupStatus,
@@ -9,6 +10,7 @@ import type {
   NodeSummary,
   ReplicaStatus,
 } from '../../server/monitoring/node-status.ts'
+import type { ReplicaRecoveryStatus } from '../../server/monitoring/recovery-progress.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import { renderVersionLine } from '../upgrade/version-line.ts'
 
@@ -18,15 +20,47 @@ export function renderStatus(status: NodeStatus): string {
     groupsElsewhere.length === 0 ? '' : `groups ${groupsElsewhere.join(', ')}: no replica is responding\n`
   return (
     `cluster ${clusterId ?? '(not joined yet)'}, reported by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
-    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderChanges(status)}\n` +
+    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderCopyRate(status)}${renderChanges(status)}\n` +
     renderAlerts(status) +
     `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'MILVUS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
     renderColumns(
       ['GROUP', 'LEADER', 'TERM', 'COMMIT', 'KEYS', 'SLOTS', 'REPLICAS', 'LOCAL'],
       groups.map(groupRow),
     ) +
-    silent
+    silent +
+    renderRecoveries(status.recoveries ?? [])
   )
+}
+
+/** A table after an empty line. Empty if no replica is recovering. */
+export function renderRecoveries(recoveries: readonly ReplicaRecoveryStatus[]): string {
+  if (recoveries.length === 0) return ''
+  const headings = ['RECOVERING', 'GROUP', 'PHASE', 'FROM', 'PROGRESS', 'RATE', 'TIME LEFT']
+  return `\n${renderColumns(headings, recoveries.map(recoveryRow))}`
+}
+
+function recoveryRow(recovery: ReplicaRecoveryStatus): readonly Cell[] {
+  const { node, group, phase, source, doneBytes, remainingBytes, bytesPerSecond, remainingMs, obstacle } =
+    recovery
+  const totalBytes = doneBytes + (remainingBytes ?? 0)
+  const share = `of ${showBytes(totalBytes)} (${Math.floor((100 * doneBytes) / Math.max(1, totalBytes))}%)`
+  const timeLeft = remainingMs === null ? '-' : showUptime(remainingMs)
+  return [
+    node,
+    group,
+    phase,
+    source ?? '-',
+    remainingBytes === null ? showBytes(doneBytes) : `${showBytes(doneBytes)} ${share}`,
+    bytesPerSecond === null ? '-' : `${showBytes(bytesPerSecond)}/s`,
+    obstacle === null ? timeLeft : `BLOCKED: ${RECOVERY_ALERTS[obstacle].cause}`,
+  ]
+}
+
+/** Empty on a single node, which copies nothing, unless an operator has set the cluster's limit. */
+function renderCopyRate({ copyRate, nodes }: NodeStatus): string {
+  if (copyRate === undefined || (nodes.length < 2 && copyRate.source === 'option')) return ''
+  const limit = copyRate.bytesPerSecond === null ? 'unlimited' : `${showBytes(copyRate.bytesPerSecond)}/s`
+  return `copy rate: ${limit} (${copyRate.source === 'cluster' ? 'set for the cluster' : "this node's option"})\n`
 }
 
 function renderData({ groups, groupsElsewhere, collections }: NodeStatus): string {
@@ -50,7 +84,8 @@ function renderUpgrade({ upgrade }: NodeStatus): string {
 function renderStorage({ storage }: NodeStatus): string {
   const reason = storage.reason === null ? '' : ` (${storage.reason})`
   const free = `${showBytes(storage.freeBytes)} free of ${showBytes(storage.totalBytes)}`
-  return `storage ${storage.state}${reason}: WAL ${showBytes(storage.logBytes)}, ${free}\n`
+  const history = storage.logHistoryBytes ? `, log history ${showBytes(storage.logHistoryBytes)}` : ''
+  return `storage ${storage.state}${reason}: WAL ${showBytes(storage.logBytes)}${history}, ${free}\n`
 }
 
 function renderAlerts({ alerts }: NodeStatus): string {

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { RECOVERY } from '../../../test/support/node-status.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -225,6 +226,39 @@ test('the Milvus address of another node is taken from that node', async (t) => 
   const http = await serve(t, { status: 200, headers: {}, body })
   const whole = await withAllGroups({ ...STATUS, nodes: [summary(N1, {}), summary(N2, { http })] })
   assert.match(renderStatus(whole), /^n2 .* n2\.example:19530 /m)
+})
+
+test('each recovery is shown once, with the progress that its replica reports and the obstacle that its leader knows', async (t) => {
+  const second = { ...RECOVERY, group: makeGroupId(2) }
+  const body = JSON.stringify({ ...STATUS, nodeId: N2, recoveries: [RECOVERY, second] })
+  const http = await serve(t, { status: 200, headers: {}, body })
+  const ofLeader = { source: null, doneBytes: 1, remainingBytes: null, remainingMs: null }
+  const recoveries = [
+    { ...RECOVERY, ...ofLeader },
+    { ...second, ...ofLeader, obstacle: 'history-lost' as const },
+    { ...RECOVERY, ...ofLeader, node: makeNodeId('n3') },
+  ]
+  const nodes = [summary(N1, {}), summary(N2, { http })]
+  const lines = renderStatus(await withAllGroups({ ...STATUS, nodes, recoveries })).split('\n')
+  assert.deepEqual(
+    lines.slice(-5, -1).map((line) => line.replace(/ {2,}/g, '|')),
+    [
+      'RECOVERING|GROUP|PHASE|FROM|PROGRESS|RATE|TIME LEFT',
+      'n2|1|copy|n1|1.00 GiB of 4.00 GiB (25%)|16.0 MiB/s|3 min 12 s',
+      'n3|1|copy|-|1 B|16.0 MiB/s|-',
+      'n2|2|copy|n1|1.00 GiB of 4.00 GiB (25%)|16.0 MiB/s|BLOCKED: the log history could not hold the writes during its copy',
+    ],
+  )
+})
+
+test('the copy rate, the log history and the recoveries are omitted for a node that reports none', async () => {
+  const earlier = await withAllGroups(STATUS)
+  assert.ok(!('recoveries' in earlier))
+  assert.doesNotMatch(renderStatus(earlier), /copy rate|log history|RECOVERING/)
+  const copyRate = { bytesPerSecond: null, source: 'cluster' } as const
+  const text = renderStatus({ ...STATUS, copyRate, storage: { ...STATUS.storage, logHistoryBytes: 2_048 } })
+  assert.match(text, /, log history 2\.00 KiB, /)
+  assert.match(text, /^copy rate: unlimited \(set for the cluster\)$/m)
 })
 
 test('an unresponsive node is skipped; if no node responds, the error names it', async (t) => {

@@ -67,7 +67,7 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     subcommands('holdfast.backup', 'create status'),
     subcommands('holdfast.diagnostics', 'loglevel profile report'),
     subcommands('holdfast.placement', 'addgroup balancing cancel move rebalance removegroup removenode'),
-    subcommands('holdfast.placement', 'acceptclock movebuckets show transferleader unpin'),
+    subcommands('holdfast.placement', 'acceptclock copyrate movebuckets show transferleader unpin'),
     subcommands('holdfast.snapshot', 'cancel create describe drop gc job jobs list pin restore'),
     subcommands('holdfast.snapshot', 'restorebackup restoreurl unpin'),
     subcommands('holdfast.upgrade', 'hold release status'),

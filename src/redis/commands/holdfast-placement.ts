@@ -92,12 +92,30 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
         server.placement.change({ kind: 'cancel', move: move as number }),
       ),
     ),
+    subcommand(
+      'copyrate',
+      3,
+      '0.10.0',
+      'Limits the rate at which each node copies replicas.',
+      (_session, args, server) => {
+        const set = (rate: number | 'unlimited' | null): Promise<Reply> =>
+          server.placement.change({ kind: 'setCopyRate', rate })
+        const word = lowerCase(args[2] as ByteString)
+        if (word === 'unlimited') return { kind: 'late', reply: set(word) }
+        if (word === 'default') return { kind: 'late', reply: set(null) }
+        return withNumbers(args.slice(2), ([rate]) => set(rate as number))
+      },
+    ),
     subcommand('help', 2, '0.1.0', 'Lists the subcommands.', () =>
       helpReply('HOLDFAST.PLACEMENT', [
         ['ACCEPTCLOCK', 'Confirm that a clock that was set back is correct.'],
         ['ADDGROUP', 'Add a group, which has no slots yet.'],
         ['BALANCING PAUSE|RESUME', 'Pause or resume automatic replica moves.'],
         ['CANCEL <move>', 'Cancel an unfinished slot migration.'],
+        [
+          'COPYRATE <bytes>|UNLIMITED|DEFAULT',
+          'Limit the bytes per second at which each node copies replicas.',
+        ],
         [
           'MOVE <first> <last> <group> [FORCE]',
           'Move slots to another group; FORCE also moves pinned slots.',

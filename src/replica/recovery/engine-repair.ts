@@ -39,6 +39,8 @@ export class EngineRepair {
   #transfer: StateTransfer | null = null
   #replay: LogReplay | null = null
   #replayedBytes = 0
+  /** A replay has met a gap in the history, so the copy is being repeated. */
+  #hasMetGap = false
 
   constructor(world: StateTransferWorld, target: EngineRepairTarget) {
     this.#world = world
@@ -52,7 +54,14 @@ export class EngineRepair {
 
   get progress(): ReplicaRecovery {
     const { raft, history } = this.#target.replica
-    if (this.#replay === null) return describeCopy(raft.id, this.#transfer?.receiver.incoming ?? null)
+    if (this.#replay === null) {
+      const incoming = this.#transfer?.receiver.incoming ?? null
+      const isObsolete = incoming !== null && !history.reaches(incoming.index)
+      return {
+        ...describeCopy(raft.id, incoming),
+        obstacle: isObsolete || this.#hasMetGap ? 'history-lost' : null,
+      }
+    }
     const remainingBytes = history.bytesAfter(this.#replay.index as LogIndex)
     const doneBytes = this.#replayedBytes
     return { replica: raft.id, source: null, phase: 'replay', doneBytes, remainingBytes, obstacle: null }
@@ -72,6 +81,7 @@ export class EngineRepair {
     if (applied === null || staged !== null) await this.#receive()
     while (!(await this.#replayToLog())) {
       // The history has a gap. The next snapshot reuses the records of this one.
+      this.#hasMetGap = true
       replica.resumeSpilling()
       await this.#receive()
     }
@@ -105,7 +115,13 @@ export class EngineRepair {
   async #replayToLog(): Promise<boolean> {
     const { replica, engine, machine, options } = this.#target
     const limits = { ...options.store, cacheBytes: Math.floor(options.store.cacheBytes * REPLAY_CACHE_SHARE) }
-    const replay = await LogReplay.open({ group: replica.id, engine, machine, clock: this.#world.clock, limits })
+    const replay = await LogReplay.open({
+      group: replica.id,
+      engine,
+      machine,
+      clock: this.#world.clock,
+      limits,
+    })
     this.#replay = replay
     let hasReached: boolean
     try {

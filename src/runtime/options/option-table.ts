@@ -16,6 +16,7 @@ import { VERIFICATIONS } from '../../storage/backup/manifest.ts'
 import { alertThresholdsKind } from './alert-thresholds-kind.ts'
 import { DISCOVERY_OPTIONS } from './discovery-options.ts'
 import { LISTENER_OPTIONS } from './listener-options.ts'
+import { RECOVERY_OPTIONS } from './recovery-options.ts'
 import {
   addressesKind,
   backupKeyKind,
@@ -347,15 +348,7 @@ export const OPTIONS = {
       ' its table indexes, the WAL tail and uncollected garbage. Loaded collections use the remaining memory.',
     section: 'Limits',
   }),
-  'raft-snapshot-threshold': option({
-    kind: sizeKind(64 * 1_024, 1_024 * MIB),
-    default: null,
-    summary: 'Raft log size at which the log is compacted; by default 3% of max-memory, from 8MiB to 16MiB',
-    detail:
-      "A quarter of it is retained, and a follower that lags by more receives a snapshot. The node's groups " +
-      'share the threshold, down to 2MiB each. The log is held in memory.',
-    section: 'Limits',
-  }),
+  ...RECOVERY_OPTIONS,
   'min-free-space': option({
     kind: sizeKind(0, 1_024 * 1_024 * MIB),
     default: 256 * MIB,

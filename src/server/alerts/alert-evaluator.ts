@@ -83,6 +83,8 @@ export class AlertEvaluator {
 }
 
 function readValue(rule: AlertRule, metrics: ReadonlyMap<string, Metric>): readonly Reading[] {
+  if (rule.unless !== undefined && samplesOf(metrics.get(rule.unless)).some(({ value }) => value > 0))
+    return []
   const readings = new Map<string, Reading>()
   for (const { labels, value } of seriesOf(rule.value, metrics)) {
     if (Number.isNaN(value)) continue

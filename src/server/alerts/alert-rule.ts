@@ -38,6 +38,8 @@ export type AlertRule = {
   readonly clearsAt: number
   /** The alert fires once the condition has held continuously for this long. */
   readonly forMs: number
+  /** A metric without labels. While it is above 0, the condition does not hold. */
+  readonly unless?: string
   /** How the `alert-thresholds` option sets this rule. Absent: the option can only disable it. */
   readonly unit?: ThresholdUnit
   /** One sentence that states the problem. In the table, `{}` stands for the threshold. */

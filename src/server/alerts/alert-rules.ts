@@ -7,6 +7,7 @@
  */
 import type { AlertRule, AlertValue } from './alert-rule.ts'
 import { type AlertThresholds, applyThresholds, showLimit } from './alert-thresholds.ts'
+import { RECOVERY_RULES } from './recovery-rules.ts'
 
 const SECOND_MS = 1_000
 const MINUTE_MS = 60_000
@@ -116,10 +117,11 @@ const RULE_TABLE: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 5 * MINUTE_MS,
+    unless: 'holdfast_storage_repair_progressing',
     unit: 'delay',
     summary: 'Storage has not recovered within {}',
     meaning:
-      'A storage component rejects writes or is waiting for peers. The node keeps retrying, and its groups stay available while the other replicas have a quorum.',
+      'A storage component rejects writes or is waiting for peers; a repair that makes progress does not count. The node keeps retrying, and its groups stay available while the other replicas have a quorum.',
     action:
       'See `/healthz?format=json` for the cause, then free space, repair the disk or start the missing peers. No restart is needed; `RESUME` retries immediately.',
   },
@@ -333,6 +335,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     action:
       '`holdfast doctor` names the target node. Check its disk and its connection to the leader of the group.',
   },
+  ...RECOVERY_RULES,
   {
     name: 'HoldfastReplicaUnhealthy',
     severity: 'warning',
@@ -345,7 +348,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     summary: 'A replica on this node is unhealthy',
     meaning: 'It rejects writes, and the group tolerates one failure fewer.',
     action:
-      'Run `holdfast status` for the cause. If it is a disk error, the replica recovers when the disk does.',
+      'Run `holdfast status` for the cause, and for the progress of a repair. After a disk error, the replica recovers when the disk does.',
   },
   {
     name: 'HoldfastNodeUnreachable',
@@ -460,8 +463,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     unit: 'count',
     summary: 'A replica is more than {} entries behind its leader',
     meaning:
-      'It cannot become leader until it catches up, and will need a snapshot if the log is compacted first.',
-    action: 'Check that the node is running and that its disk and network keep up with the write rate.',
+      'It cannot become leader until it catches up, and will need a copy if it falls behind the log history.',
+    action:
+      'If `holdfast status` shows its recovery progressing, wait. Otherwise check that the node is running and that its disk and network keep up with the write rate.',
   },
   {
     name: 'HoldfastApplyLag',
@@ -473,7 +477,8 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: MINUTE_MS,
     unit: 'count',
     summary: 'More than {} committed entries are not yet applied on this node',
-    meaning: 'Reads on this node are delayed, because the CPU or the engine cannot keep up with writes.',
+    meaning:
+      'Reads on this node are delayed, because the CPU or the engine cannot keep up with writes, or the replica is being repaired.',
     action: 'Check CPU usage, `holdfast_event_loop_busy_ratio` and engine latency.',
   },
   {

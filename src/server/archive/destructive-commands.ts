@@ -24,7 +24,7 @@ const FLUSHES = ['flushall', 'flushdb'].map((text) => Buffer.from(text))
 const TRUNCATION = Buffer.from(`${ShardStep.write}\u00010`)
 /** One scan for this prefix rules out both flushes. */
 const FLUSH_PREFIX = Buffer.from('flush')
-/** The commands that change membership or replica placement. A restore replaces both. */
+/** The commands that change membership, or how replicas are placed and copied. A restore replaces the members. */
 const MEMBERSHIP_KINDS: ReadonlySet<ControlCommand['kind']> = new Set([
   'join',
   'announce',
@@ -34,6 +34,7 @@ const MEMBERSHIP_KINDS: ReadonlySet<ControlCommand['kind']> = new Set([
   'replicaRemoved',
   'replicaDeleted',
   'pauseBalancing',
+  'setCopyRate',
 ])
 
 export type DestructiveCommand = {

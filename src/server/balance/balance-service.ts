@@ -140,7 +140,7 @@ export class BalanceService {
     const led = [...(host?.groups.values() ?? [])].filter((group) => group.isLeader)
     return {
       connected: cluster.members.filter((member) => transport.isConnected(member)),
-      availableBytes: isHealthy ? Math.min(this.#space.availableBytes, Number.MAX_SAFE_INTEGER) : null,
+      availableBytes: isHealthy ? Math.min(this.#space.availableForDataBytes, Number.MAX_SAFE_INTEGER) : null,
       isDiskFull: budget.shortage !== null,
       isDiskSlow: host?.isDiskSlow === true,
       led: led.map((group) => ({

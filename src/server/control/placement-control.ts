@@ -120,6 +120,7 @@ function commandOf(change: Ordered): ClusterCommand {
       return { kind: 'recordCrossSlotCall', example: null }
     case 'rebalance':
     case 'pauseBalancing':
+    case 'setCopyRate':
       return change
     default:
       return unreachable(change)
@@ -173,6 +174,7 @@ function describe(catalog: Catalog, sources: PlacementSources): object {
     changes: pendingChanges(catalog),
     pinReason: pinReason(catalog),
     isBalancingPaused: catalog.isBalancingPaused === true,
+    copyRate: catalog.copyRate ?? null,
     moves: ofKeys.map(withProgress),
     ...(ofBuckets.length > 0 && { bucketMoves: ofBuckets.map(withProgress) }),
   }

@@ -7,6 +7,7 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import type { BackupView, DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
 import { type Address, UNBOUND_PORT } from '../../env/network.ts'
 import { type Examined, examine } from '../diagnosis/examine.ts'
+import { mergeRecoveries } from '../diagnosis/examine-recoveries.ts'
 import { newestOfGroups } from '../diagnosis/newest-of-groups.ts'
 import type { Labels } from '../monitoring/metrics-text.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
@@ -15,7 +16,16 @@ import type { ReportOutcome } from './node-reports.ts'
 
 export type ClusterViews = Pick<
   DashboardState,
-  'health' | 'problems' | 'alerts' | 'nodes' | 'groups' | 'moves' | 'balancing' | 'replicaMoves' | 'backups'
+  | 'health'
+  | 'problems'
+  | 'alerts'
+  | 'nodes'
+  | 'groups'
+  | 'moves'
+  | 'balancing'
+  | 'replicaMoves'
+  | 'recoveries'
+  | 'backups'
 >
 
 type Reports = ReadonlyMap<NodeId, ReportOutcome>
@@ -54,6 +64,7 @@ export function clusterViews(own: NodeStatus, catalog: Catalog | null, reports: 
     })),
     balancing: own.balancing ?? null,
     replicaMoves: statuses.flatMap((status) => status.replicaMoves ?? []),
+    recoveries: mergeRecoveries(statuses),
     backups: backupViews(statuses),
   }
 }

@@ -11,9 +11,11 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { QueryTotals } from '../../dashboard/state.ts'
 import { CLOCK_SET_BACK, SATURATION } from '../alerts/alert-rules.ts'
+import { RECOVERY_RULES } from '../alerts/recovery-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
+import { examineRecoveries } from './examine-recoveries.ts'
 import { explainDisconnection } from './explain-disconnection.ts'
 import type { Finding } from './finding.ts'
 import { newestOfGroups } from './newest-of-groups.ts'
@@ -39,6 +41,12 @@ export type Examined = {
 const CLOCK_SKEW_MS = 3_000
 const RECENT_BRANCH_MS = 86_400_000
 const VOTERS_WANTED = 3
+/** The alerts that a check reports in more detail: saturation with its cause, the clock with its offset, and each recovery once. */
+const EXAMINED_ALERTS: ReadonlySet<string> = new Set([
+  SATURATION.alert,
+  CLOCK_SET_BACK.alert,
+  ...RECOVERY_RULES.map(({ name }) => name),
+])
 
 export function examine(
   nodes: readonly Examined[],
@@ -55,6 +63,7 @@ export function examine(
     ...unservedSlots(nodes),
     ...splitKeySlots(nodes),
     ...nodes.flatMap(storageOf),
+    ...examineRecoveries(statuses),
     ...examinePerformance(statuses, limits),
     ...examineLoad(statuses, queries),
     ...nodes.flatMap(branchedHistory),
@@ -174,7 +183,7 @@ function examineGroup({ gid, leader, replicas }: GroupStatus, dataNodes: number)
       action:
         dataNodes < VOTERS_WANTED
           ? 'Add a data node: holdfast start --join.'
-          : 'A new replica votes once it has caught up. If this persists, check with holdfast status that the group has learners, and their lag.',
+          : 'A new replica votes once it has caught up. holdfast status shows the learners of the group, and the progress of their recovery.',
     })
   return found
 }
@@ -231,10 +240,7 @@ function storageOf({ node, answer }: Examined): readonly Finding[] {
 }
 
 function alertsOf({ node, answer }: Examined): readonly Finding[] {
-  // `examineLoad` reports saturation with its cause, and `clockSetBack` the clock with its offset.
-  const alerts =
-    answer?.status.alerts.filter(({ name }) => name !== SATURATION.alert && name !== CLOCK_SET_BACK.alert) ??
-    []
+  const alerts = answer?.status.alerts.filter(({ name }) => !EXAMINED_ALERTS.has(name)) ?? []
   return alerts.map(({ name, severity, labels, summary, action }) => {
     const details = Object.entries(labels).map(([label, value]) => `${label} ${value}`)
     return {

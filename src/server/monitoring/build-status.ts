@@ -2,6 +2,7 @@
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
 import { type SlotMove, splitMoves } from '../../cluster/catalog.ts'
+import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 import type { Address } from '../../env/network.ts'
@@ -28,6 +29,7 @@ import type {
   ReplicaStatus,
   UnreadyReplica,
 } from './node-status.ts'
+import type { RecoveryProgress } from './recovery-progress.ts'
 import type { ReplicaMoveProgress } from './replica-move-progress.ts'
 import { type StorageSources, storageStatus } from './storage-status.ts'
 
@@ -54,6 +56,8 @@ export type StatusSources = StorageSources & {
   readonly clockOffsetMs: number
   readonly commits: CommitProgress
   readonly replicaMoves: ReplicaMoveProgress
+  readonly recoveries: RecoveryProgress
+  readonly copyRate: CopyRateStatus
   readonly progressOf: (move: number) => MoveProgress | null
   readonly warmthOf: (group: AnyGroup) => Warmth
   readonly clients: ClientStatus
@@ -66,6 +70,7 @@ export type StatusSources = StorageSources & {
 
 export function buildStatus(sources: StatusSources): NodeStatus {
   const { version, clusterId, nodeId, uptimeMs, catalog, groups, collections } = sources
+  const { recoveries, progressing } = sources.recoveries.sample([...groups.values()], catalog)
   return {
     version,
     clusterId,
@@ -83,11 +88,13 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     moves: catalog?.moves.length ?? 0,
     ...migrationsOf(catalog?.moves ?? [], sources),
     replicaMoves: catalog === null ? [] : sources.replicaMoves.sample(groups.values(), catalog),
+    recoveries,
+    copyRate: sources.copyRate,
     changes: catalog === null ? [] : pendingChanges(catalog),
     clockOffsetMs: sources.clockOffsetMs,
     crossGroupCalls: sources.crossGroupCalls,
     collections,
-    storage: storageStatus(sources),
+    storage: storageStatus(sources, progressing),
     clients: sources.clients,
     alerts: sources.alerts,
     backup: sources.backup,
@@ -176,7 +183,7 @@ function localStatus(group: AnyGroup, { commits, engines, warmthOf }: StatusSour
     applyLag: Math.max(0, status.commit - status.applied),
     logEntries: Math.max(0, status.lastIndex - status.firstIndex + 1),
     stateBytes: engines?.get(groupEngineName(group.id))?.dataBytes ?? 0,
-    commitStalledMs: commits.stalledMs(group.id, status),
+    commitStalledMs: commits.stalledMs(group.id, status, group.receiver.incoming?.isIdle === false),
     ...(group.id !== CONTROL_GROUP && { views: warmthOf(group) }),
     healthy: group.health.kind === 'healthy',
     reason: group.health.kind === 'healthy' ? null : group.health.reason,

@@ -14,11 +14,18 @@ export class CommitProgress {
     this.#clock = clock
   }
 
-  /** Records a sample and returns the duration of the stall; 0 if there is none. */
-  stalledMs(group: GroupId, { commit, lastIndex }: Pick<RaftStatus, 'commit' | 'lastIndex'>): number {
+  /**
+   * Records a sample and returns the duration of the stall; 0 if there is none. A replica that is receiving a snapshot is not
+   * stalled: its commit index cannot advance until it installs the snapshot, which replaces its uncommitted entries.
+   */
+  stalledMs(
+    group: GroupId,
+    { commit, lastIndex }: Pick<RaftStatus, 'commit' | 'lastIndex'>,
+    isReceivingSnapshot: boolean,
+  ): number {
     const nowMs = this.#clock.monotonicMs()
     const waiting = this.#waiting.get(group)
-    if (lastIndex <= commit) this.#waiting.delete(group)
+    if (lastIndex <= commit || isReceivingSnapshot) this.#waiting.delete(group)
     else if (waiting?.commit !== commit) this.#waiting.set(group, { commit, sinceMs: nowMs })
     else return Math.round(nowMs - waiting.sinceMs)
     return 0

@@ -6,6 +6,7 @@ import type { Metric, Sample } from './metrics-text.ts'
 import type { GroupStatus, LocalReplicaStatus, NodeStatus, StorageState } from './node-status.ts'
 import { allMigrations } from './node-status.ts'
 import { WATCHED_OPERATIONS } from './open-calls.ts'
+import { recoveryMetrics } from './recovery-metrics.ts'
 
 const MS_PER_SECOND = 1_000
 const STORAGE_STATES: readonly StorageState[] = ['healthy', 'degraded', 'needs-operator']
@@ -15,6 +16,7 @@ export function nodeMetrics(status: NodeStatus): readonly Metric[] {
     ...processMetrics(status),
     ...groupMetrics(status),
     ...progressMetrics(status),
+    ...recoveryMetrics(status),
     ...storageMetrics(status),
     ...clientMetrics(status),
     ...backupMetrics(status),
@@ -342,7 +344,7 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
     single(
       'gauge',
       'holdfast_storage_available_bytes',
-      'Free space beyond the space budget; at 0, writes that add data are rejected',
+      'Free space beyond the space budget, plus the log history; at 0, writes that add data are rejected',
       storage.availableBytes ?? storage.freeBytes,
     ),
     single(

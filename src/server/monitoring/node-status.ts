@@ -8,6 +8,7 @@ import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { ReportedMove } from '../../cluster/catalog.ts'
+import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
 import type { Address } from '../../env/network.ts'
 import type { StaleCause } from '../../replica/recovery/log-conflicts.ts'
 import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
@@ -19,6 +20,7 @@ import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import type { Metric } from './metrics-text.ts'
+import type { ReplicaRecoveryStatus } from './recovery-progress.ts'
 import type { ReplicaMoveStatus } from './replica-move-progress.ts'
 
 export type PartHealth = {
@@ -75,6 +77,10 @@ export type NodeStatus = {
   readonly bucketMigrations?: readonly MigrationStatus[]
   /** Incoming replicas of the groups that this node leads. Absent before release 0.3.0. */
   readonly replicaMoves?: readonly ReplicaMoveStatus[]
+  /** This node's recovering replicas, and those of the groups that it leads. Absent before release 0.10. */
+  readonly recoveries?: readonly ReplicaRecoveryStatus[]
+  /** The limit on the copies that this node sends. Absent before release 0.10. */
+  readonly copyRate?: CopyRateStatus
   /** Human-readable descriptions of the nodes and groups that are joining or leaving. */
   readonly changes: readonly string[]
   /** Library calls that spanned groups in the last ten minutes; 0 unless the key slots are split. Absent before release 0.7.0. */
@@ -209,6 +215,8 @@ export type StorageFault = {
   readonly healsByItself: boolean
   /** The number of failed recovery attempts. */
   readonly attempts: number
+  /** Peers are restoring the replica, and that has recently made progress. */
+  readonly isProgressing?: true
 }
 
 /** Corruption that a scrub found. */
@@ -251,8 +259,13 @@ export type StorageStatus = {
     readonly limitBytes: number
   }
   readonly logBytes: number
+  /** The size of the directory `log-history`. Absent before release 0.10. */
+  readonly logHistoryBytes?: number
   readonly freeBytes: number
-  /** Free space beyond the space budget; zero while the disk is full. Absent on nodes of the first release. */
+  /**
+   * Free space beyond the space budget, plus the log history, which gives way to writes. Zero while the disk is full. Absent on
+   * nodes of the first release.
+   */
   readonly availableBytes?: number
   readonly totalBytes: number
   readonly freeInodes: number

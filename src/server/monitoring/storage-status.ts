@@ -17,6 +17,7 @@ export type StorageSources = {
   /** The state of a replica's recovery attempts; null if there are none. */
   readonly recoveryOf: (group: GroupId) => RecoveryStatus | null
   readonly log: LogMetrics
+  readonly logHistoryBytes: number
   readonly syncLatency: DurationSummary | null
   readonly isDiskSlow: boolean
   readonly logFailure: Error | null
@@ -30,15 +31,17 @@ export type StorageSources = {
   readonly scrub: ScrubStatus
 }
 
-export function storageStatus(sources: StorageSources): StorageStatus {
+/** `progressing`: the groups whose replica is being restored, and makes progress. */
+export function storageStatus(sources: StorageSources, progressing: ReadonlySet<GroupId>): StorageStatus {
   const { log, space, rows, workingMemory } = sources
-  const troubles = findFaults(sources)
+  const troubles = findFaults(sources, progressing)
   const worst = troubles.find((fault) => !fault.healsByItself) ?? troubles[0] ?? null
   return {
     state: worst === null ? 'healthy' : worst.healsByItself ? 'degraded' : 'needs-operator',
     reason: worst === null ? null : `${worst.part}: ${worst.message}`,
     troubles,
     logBytes: log.bytesOnDisk,
+    logHistoryBytes: sources.logHistoryBytes,
     freeBytes: space?.freeBytes ?? 0,
     availableBytes: sources.availableBytes,
     totalBytes: space?.totalBytes ?? 0,
@@ -55,14 +58,17 @@ export function storageStatus(sources: StorageSources): StorageStatus {
   }
 }
 
-function findFaults({
-  groups,
-  recoveryOf,
-  logFailure,
-  logRecovery = { attempts: 0, needsOperator: false },
-  shortage,
-  rows,
-}: StorageSources): readonly StorageFault[] {
+function findFaults(
+  {
+    groups,
+    recoveryOf,
+    logFailure,
+    logRecovery = { attempts: 0, needsOperator: false },
+    shortage,
+    rows,
+  }: StorageSources,
+  progressing: ReadonlySet<GroupId>,
+): readonly StorageFault[] {
   const troubles: StorageFault[] = []
   if (shortage !== null)
     troubles.push(describe(shortage.name === 'memoryExhausted' ? 'memory' : 'disk', shortage, true, 0))
@@ -72,7 +78,7 @@ function findFaults({
     )
   for (const [id, group] of groups) {
     const fault = replicaFault(group, recoveryOf(id)) ?? repairFault(group)
-    if (fault !== null) troubles.push(fault)
+    if (fault !== null) troubles.push(progressing.has(id) ? { ...fault, isProgressing: true } : fault)
   }
   for (const error of rows?.shortages ?? []) troubles.push(describe('memory', error, true, 0))
   return troubles

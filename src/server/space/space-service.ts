@@ -147,6 +147,12 @@ export class SpaceService implements SpaceGate, DiskPressure {
     return shortage === null ? (latest?.availableBytes ?? 0) : 0
   }
 
+  /** The space into which the data can grow. It includes the log history, which is deleted as space runs low. */
+  get availableForDataBytes(): number {
+    const { latest, shortage } = this.monitor.budget
+    return shortage === null && latest !== null ? latest.availableBytes + latest.historyBytes : 0
+  }
+
   get isAnyDiskFull(): boolean {
     return this.#peers.isAnyFull
   }

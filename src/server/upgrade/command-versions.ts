@@ -143,6 +143,7 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   replicaRemoved: 3,
   replicaDeleted: 3,
   pauseBalancing: 3,
+  setCopyRate: FEATURE_VERSIONS.copyRate,
   recordClock: FEATURE_VERSIONS.clockOffset,
   recordCrossSlotCall: FEATURE_VERSIONS.pinnedKeySlots,
   read: 1,

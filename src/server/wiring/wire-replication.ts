@@ -1,6 +1,7 @@
 /** Connects a node's Raft groups and request routers to its WAL and peer transport. */
 import type { ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { copyRateOf } from '../../cluster/copy-rate.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { isUnassigned } from '../../cluster/replica-moves.ts'
 import { GroupHost } from '../../replica/group-host.ts'
@@ -12,8 +13,6 @@ import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
-
-const COPY_BYTES_PER_SECOND = 100 * 1024 * 1024
 
 export function wireGroupHost(
   node: NodeContext,
@@ -33,7 +32,11 @@ export function wireGroupHost(
       probe: () => space.monitor.probe(),
       space,
       logHistory: space.logHistory,
-      pacer: new CopyPacer(node.world.clock, () => COPY_BYTES_PER_SECOND),
+      pacer: new CopyPacer(
+        node.world.clock,
+        () =>
+          copyRateOf(node.cluster.catalog, node.options.copyRate).bytesPerSecond ?? Number.POSITIVE_INFINITY,
+      ),
       ...(node.logRetention !== null && { retention: node.logRetention }),
       ...(node.events !== null && { events: node.events }),
       latencies: node.world.measurements.latencies,

@@ -95,3 +95,25 @@ test('state-3: the version hold, placement, pins, snapshots and export remain us
     assert.deepEqual(found.data, [{ id: '7', vector: [7, 1] }])
   })
 })
+
+test('state-10: the stored copy rate overrides the option until an operator resets it', async (t) => {
+  const data = await extract(t, 'state-10', 'data')
+  await startNodeProcess(t, data, ['--copy-rate', 'unlimited', '--max-log-history', '0'])
+  const cli = async (command: string, expectedCode = 0): Promise<string> => {
+    const { code, out, err } = await runHoldfast(t, [...command.split(' '), '--data-dir', data])
+    assert.equal(code, expectedCode, err)
+    return out + err
+  }
+  assert.match(
+    await cli('cluster set-copy-rate 100KiB', 1),
+    /must be default, unlimited, or a size .* from 1MiB/,
+  )
+  assert.equal(JSON.parse(await cli('cluster show --json')).copyRate, 5 * 2 ** 20)
+  assert.match(await cli('status'), /^copy rate: 5\.00 MiB\/s \(set for the cluster\)$/m)
+  assert.match(await cli('cluster set-copy-rate 20MiB'), /^copy rate of each node: 20\.0 MiB\/s$/m)
+  assert.match(await cli('cluster set-copy-rate default'), /^each node uses its copy-rate option$/m)
+  assert.deepEqual(JSON.parse(await cli('status --json')).copyRate, {
+    bytesPerSecond: null,
+    source: 'option',
+  })
+})

@@ -7,6 +7,7 @@ import { pathToFileURL } from 'node:url'
 import { DataType } from '@zilliz/milvus2-sdk-node'
 import type { Page } from 'playwright-core'
 import type { DashboardState } from '../../../src/dashboard/state.ts'
+import { RECOVERY } from '../../support/node-status.ts'
 import { runHoldfast } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
 import { openPage, rowOf, shows } from './browser.ts'
@@ -109,10 +110,13 @@ async function showsReplicaMoves(page: Page): Promise<void> {
       { group: 1, from: 'n1', to: 'n5', snapshotBytes: 3 * 2 ** 20, stalledMs: 0 },
       { group: 2, from: null, to: 'n6', snapshotBytes: null, stalledMs: 45_000 },
     ],
+    recoveries: [RECOVERY, { ...RECOVERY, group: 2, node: 'n6', remainingMs: null, obstacle: 'stalled' }],
   }
   await page.route('**/state', (route) => route.fulfill({ json }))
   await shows(rowOf(page, 'Replica moves', '1'), /n1n5copying a snapshot3.* MiB/)
   await shows(rowOf(page, 'Replica moves', '2'), 'n6stalled for 45 s')
+  await shows(rowOf(page, 'Recoveries', '1'), 'n2n1copy25%1 GiB16 MiB/s3 min')
+  await shows(rowOf(page, 'Recoveries', '2'), 'copy: stalled')
   await screenshot(page, 'moves')
   await page.unrouteAll({ behavior: 'wait' })
   await shows(page.locator('#balancing'), 'No replicas are moving.')
