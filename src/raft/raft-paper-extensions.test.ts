@@ -274,7 +274,7 @@ test('a large entry is sent only once, after the follower has accepted an empty 
   const leader = new RaftHarness({ entries: logOf(1), term: 1 }).lead(2)
   leader.acknowledge(2, 2)
   leader.raft.reportUnreachable(id(2))
-  leader.raft.propose(new Uint8Array(3_000_000))
+  leader.raft.propose(new Uint8Array(100_000))
   const copies = (): number =>
     find(leader.sent, 'append').filter(({ to, entries }) => to === 2 && entries.at(-1)?.index === 3).length
   for (let count = 0; count < 3; count++)

@@ -24,10 +24,10 @@ import { becomeFollower } from './roles.ts'
 const NO_ENTRIES: readonly Entry[] = []
 const NO_PAYLOAD = new Uint8Array(0)
 /**
- * The maximum payload of a probe. A probe is resent after every heartbeat reply, so a larger entry is sent only after an
+ * The maximum payload of a probe. A probe is resent after every heartbeat reply, so more than this is sent only after an
  * empty probe has been accepted.
  */
-const PROBE_BYTES_MAX = 2 * 1024 * 1024
+const PROBE_BYTES_MAX = 64 * 1024
 
 /**
  * Initializes a new leader. Its peers' progress is unknown, and it must first commit an entry of its own term
