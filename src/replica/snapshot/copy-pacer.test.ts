@@ -6,17 +6,19 @@ import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { sleep } from '../../env/clock.ts'
 import { CopyPacer } from './copy-pacer.ts'
 
-test('concurrent senders share one rate, and a changed limit applies to those that are waiting', () => {
+test('concurrent senders take turns at one rate, and a changed limit applies to those that are waiting', () => {
   const scheduler = createScheduler()
   const clock = createSimClock(scheduler)
   let bytesPerSecond = 100_000
   let sentBytes = 0
   let isStopped = false
+  const turns: number[] = []
   const pacer = new CopyPacer(clock, () => bytesPerSecond)
   const send = async (chunkBytes: number): Promise<void> => {
     while (!isStopped) {
       await pacer.take(chunkBytes, () => isStopped)
       sentBytes += chunkBytes
+      turns.push(chunkBytes)
     }
   }
   const measure = async (limit: number): Promise<number> => {
@@ -28,6 +30,7 @@ test('concurrent senders share one rate, and a changed limit applies to those th
   return driveUntilSettled(scheduler, async () => {
     const senders = [send(1_000), send(40_000)]
     assert.deepEqual([await measure(100_000), await measure(20_000), await measure(500_000)], [1, 1, 1])
+    assert(turns.every((chunkBytes, at) => chunkBytes !== turns[at - 1]))
     isStopped = true
     await Promise.all(senders)
   })

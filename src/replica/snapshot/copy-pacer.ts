@@ -10,6 +10,8 @@ export class CopyPacer {
   /** The bytes that may be sent now. A chunk is never split, so this is negative after one that exceeded it. */
   #creditBytes = 0
   #creditedMs = Number.NEGATIVE_INFINITY
+  /** Senders take turns in order of arrival, so that none is starved until its receiver gives up on it. */
+  #lastTurn: Promise<void> = Promise.resolve()
 
   /** `bytesPerSecond` is positive, or infinite if there is no limit. */
   constructor(clock: Clock, bytesPerSecond: () => number) {
@@ -18,7 +20,12 @@ export class CopyPacer {
   }
 
   /** Resolves once `bytes` may be sent, or `isCancelled` returns true. */
-  async take(bytes: number, isCancelled: () => boolean): Promise<void> {
+  take(bytes: number, isCancelled: () => boolean): Promise<void> {
+    this.#lastTurn = this.#lastTurn.then(() => this.#take(bytes, isCancelled))
+    return this.#lastTurn
+  }
+
+  async #take(bytes: number, isCancelled: () => boolean): Promise<void> {
     while (!isCancelled()) {
       const bytesPerMs = this.#bytesPerSecond() / 1_000
       if (bytesPerMs === Number.POSITIVE_INFINITY) return
