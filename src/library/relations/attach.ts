@@ -8,8 +8,9 @@ import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { batchesOf, type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { BATCH_ROWS_MAX, type Matcher } from './matcher.ts'
-import { type Attachment, and, LIMIT_MAX, type Output } from './parse-options.ts'
+import { type Attachment, and, explainingOrder, LIMIT_MAX, type Output } from './parse-options.ts'
 import type { Table } from './relation-graph.ts'
+import { refuseAmbiguous } from './tenants.ts'
 
 /** The related rows of one key, up to the limit. `count` is their number without the limit, or null if that is unknown. */
 type Group = { readonly rows: Row[]; readonly count: number | null }
@@ -45,20 +46,25 @@ export async function attach(
   output: Output,
   keys?: readonly string[],
 ): Promise<Row[]> {
-  const { fields, attachments, counts } = output
+  const confine = (declared: readonly Attachment[]): Promise<Attachment[]> =>
+    Promise.all(declared.map(async (one) => ({ ...one, relation: await matcher.confine(one.relation) })))
+  const [attachments, counts, hidden] = await Promise.all([
+    confine(output.attachments),
+    output.counts && confine(output.counts),
+    hiddenFields(matcher, table, output, keys),
+  ])
   const reads = attachments.map((attachment) => startRead(matcher, rows, attachment))
   const columns = await allEnded<unknown[]>([
     ...reads.map((read) => relatedRows(matcher, rows, read)),
     ...(counts ?? []).map((count) => relatedCounts(matcher, rows, count, reads)),
   ])
-  const isReturned = (field: string): boolean =>
-    field === 'id' || field === table.declaration.shardBy || fields?.includes(field) === true
-  const hidden = isReturned('*')
-    ? []
-    : (fieldsToRead(output, keys) ?? []).filter((field) => !isReturned(field))
+  const { strictFields } = table.declaration
   for (const [at, row] of rows.entries()) {
     let column = 0
     for (const field of hidden) Reflect.deleteProperty(row, field)
+    if (strictFields !== null)
+      for (const field of Object.keys(row))
+        if (!strictFields.includes(field)) Reflect.deleteProperty(row, field)
     for (const { relation } of attachments) row[relation.name] = columns[column++]?.[at]
     if (counts !== null)
       row['_count'] = Object.fromEntries(
@@ -66,6 +72,22 @@ export async function attach(
       )
   }
   return rows
+}
+
+/** The fields that were read only for a join. As in any read, a row keeps its ID and its shard key. */
+async function hiddenFields(
+  matcher: Matcher,
+  table: Table,
+  output: Output,
+  keys?: readonly string[],
+): Promise<string[]> {
+  const returned = ['id', table.declaration.shardBy, ...(output.fields ?? ['*'])]
+  const added = returned.includes('*')
+    ? []
+    : (fieldsToRead(output, keys) ?? []).filter((field) => !returned.includes(field))
+  if (added.length === 0) return added
+  const shardKey = await matcher.lastShardKeyOf(table)
+  return added.filter((field) => field !== shardKey)
 }
 
 /** If the call also attaches the counted rows, the node counts only those of the parents whose children it has not all returned. */
@@ -133,7 +155,12 @@ async function readGroups(
   const { target, to } = relation
   const fields = fieldsToRead(output, to)
   const read = (some: readonly JoinKey[], range = { orderBy, limit }): Promise<Row[]> =>
-    matcher.query(target, and(condition, whereKeyIn(to, some)), range, fields)
+    explainingOrder(
+      target,
+      orderBy,
+      matcher.query(target, and(condition, whereKeyIn(to, some)), range, fields),
+    )
+  if (relation.missingShardKey !== undefined) await refuseAmbiguous(relation, keys)
   const byKey = (rows: Row[]): Map<string | null, Row[]> => Map.groupBy(rows, (row) => textIn(row, to))
   if (limit === undefined)
     return new Map(

@@ -17,11 +17,16 @@ import { type Batch, readInTransaction, readPages } from './candidates.ts'
 import { type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { and, type Condition, matching, type Test } from './parse-options.ts'
 import type { Relation, Table } from './relation-graph.ts'
+import { isAmbiguous, refuseAmbiguous, type Tenants } from './tenants.ts'
 
 /** Where the reads of one call go: to a snapshot, to a transaction that can write, or each to the latest rows. */
 export type Source = {
   readonly kind: 'snapshot' | 'transaction' | 'latest'
   readonly open: (table: Table) => Collection
+  /** Returns `Table.lastShardKey`, and looks it up the first time. */
+  readonly lastShardKeyOf: (table: Table) => Promise<string>
+  /** Set for the latest rows. A snapshot or transaction covers only one tenant. */
+  readonly tenants?: Tenants
 }
 
 export type Range = {
@@ -51,7 +56,6 @@ const REWRITTEN_ROWS_MAX = 16_384
 export class Matcher {
   readonly #source: Source
   readonly #readers = new Map<Table, Collection>()
-  readonly #keyFields = new Map<Table, string[]>()
   /** The latest rewrite of each test. A nested test would otherwise be rewritten for every batch of the outer table. */
   readonly #rewrites = new Map<Test, { readonly fixed: string; readonly where: Promise<Where[] | null> }>()
 
@@ -63,6 +67,16 @@ export class Matcher {
     const reader = this.#readers.get(table) ?? this.#source.open(table)
     this.#readers.set(table, reader)
     return reader
+  }
+
+  /** Returns the relation that this call follows in place of a declared one, so that it stays within a tenant. */
+  async confine(relation: Relation): Promise<Relation> {
+    return this.#source.tenants?.confine(relation) ?? relation
+  }
+
+  /** The table's stored shard key, or `id`. In a snapshot or transaction, it may be that of an earlier call. */
+  lastShardKeyOf(table: Table): Promise<string> {
+    return this.#source.tenants?.shardKeyOf(table) ?? this.#source.lastShardKeyOf(table)
   }
 
   async query(table: Table, condition: Condition, range: Range, fields?: readonly string[]): Promise<Row[]> {
@@ -114,6 +128,7 @@ export class Matcher {
     const { target, to } = relation
     const counts = new Map<string | null, number>()
     if (keys.length === 0) return counts
+    await refuseAmbiguous(relation, keys)
     const add = (row: Row, count: number): void => {
       const text = textIn(row, to)
       counts.set(text, (counts.get(text) ?? 0) + count)
@@ -169,13 +184,8 @@ export class Matcher {
   }
 
   async #scopeOf(table: Table, condition: Condition, fields: readonly string[]): Promise<Scope> {
-    // A snapshot or transaction covers one tenant, in which an ID is unique. Across tenants, the key includes the shard key. A
-    // handle need not declare that field, but every read returns it.
-    if (this.#source.kind === 'latest' && !this.#keyFields.has(table)) {
-      const [row] = await this.reader(table).query({ fields: ['id'], limit: 1 })
-      if (row !== undefined) this.#keyFields.set(table, Object.keys(row))
-    }
-    const key = this.#keyFields.get(table) ?? ['id']
+    // A snapshot or transaction covers one tenant, in which an ID is unique. Across tenants, the key includes the shard key.
+    const key = [...new Set(['id', (await this.#source.tenants?.shardKeyOf(table)) ?? 'id'])]
     return { table, condition, key, fields: [...new Set([...key, ...fields, ...fieldsOf(condition)])] }
   }
 
@@ -213,7 +223,8 @@ export class Matcher {
         failing = without(failing, await this.#filter(scope, failing, branch))
       return without(rows, failing)
     }
-    const { relation, condition } = test
+    const { condition } = test
+    const relation = await this.confine(test.relation)
     const matched = new Set<string | null>()
     for (const keys of splitByBranches(keysOf(rows, relation.from)))
       for (const text of (await this.countRelated(relation, condition, keys, true)).keys()) matched.add(text)
@@ -226,7 +237,7 @@ export class Matcher {
     const tests: Test[] = []
     for (const test of condition.tests) {
       if (test.kind === 'exists') {
-        const rewritten = await this.#rewriteExists(test, known)
+        const rewritten = await this.#rewriteExists(test, await this.confine(test.relation), known)
         if (rewritten === null) tests.push(test)
         else where.push(...rewritten)
         continue
@@ -241,8 +252,12 @@ export class Matcher {
   }
 
   /** If all candidates have one value in a field of the key, such as their tenant, only related rows with that value matter. */
-  #rewriteExists(test: Test & { readonly kind: 'exists' }, known: readonly Where[]): Promise<Where[] | null> {
-    const { relation, condition } = test
+  #rewriteExists(
+    test: Test & { readonly kind: 'exists' },
+    relation: Relation,
+    known: readonly Where[],
+  ): Promise<Where[] | null> {
+    const { condition } = test
     const values = relation.from.map((field) => fixedValue(known, field))
     const fixed = JSON.stringify(values.map((value) => textOf([value])))
     const earlier = this.#rewrites.get(test)
@@ -259,7 +274,8 @@ export class Matcher {
     return where
   }
 
-  async #listKeys({ target, from, to }: Relation, given: Condition): Promise<Where[] | null> {
+  async #listKeys(relation: Relation, given: Condition): Promise<Where[] | null> {
+    const { target, from, to } = relation
     const scope = await this.#scopeOf(target, await this.#rewrite(given, given.where), to)
     const { condition, fields } = scope
     const rows = await this.reader(target).query({
@@ -269,7 +285,10 @@ export class Matcher {
     })
     if (rows.length === REWRITTEN_ROWS_MAX) return null
     const keys = keysOf(await this.#filter(scope, rows, { where: [], tests: condition.tests }), to)
-    return splitByBranches(keys).length > 1 ? null : whereKeyIn(from, keys)
+    // Probing refuses an ambiguous key only if a candidate has it.
+    return splitByBranches(keys).length > 1 || (await isAmbiguous(relation, keys))
+      ? null
+      : whereKeyIn(from, keys)
   }
 }
 

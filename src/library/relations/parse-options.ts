@@ -5,6 +5,7 @@
 
 import type { Filter, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { OrderBy } from '../../api/schema-types.ts'
 import type { Matching, Where } from '../../api/where-types.ts'
 import { entriesOf, type Relation, type Table } from './relation-graph.ts'
@@ -164,6 +165,28 @@ function parseAttachments(table: Table, given: unknown, parent: string, known?: 
       ) as OrderBy,
       limit: parseLimit(options['limit'], `${what}.limit`),
     }
+  })
+}
+
+/**
+ * Rewords the node's refusal of an `orderBy` that names a relation or `_count`, which the node takes for a missing field. The
+ * handle does not refuse the name itself, because the table may have such a field that the handle does not declare.
+ */
+export function explainingOrder<Result>(
+  table: Table,
+  orderBy: unknown,
+  read: Promise<Result>,
+): Promise<Result> {
+  const name = Object.keys(isPlainObject(orderBy) ? orderBy : {}).find((one) => {
+    const [root = ''] = one.split(/[.[]/)
+    return root === '_count' || table.relations.has(root)
+  })
+  if (name === undefined) return read
+  return read.catch((error: unknown) => {
+    if (!(error instanceof HoldfastError && error.message.startsWith('orderBy '))) throw error
+    throw invalidArgument(
+      `orderBy cannot use a relation or its count, as '${name}' does; store the value in a field of '${table.handle.name}', and order by that`,
+    )
   })
 }
 

@@ -8,18 +8,27 @@
 
 import type { Collection, Database, Row } from '../../api/api.ts'
 import type { DeclaresRelations } from '../../api/relation-types.ts'
+import { delay } from '../../client/client-env.ts'
 import { abortable, unlessAborted } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
-import { createCollection, withDeclaration } from '../tables/collections.ts'
+import { createCollection, declaredFields, withDeclaration } from '../tables/collections.ts'
 import type { ReadScope } from '../tables/declaration.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
 import { Matcher, type Source } from './matcher.ts'
 import type { RelatedCalls } from './related-calls.ts'
 import { type Runner, withRelatedReads } from './related-reads.ts'
-import { linkTables } from './relation-graph.ts'
+import { linkTables, type Table } from './relation-graph.ts'
+import { readShardKey, Tenants } from './tenants.ts'
 
-const ATTEMPTS_MAX = 3
+/**
+ * Each change of a table's schema ends the snapshots that read it, and one `create` can make a change for each field. The
+ * first attempts follow each other at once, and the others back off, for about 7 s in total, to outlast such a series.
+ */
+const ATTEMPTS_MAX = 16
+const IMMEDIATE_ATTEMPTS = 3
+const BACKOFF_MS_MIN = 10
+const BACKOFF_MS_MAX = 1_000
 
 export function createRelate(
   transport: HandleTransport,
@@ -27,6 +36,8 @@ export function createRelate(
   calls: RelatedCalls,
 ): DeclaresRelations['relate'] {
   const { policy } = transport
+  const lastShardKeyOf = async (table: Table): Promise<string> =>
+    table.lastShardKey ?? readShardKey(transport, table)
 
   const matcherOn = (
     kind: Source['kind'],
@@ -36,7 +47,9 @@ export function createRelate(
     const { call } = abortable(caller, { signal })
     return new Matcher({
       kind,
-      open: ({ handle, declaration }) => createCollection({ call, policy }, handle.name, declaration),
+      open: ({ reader }) => createCollection({ call, policy }, reader.name, declaredFields(reader)),
+      lastShardKeyOf,
+      ...(kind === 'latest' && { tenants: new Tenants({ call }, policy) }),
     })
   }
 
@@ -44,7 +57,13 @@ export function createRelate(
     const inSnapshot = (): ReturnType<typeof reads> =>
       transact(
         (tx) =>
-          reads(new Matcher({ kind: 'snapshot', open: ({ handle }) => tx.table(handle) as Collection })),
+          reads(
+            new Matcher({
+              kind: 'snapshot',
+              open: ({ reader }) => tx.table(reader) as Collection,
+              lastShardKeyOf,
+            }),
+          ),
         { readOnly: true, signal },
       )
     for (let attempt = 1; ; attempt++) {
@@ -56,6 +75,12 @@ export function createRelate(
           return reads(matcherOn('latest', transport, signal))
         if (code !== 'transactionExpired' || attempt === ATTEMPTS_MAX) throw error
       }
+      if (attempt >= IMMEDIATE_ATTEMPTS)
+        await delay(
+          transport.env,
+          Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** (attempt - IMMEDIATE_ATTEMPTS)),
+          signal,
+        )
     }
   }
 
@@ -65,14 +90,17 @@ export function createRelate(
   })
 
   return (handles, relations) => {
-    const related = Array.from(linkTables(handles, relations), ([key, table]) => {
-      const { handle, declaration } = table
+    const related = Array.from(linkTables(transport, handles, relations), ([key, table]) => {
+      const { handle, declaration, reader } = table
       const observe: Runner['observe'] = (method, call) =>
         trace(`collection.${method}`, handle.name, () => calls.track(call))
-      const extended = withDeclaration(withRelatedReads(table, handle, { run: runAlone, observe }), {
-        ...declaration,
-        withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
-      })
+      const extended = withDeclaration(
+        withRelatedReads(table, handle, { run: runAlone, observe, searcher: reader }),
+        {
+          ...declaration,
+          withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
+        },
+      )
       return [key, extended]
     })
     return Object.fromEntries(related) as never

@@ -3,7 +3,7 @@
  * takes several reads, which `run` sends to one snapshot or transaction.
  */
 
-import type { Hit, Row } from '../../api/api.ts'
+import type { Collection, Hit, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { PageOptions, RowPage } from '../../api/schema-types.ts'
 import { signalOf, withoutSignal } from '../abortable.ts'
@@ -15,6 +15,7 @@ import { keysOf, textIn, whereKeyIn } from './join-keys.ts'
 import type { Matcher, Range } from './matcher.ts'
 import {
   and,
+  explainingOrder,
   LIMIT_MAX,
   namesRelation,
   parseCondition,
@@ -33,6 +34,8 @@ export type Runner = {
   ) => Promise<Result>
   /** Wraps a whole call, including the validation of its options. */
   readonly observe: (method: string, call: () => Promise<unknown>) => Promise<unknown>
+  /** Finds the hits of a search, with their whole keys. A transaction has none, because it cannot search. */
+  readonly searcher?: Collection
 }
 
 /** `subject` is the argument before the options, if the method has one. */
@@ -82,8 +85,9 @@ export function withRelatedReads<Handle extends object>(
     if (plain === undefined) continue
     methods[name] = (...args) => {
       const given = args[hasSubject ? 1 : 0]
-      if (!isPlainObject(given) || !('with' in given || namesRelation(table, given['where'])))
-        return plain(...args)
+      if (!isPlainObject(given)) return plain(...args)
+      if (!('with' in given || namesRelation(table, given['where'])))
+        return explainingOrder(table, given['orderBy'], plain(...args))
       return runner.observe(name, async () => {
         if (known !== undefined) checkOptions(`${name}()`, given, known)
         const signal = signalOf(given)
@@ -92,7 +96,11 @@ export function withRelatedReads<Handle extends object>(
           toPlainData([hasSubject && args[0], withoutSignal(given)], 'IDs and filter values'),
         ) as [unknown, Row]
         const call = { table, subject, options, signal, run: ((reads) => runner.run(reads, signal)) as Run }
-        return read(call, plain)
+        return explainingOrder(
+          table,
+          options['orderBy'],
+          read(call, (runner.searcher?.[name as 'search'] as PlainRead | undefined) ?? plain),
+        )
       })
     }
   }

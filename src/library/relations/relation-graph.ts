@@ -5,22 +5,35 @@
 
 import type { Collection } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
-import { declaredFields } from '../tables/collections.ts'
+import type { HandleTransport } from '../handle-policy.ts'
+import { createCollection, declaredFields, withDeclaration } from '../tables/collections.ts'
 import { type Declaration, UNTYPED } from '../tables/declaration.ts'
 
 export type Table = {
   readonly handle: Collection
   readonly declaration: Declaration
+  /**
+   * Reads like `handle`, but keeps the fields that a strict handle does not declare. The shard key may be one of them, and
+   * is part of a row's key. `attach` removes those fields from the results.
+   */
+  readonly reader: Collection
   readonly relations: Map<string, Relation>
+  /** The stored shard key, or `id`, as of the latest lookup. It may be outdated, so no join relies on it. */
+  lastShardKey?: string
 }
 
 /** Relates a row to the rows of `target` whose fields `to` equal its fields `from`. */
 export type Relation = {
   readonly name: string
+  /** Names the relation in messages. */
+  readonly label: string
+  readonly source: Table
   readonly target: Table
   readonly isMany: boolean
   readonly from: readonly string[]
   readonly to: readonly string[]
+  /** The shard key of the referenced table, if the relation cannot join by it; see tenants.ts. */
+  readonly missingShardKey?: string
 }
 
 const RESERVED_NAMES = ['and', 'or', 'not', '_count', '__proto__']
@@ -34,7 +47,11 @@ const KINDS: Readonly<Record<string, string>> = {
   date: 'date',
 }
 
-export function linkTables(handles: unknown, relations: unknown): Map<string, Table> {
+export function linkTables(
+  transport: HandleTransport,
+  handles: unknown,
+  relations: unknown,
+): Map<string, Table> {
   const tables = new Map<string, Table>()
   for (const [key, handle] of entriesOf(handles, 'the first argument of relate()')) {
     const declaration = isPlainObject(handle) ? declaredFields(handle) : UNTYPED
@@ -44,7 +61,9 @@ export function linkTables(handles: unknown, relations: unknown): Map<string, Ta
       )
     if (declaration.withRelations !== undefined)
       throw invalidArgument(`'${key}' has relations already; pass the original handle to relate()`)
-    tables.set(key, { handle: handle as Collection, declaration, relations: new Map() })
+    const lenient = { ...declaration, strictFields: null }
+    const reader = withDeclaration(createCollection(transport, (handle as Collection).name, lenient), lenient)
+    tables.set(key, { handle: handle as Collection, declaration, reader, relations: new Map() })
   }
   const tableAt = (key: unknown, what: string): Table => {
     const table = tables.get(key as string)
@@ -60,8 +79,16 @@ export function linkTables(handles: unknown, relations: unknown): Map<string, Ta
       if ((one === undefined) === (many === undefined))
         throw invalidArgument(`${what} needs either one or many`)
       const target = tableAt(one ?? many, `the target of ${what}`)
-      const relation = { name, target, isMany: one === undefined, from: [from].flat(), to: [to].flat() }
-      checkRelation(table, relation, what)
+      const relation = {
+        name,
+        label: what,
+        source: table,
+        target,
+        isMany: one === undefined,
+        from: [from].flat(),
+        to: [to].flat(),
+      }
+      checkRelation(relation)
       table.relations.set(name, relation)
     }
   }
@@ -73,7 +100,13 @@ export function entriesOf(value: unknown, what: string): [string, unknown][] {
   return Object.entries(value)
 }
 
-function checkRelation(table: Table, { name, target, isMany, from, to }: Relation, what: string): void {
+/** Returns the parent's side of a relation: its table, and the fields to which the children refer. */
+export function referencedBy({ source, target, isMany, from, to }: Relation): [Table, readonly string[]] {
+  return isMany ? [source, from] : [target, to]
+}
+
+function checkRelation(relation: Relation): void {
+  const { name, label: what, source: table, target, isMany, from, to } = relation
   if (RESERVED_NAMES.includes(name) || table.declaration.names.includes(name))
     throw invalidArgument(`${what} has the name of a field or an operator; choose another name`)
   if (from.length === 0 || from.length !== to.length)
@@ -83,8 +116,9 @@ function checkRelation(table: Table, { name, target, isMany, from, to }: Relatio
     if (own !== null && other !== null && own !== other)
       throw invalidArgument(`${what} compares the ${own} '${field}' with the ${other} '${to[at]}'`)
   }
-  // Two tenants can use the same ID, so a reference by ID alone would attach the rows of another tenant.
-  const [parent, key] = isMany ? [table, from] : [target, to]
+  // Two tenants can use the same ID, so a reference by ID alone would attach the rows of another tenant. This check
+  // finds the mistake at startup. For a handle that does not declare the stored shard key, tenants.ts checks each call.
+  const [parent, key] = referencedBy(relation)
   const { shardBy = 'id' } = parent.declaration
   if (shardBy !== 'id' && !key.includes(shardBy))
     throw invalidArgument(

@@ -131,6 +131,23 @@ export const RELATION_CASES: Cases = {
     assert.equal(await posts.count({ where: { likes: 0 } }), 3)
   },
 
+  async 'an order by a relation or its count is refused with the reason'(db) {
+    const { users, posts } = await createBlog(db, 'ordered')
+    const refusal = { ...INVALID, message: /^orderBy cannot use a relation or its count/ }
+    for (const order of [
+      { _count: 'desc' },
+      { comments: 'desc' },
+      { comments: { _count: 'desc' } },
+      { '_count.comments': 'asc' },
+    ]) {
+      const orderBy = order as never
+      await assert.rejects(posts.query({ orderBy, limit: 1 }), refusal)
+      await assert.rejects(posts.first({ orderBy, with: { _count: { comments: true } } }), refusal)
+      await assert.rejects(posts.page({ orderBy, where: { comments: { some: {} } } }), refusal)
+      await assert.rejects(users.get(['b'], { with: { posts: { orderBy } } }), refusal)
+    }
+  },
+
   async 'relations in a transaction see its earlier writes, and conflict with those of others'(db, reopen) {
     const { posts, comments } = await createBlog(db, 'own')
     const other = await reopen()

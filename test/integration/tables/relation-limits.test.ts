@@ -139,6 +139,20 @@ async function testFailures(t: TestContext, { db, calls, posts, sharded, comment
     assert.equal(calls.before, null)
   })
 
+  await t.test(
+    'a call outlasts a create() that adds five fields, each during one of its attempts',
+    async () => {
+      // create() adds its fields one at a time, as these calls do.
+      const added = ['a', 'b', 'c', 'd', 'e']
+      calls.before = async (call) => {
+        const field = call[0] === 'readAt' && call.includes(comments.name) ? added.shift() : undefined
+        if (field !== undefined) await db.tables.addField(comments.name, field, 'string?')
+      }
+      const { rows } = await posts.page({ limit: 1, with: { comments: true } })
+      assert.deepEqual([rows[0]?.comments.length, added], [4, []])
+    },
+  )
+
   await t.test('without a snapshot, a concurrent delete does not end the paging', async () => {
     beforeFirst(
       (call) => call[0] === 'aggregate',
