@@ -4,7 +4,7 @@
  */
 import { isDate } from 'node:util/types'
 import { kindOfValue } from '../../collections/filter/compile-comparison.ts'
-import { nearNames } from '../../collections/filter/filter-error.ts'
+import { nearFields } from '../../collections/filter/filter-error.ts'
 import { WHERE_TEMPLATE } from '../../collections/filter/syntax/parse-syntax.ts'
 import { resolveFieldPath } from '../../collections/request/order-by.ts'
 import type { Filter, FilterValue } from '../../collections/request/read-plans.ts'
@@ -59,11 +59,8 @@ export function resolveName(schema: Schema, name: string, what: string): ReturnT
     return resolveFieldPath(schema, name, (reason) => invalidArgument(`${what} ${reason}`))
   if (name.includes('.')) throw invalidArgument(`${what} has '${name}'; write a JSON path as 'field["key"]'`)
   if (dynamic !== null) return { field: dynamic, path: [name] }
-  const near = nearNames(
-    name,
-    declaredSchema(schema).fields.map((each) => each.name),
-  )
-  throw invalidArgument(`${what} has '${name}', which is not a field; the table has ${near.join(', ')}`)
+  const near = nearFields(name, declaredSchema(schema).fields)
+  throw invalidArgument(`${what} has '${name}', which is not a field; the table has ${near}`)
 }
 
 /** In each method, `what` is the position of the value in the application's object, for errors. */

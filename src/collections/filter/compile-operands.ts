@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer'
 import { DataType, dynamicFieldOf, type Field, fieldNamed, isComparable, type Schema } from '../schema.ts'
 import { INTEGER_OPERATORS } from './arithmetic.ts'
-import { FilterError, nearNames } from './filter-error.ts'
+import { FilterError, nearFields } from './filter-error.ts'
 import { FILTER_DEPTH_MAX } from './limits.ts'
 import type { Source } from './plan.ts'
 import type { JsonPath } from './read-json.ts'
@@ -115,11 +115,8 @@ export function findField(
   }
   const field = known ?? dynamicFieldOf(schema)
   if (field === null) {
-    const near = nearNames(
-      name,
-      schema.fields.map((each) => each.name),
-    )
-    throw new FilterError(`there is no field ${name}`, at, `the collection has ${near.join(', ')}`)
+    const near = nearFields(name, schema.fields)
+    throw new FilterError(`there is no field ${name}`, at, `the collection has ${near}`)
   }
   fields.add(field.id)
   return { field, path: known === null ? [name, ...path] : path }

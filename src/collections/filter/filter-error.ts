@@ -27,6 +27,16 @@ export function nearNames(name: string, candidates: readonly string[]): readonly
     .map(({ candidate }) => candidate)
 }
 
+/** Lists the fields that are most similar to an unknown `name`, and says how many others there are. */
+export function nearFields(name: string, fields: readonly { readonly name: string }[]): string {
+  const near = nearNames(
+    name,
+    fields.map((field) => field.name),
+  )
+  const others = fields.length - near.length
+  return `${near.join(', ')}${others > 0 ? ` and ${others} more` : ''}`
+}
+
 /** The Levenshtein distance. Long names are compared by their first 64 characters. */
 function editDistance(left: string, right: string): number {
   const from = left.slice(0, 64)

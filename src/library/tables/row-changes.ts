@@ -38,7 +38,7 @@ export function hasGeneratedIds(rows: object): boolean {
 export function rowChanges(
   name: string,
   declaration: Declaration,
-  { isStrict }: HandlePolicy,
+  { isStrict, warnOnce }: HandlePolicy,
   copy?: (value: unknown) => unknown,
 ): RowChanges {
   const { fields, strictFields, rules } = declaration
@@ -55,6 +55,19 @@ export function rowChanges(
   }
   return {
     put(method, given, options) {
+      // A strict handle only warns too, because an application may pass undefined on purpose.
+      if (
+        method === 'Upsert' &&
+        isPlainObject(options) &&
+        'update' in options &&
+        options['update'] === undefined
+      )
+        warnOnce(
+          `an upsert into '${name}' has update: undefined, so it overwrites a stored row with the given one`,
+          {
+            hint: 'Pass update: {} to leave a stored row unchanged, or omit the option to overwrite it.',
+          },
+        )
       if (
         method === 'Upsert' &&
         isPlainObject(options) &&

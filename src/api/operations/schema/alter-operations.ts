@@ -5,7 +5,7 @@
 
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
-import { nearNames } from '../../../collections/filter/filter-error.ts'
+import { nearFields } from '../../../collections/filter/filter-error.ts'
 import { checkFieldName } from '../../../collections/request/schema-rules.ts'
 import {
   DataType,
@@ -137,11 +137,8 @@ function altering<Result>(method: string, action: Action<Collection, Result>): A
 function resolve({ name: collection, schema }: Collection, name: string): Field | null {
   const field = fieldNamed(schema, name)
   if (field !== null || isDropped(schema, name)) return field
-  const near = nearNames(
-    name,
-    declaredSchema(schema).fields.map((one) => one.name),
-  )
-  throw invalidArgument(`table '${collection}' has no field '${name}'; it has ${near.join(', ')}`)
+  const near = nearFields(name, declaredSchema(schema).fields)
+  throw invalidArgument(`table '${collection}' has no field '${name}'; it has ${near}`)
 }
 
 /** Has no effect if the collection has the field with the same type. */
