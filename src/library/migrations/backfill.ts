@@ -4,7 +4,8 @@
  * concurrent write, and neither a repeated step nor a second process updates a row again.
  *
  * While a step is interrupted, rows with random keys arrive behind the position. A resumed backfill therefore ends with a
- * catch-up pass over the rows that still lack its values.
+ * catch-up pass over the rows that certainly lack its values. If it has missed any other row (replay/missed-rows.ts), the
+ * step stops before it drops their source.
  */
 
 import type { Collection, Id, Row, RowKey, Transaction } from '../../api/api.ts'
@@ -28,13 +29,15 @@ import { declaredFields } from '../tables/collections.ts'
 import { OutsideWriteError } from '../transactions/outside-writes.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
 import { reserveName } from './named-changes.ts'
+import { encodePassed } from './passed-rows.ts'
 import { missedSources, setsOtherFields } from './replay/dry-runs.ts'
 import { changedStep, entryOf, refuseSecondPass } from './replay/function-calls.ts'
+import { missedFields } from './replay/missed-rows.ts'
 import { historyOf, isUnreadable, restoreNames } from './replay/recorded-calls.ts'
 import { watchFields, wordsOf } from './replay/used-fields.ts'
 import {
   currentStep,
-  isStoredAs,
+  fieldsChangedBy,
   keepPrecision,
   mapRows,
   outsideStep,
@@ -50,12 +53,34 @@ type Context = {
 }
 type Request = {
   readonly handle: { readonly name: string }
+  /** The table's name now. It differs from the handle's if an earlier run of the step went on to rename the table. */
+  readonly currentName: string
   readonly change: (row: Row) => unknown
   readonly conditions: readonly Where[]
   /** All names of each renamed field. */
   readonly renamed: readonly (readonly string[])[]
   readonly hasNamedPartitions: boolean
   readonly shardBy?: string | undefined
+  /** Identifies the rows that the backfill has passed, in the journal. */
+  readonly passedKey: string
+  readonly isCatchUp?: true
+}
+type Start = {
+  /** Identifies the position in the journal. */
+  readonly key: string
+  readonly position: Position
+  /** The application's handle, or one without a schema. */
+  readonly table: Collection
+  readonly isResumed: boolean
+  /** False if an unnamed backfill has another `where` than the one with which it finished. */
+  readonly isSameFilter: boolean
+}
+/** `rows` is the number of rows that the backfill has passed. */
+type Ending = {
+  readonly rows: number
+  readonly isResumed: boolean
+  /** Whether the function may run again, and the step has left its values alone, so that they show which rows lack them. */
+  readonly mayCatchUp: boolean
 }
 
 const FIRST_BATCH_ROWS = 16
@@ -80,7 +105,7 @@ async function backfill(
   change: Request['change'],
   options: { readonly name?: string | undefined; readonly where?: unknown },
 ): Promise<void> {
-  const { db, journal, step, transport } = context
+  const { db, step, transport } = context
   const { record } = step
   checkOptions('backfill()', options, ['name', 'where'])
   const handle =
@@ -98,34 +123,60 @@ async function backfill(
   const [entry, isEdited] = await entryOf(step, given)
   if (entry.isDone && label === undefined)
     step.warn(`skips the rows that backfill ${entry.number} of '${name}' has already passed`)
-  if (entry.isDone && record.isDisplaced(entry)) return
-  const history = await historyOf(transport, name)
+  const isDisplaced = entry.isDone === true && record.isDisplaced(entry)
+  const currentName = isDisplaced ? record.currentName(entry) : name
+  const history = await historyOf(transport, currentName)
+  if (isDisplaced && history?.createdMs !== entry.target) return
   // The key includes the table's creation time, so the backfill restarts if the step has created the table again.
   const target = history?.createdMs ?? 0
   const keyOf = (id: unknown): string => `backfill ${name} ${JSON.stringify(id)} ${step.scope} ${target}`
   const key = keyOf(entry.number ?? label)
-  const position = await journal.position(key)
+  // The hashes of the passed rows cover the shard key, so they say nothing after a rebuild has changed it.
+  const passedKey = `${key} ${history?.shardBy ?? 'id'}`
+  const request = {
+    handle,
+    currentName,
+    change,
+    conditions,
+    passedKey,
+    renamed: [],
+    hasNamedPartitions: false,
+    ...history,
+  }
+  const position = await context.journal.position(key)
+  if (isDisplaced)
+    return finish(context, request, entry, { rows: position.rows, isResumed: true, mayCatchUp: false })
   // Stop if release 0.7 began a backfill of this table, and the step now has only named ones. That release stored the
   // position under a number and wrote no entry, so a named backfill would convert the same rows again.
   const hasUnnamed = record.entries.some((one) => one.call === 'backfill' && one.name === name && one.number)
-  if (!hasUnnamed && (await journal.hasStarted(keyOf(1)))) throw changedStep(step, { ...entry, number: 1 })
+  if (!hasUnnamed && (await context.journal.hasStarted(keyOf(1))))
+    throw changedStep(step, { ...entry, number: 1 })
   // A sealed backfill never runs again, even for new rows. One that release 0.7 finished (its entry has no target yet) is
   // sealed too, because the journal does not show what the step wrote afterwards.
   const isSealed = position.isDone && (entry.isSealed === true || entry.target === null)
   if (isSealed) step.warn(`skips a finished backfill of '${name}', also for the rows that were added since`)
-  const isResumed = entry.sample !== undefined || (await journal.hasStarted(key))
+  const isResumed = entry.sample !== undefined || (await context.journal.hasStarted(key))
   if (isEdited)
     entry.editedAfter ??=
       position.after === null ? 'its first rows' : `${position.rows} rows, up to ID ${position.after}`
   await record.save(entry, { target, isSealed })
+  const isSameFilter = label !== undefined || entry.digest.endsWith(digestOf(filter))
+  await runFrom(context, request, entry, { key, position, table, isResumed, isSameFilter })
+}
 
+/** Passes over the rows after the backfill's position, if it still may, and finishes it. */
+async function runFrom(context: Context, request: Request, entry: Entry, start: Start): Promise<void> {
+  const [{ step }, { name, isSealed }, { key, position, table, isResumed, isSameFilter }] = [
+    context,
+    entry,
+    start,
+  ]
+  const { record } = step
   // Run a finished backfill again for the rows that were added since, unless the step has later dropped or rebuilt data
   // that the function may read.
   const later = record.appliedAfter(entry).filter((one) => one.name === name && record.unclaimed.has(one))
-  const request = { handle, change, conditions, renamed: [], hasNamedPartitions: false, ...history }
   const mayRun = !isSealed && !(position.isDone && hasLostFields(entry, request, later))
-  const continues =
-    mayRun && (!position.isDone || label !== undefined || entry.digest.endsWith(digestOf(filter)))
+  const continues = mayRun && (!position.isDone || isSameFilter)
   const { rows } = continues
     ? await new Backfill(context, request, key, entry).run({ ...position, isDone: false })
     : position
@@ -135,7 +186,11 @@ async function backfill(
   const isOverwritten = later.some(({ sample }) =>
     sample?.fields.some((one) => entry.sample?.fields.includes(one)),
   )
-  await finish(context, request, entry, isResumed && mayRun && !isOverwritten ? { rows } : null)
+  await finish(context, request, entry, {
+    rows,
+    isResumed,
+    mayCatchUp: isResumed && mayRun && !isOverwritten,
+  })
 }
 
 /**
@@ -169,56 +224,63 @@ function reportMissed(step: RunningStep, name: string, sources: readonly string[
   for (const field of sources) step.rows.uncopied.push([name, field])
 }
 
-/**
- * Records a backfill as finished. A `resumed` one first catches up with the rows that it has missed, or else reports them.
- */
-async function finish(
-  context: Context,
-  request: Request,
-  entry: Entry,
-  resumed: { readonly rows: number } | null,
-): Promise<void> {
-  const [{ db, step, transport }, { name, sample }] = [context, entry]
+/** Records a backfill as finished. A resumed one first catches up with the rows that it has missed, and reports the rest. */
+async function finish(context: Context, request: Request, entry: Entry, ending: Ending): Promise<void> {
+  const [{ db, step }, { name, sample }] = [context, entry]
+  const table = db.collections.get(request.currentName)
   const count = (and: readonly Where[]): Promise<number> =>
-    db.collections
-      .get(name)
-      .count({ where: { and } })
-      .catch((error: Error) => (isUnreadable(error) ? 0 : Promise.reject(error)))
-  // A row lacks the backfill's values if it still has the value that `where` selects in a field that the function changes,
-  // as in `{ slug: null }`. Without such a condition, it lacks them if all of the function's fields are null.
+    table.count({ where: { and } }).catch((error: Error) => (isUnreadable(error) ? 0 : Promise.reject(error)))
+  // A catch-up must not convert a row twice, so it takes only the rows that still have the one value that `where` selects in a
+  // field that the function changes, as in `{ slug: null }`. Without such a condition, all of those fields must be null.
   const selected = Object.entries(request.conditions[0] ?? {}).filter(
     ([field, value]) => sample?.fields.includes(field) && (value === null || typeof value !== 'object'),
   )
   const lacking = selected.length > 0 ? selected : (sample?.fields ?? []).map((one) => [one, null] as const)
   const conditions = [...request.conditions, Object.fromEntries(lacking) as Where]
-  const unfilled = lacking.length === 0 ? 0 : await count(conditions)
+  let unfilled = lacking.length === 0 ? 0 : await count(conditions)
   const total = await count([])
-  // The step's own later calls may have cleared values too, so more unfilled rows count only if rows were added or removed.
   const { counts = { total, unfilled } } = entry
-  const hasNewUnfilled = unfilled > counts.unfilled && total !== counts.total
-  if (resumed && unfilled > 0) {
-    // Discard a result that would leave the row unfilled. The first pass may already have applied it to this row.
-    const change = async (row: Row): Promise<unknown> => {
-      const result = (await request.change(row)) as Row | null
-      return lacking.some(([field, value]) => result?.[field] !== undefined && result[field] !== value)
-        ? result
-        : null
-    }
-    const key = `catch-up ${transport.env.uniqueId()}`
-    await new Backfill(context, { ...request, conditions, change }, key, entry).run(START)
-    entry.hasCaughtUp = true
-    entry.counts = { total, unfilled: await count(conditions) }
-  } else if (
-    hasNewUnfilled ||
-    (resumed && !entry.hasCaughtUp && (await count(request.conditions)) > resumed.rows)
-  )
-    reportMissed(step, name, sourcesOf(entry, request))
-  else entry.counts = { total, unfilled }
-  await step.record.save(entry, { isDone: true })
+  if (ending.mayCatchUp && unfilled > 0) {
+    await catchUp(context, { ...request, conditions }, entry, lacking)
+    unfilled = await count(conditions)
+  }
+  const sources = sourcesOf(entry, request)
+  // A backfill that cannot catch up may have lost a source of its function, which then shows nothing about these rows. The
+  // step's own later calls may have cleared values too, so they count only if rows were added or removed.
+  const hasNewUnfilled = !ending.mayCatchUp && unfilled > counts.unfilled && total !== counts.total
+  const missed = hasNewUnfilled
+    ? sources
+    : ending.isResumed
+      ? await missedFields(
+          { ...request, ...ending, table, entry, sources, hasOtherTotal: total !== counts.total },
+          step.record.store,
+        )
+      : null
+  reportMissed(step, name, missed)
+  await step.record.save(entry, { isDone: true, ...(missed === null && { counts: { total, unfilled } }) })
   step.rows.unsealed.set(
     entry,
     selected.flatMap(([field, value]) => (value === null ? field : [])),
   )
+}
+
+/** Passes over the rows that have the `lacking` values, from the first row. */
+async function catchUp(
+  context: Context,
+  request: Request,
+  entry: Entry,
+  lacking: readonly (readonly [field: string, value: unknown])[],
+): Promise<void> {
+  // Discard a result that would leave the row unfilled. The first pass may already have applied it to this row.
+  const change = async (row: Row): Promise<unknown> => {
+    const result = (await request.change(row)) as Row | null
+    return lacking.some(([field, value]) => result?.[field] !== undefined && result[field] !== value)
+      ? result
+      : null
+  }
+  const key = `catch-up ${context.transport.env.uniqueId()}`
+  await new Backfill(context, { ...request, change, isCatchUp: true }, key, entry).run(START)
+  entry.hasCaughtUp = true
 }
 
 /** One pass over the matching rows. */
@@ -334,7 +396,15 @@ class Backfill {
   async #update(tx: Transaction, found: readonly Row[]): Promise<void> {
     const { transport, step } = this.#context
     const { env } = transport
-    const { handle, change, conditions, hasNamedPartitions, shardBy = 'id' } = this.#request
+    const {
+      handle,
+      change,
+      conditions,
+      hasNamedPartitions,
+      passedKey,
+      isCatchUp,
+      shardBy = 'id',
+    } = this.#request
     const keyOf = (row: Row): RowKey =>
       shardBy === 'id' ? (row['id'] as Id) : { id: row['id'], [shardBy]: row[shardBy] }
     const ids = found.map(keyOf)
@@ -358,6 +428,8 @@ class Backfill {
       changes[at] === null ? [] : [withChanges(row, rows[at] as Row, changes[at], this.#request)],
     )
     const changedFields = originals.map((row, at) => fieldsChangedBy(changes[at] as Row | null, row))
+    // A catch-up discards some results, so it has passed only the rows that it changes.
+    const passed = isCatchUp ? changed : found
     await this.#recordFields(
       [...used].slice(0, FIELDS_MAX),
       changedFields.flat(),
@@ -369,6 +441,12 @@ class Backfill {
       BATCH_BYTES / Math.max(sizeOf(stored), sizeOf(changed)),
     )
     this.#batchRows = Math.min(BATCH_ROWS_MAX, Math.ceil(ids.length * growth))
+    if (passed.length > 0)
+      await step.record.store.addPassed(
+        passedKey,
+        encodePassed(passed, shardBy),
+        isCatchUp ? 0 : passed.length,
+      )
     // An upsert is faster, but would move the rows to the default partition.
     if (hasNamedPartitions)
       for (const row of changed)
@@ -387,13 +465,6 @@ class Backfill {
     const lostSources = step.rows.lostSources(this.#entry, fields)
     await step.record.save(this.#entry, { supersedes, lostSources, sources, sample: { key, fields } })
   }
-}
-
-/** The fields in which a function's result differs from the stored row. A function that spreads its row returns the others too. */
-function fieldsChangedBy(result: Row | null, stored: Row): string[] {
-  return Object.entries(result ?? {}).flatMap(([field, value]) =>
-    value === undefined || isStoredAs(value, stored[field]) ? [] : field,
-  )
 }
 
 function storedKey(row: Row, shardBy: string): Id {

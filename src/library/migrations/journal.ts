@@ -1,6 +1,6 @@
 /**
  * The journal is the table in which a database records its migrations: the completed steps, the calls of unfinished ones,
- * the position of each backfill, and a lock.
+ * the position of each backfill and the rows that it has passed, and a lock.
  *
  * Several processes may start at once, and the lock lets one of them run the steps. It needs no synchronized clocks: its
  * holder increments a counter, and another process takes the lock once the counter has stalled. A stalled holder may wake
@@ -102,7 +102,10 @@ export class Journal {
   }
 
   /** Records the step, and deletes its entries. False if another process has taken the lock. */
-  complete(name: string, { entries }: StepRecord): Promise<boolean> {
+  async complete(name: string, { entries }: StepRecord): Promise<boolean> {
+    // These rows may be too many for one transaction. The step has made all its drops, so it no longer needs them.
+    if (entries.some(({ call }) => call === 'backfill'))
+      await this.#rows.delete(startingWith(passedPrefix(name)))
     const row = { id: `step ${name}`, value: new Date(this.#env.clock.wallMs()).toISOString(), count: 0 }
     return this.#writeLocked(
       [row],
@@ -125,8 +128,8 @@ export class Journal {
    * orphans.
    */
   async recordOf(name: string, hasEnded: () => boolean): Promise<StepRecord> {
-    const [prefix, entries] = [`call ${digestOf(name)}`, [] as Entry[]]
-    for await (const { value } of this.#rows.scan({ where: { id: { gt: prefix, lt: `${prefix}!` } } }))
+    const entries: Entry[] = []
+    for await (const { value } of this.#rows.scan(startingWith(`call ${digestOf(name)}`)))
       entries.push(fromWideJson(value) as Entry)
     const toRow = (entry: Entry): JournalRow => rowOf(name, entry)
     const write = async (saved: readonly Entry[], erased: readonly Entry[]): Promise<void> => {
@@ -148,6 +151,21 @@ export class Journal {
       add: AsyncLocalStorage.bind(
         async (id: string) => void (await this.#rows.upsert([{ id, value: '', count: 0 }])),
       ),
+      addPassed: AsyncLocalStorage.bind(async (backfill: string, value: string, count: number) => {
+        await this.#rows.upsert([
+          { id: `${passedPrefix(name)} ${digestOf(backfill)} ${digestOf(value)}`, value, count },
+        ])
+      }),
+      passed: AsyncLocalStorage.bind(async (backfill: string) => {
+        const passed = { batches: [] as string[], count: 0 }
+        for await (const { value, count } of this.#rows.scan(
+          startingWith(`${passedPrefix(name)} ${digestOf(backfill)}`),
+        )) {
+          passed.batches.push(value)
+          passed.count += count
+        }
+        return passed
+      }),
     }
     return new StepRecord(store, entries)
   }
@@ -164,25 +182,30 @@ export class Journal {
 
   /**
    * Runs `callback` in a transaction that also writes the row `id`, unless that row exists. A transaction cannot span groups,
-   * so with a tenant or a hash tag, the row goes to a journal table that is stored with that data.
+   * so with a tenant or a hash tag, the row goes to a journal table that is stored with that data. The callback
+   * can ask whether that table has the row of another transaction. Returns false if it has skipped the callback.
    */
   async commitOnce(
     id: string,
-    callback: (tx: Transaction) => unknown,
+    callback: (tx: Transaction, hasCommitted: (id: string) => Promise<boolean>) => unknown,
     { tenant, hashTag }: StepTransactionOptions,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const key = { id, ...(tenant !== undefined && { tenant: String(tenant) }) }
     const { name } = await outsideStep(async () => {
       if (tenant !== undefined) return this.#db.collections.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
       return hashTag === undefined ? this.#rows : this.#createTagged(hashTag)
     })
-    const commit = async (tx: Transaction): Promise<void> => {
-      if ((await tx.collection(name).getBy(key)) !== null) return
+    const commit = async (tx: Transaction): Promise<boolean> => {
+      if ((await tx.collection(name).getBy(key)) !== null) return false
       await tx.collection(name).upsert([{ ...key, value: '', count: 0 }])
-      await callback(tx)
+      await callback(
+        tx,
+        async (other) => (await tx.collection(name).count({ where: { ...key, id: other } })) > 0,
+      )
+      return true
     }
-    await this.#db.transaction(commit, { signal })
+    return this.#db.transaction(commit, { signal })
   }
 
   #createTagged(hashTag: string): Promise<{ readonly name: string }> {
@@ -252,6 +275,15 @@ export class Journal {
     )
     return this.position(key)
   }
+}
+
+/** Selects the rows whose IDs consist of `prefix`, a space and further text. */
+function startingWith(prefix: string): { readonly where: { readonly id: { gt: string; lt: string } } } {
+  return { where: { id: { gt: prefix, lt: `${prefix}!` } } }
+}
+
+function passedPrefix(step: string): string {
+  return `passed ${digestOf(step)}`
 }
 
 function rowOf(step: string, entry: Entry): JournalRow {

@@ -133,7 +133,7 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
     source: String(migration.run),
     block: '',
     names: new Set(),
-    unnamed: { count: 0 },
+    unnamed: [],
     requiresNames: run.requireNames,
     warn,
     record,

@@ -9,10 +9,17 @@ import type { StepTransactionOptions } from '../../api/migration-types.ts'
 import type { Journal } from './journal.ts'
 import { PendingCalls } from './pending-calls.ts'
 import { type RunningStep, runningStep, stepError } from './running-step.ts'
-import { isInDoubt } from './step-record.ts'
+import { type Entry, isInDoubt } from './step-record.ts'
 
-const NAMING_HINT =
-  'Name each further change: pass a name to backfill() or transaction(), a key to rebuild(), and put other calls in once(name, run). If no database has run them yet, you can move them to steps of their own instead.'
+/** The name by which an edited step refers to the unnamed transaction of an earlier run. */
+const UNNAMED_TRANSACTION = 'unnamed 1'
+/** Ends the `block` of an unnamed transaction's entry. */
+const UNNAMED_BLOCK = JSON.stringify([''])
+
+/** The hint must single out the first change: under a new name, the journal would not know that it is applied. */
+function namingHint([first]: RunningStep['unnamed']): string {
+  return `The step has already made its first unnamed change, ${first}, so leave that one as it is. Name each further change: pass a name to backfill() or transaction(), a key to rebuild(), and put other calls in once(name, run). If no database has run them yet, you can move them to steps of their own instead.`
+}
 
 /**
  * Counts a change that has no name, unless a `once` block names it. The second one causes a warning, or an error with
@@ -20,15 +27,17 @@ const NAMING_HINT =
  */
 export function countUnnamed(step: RunningStep, call: string): () => void {
   if (step.block !== '') return () => {}
-  if (step.unnamed.count > 0) {
-    if (step.requiresNames) throw stepError(step, `makes a second unnamed change, ${call}`, NAMING_HINT)
+  const { unnamed } = step
+  if (unnamed.length > 0) {
+    if (step.requiresNames)
+      throw stepError(step, `makes a second unnamed change, ${call}`, namingHint(unnamed))
     step.warn(
       'makes several unnamed changes, so it may be unable to resume if it is interrupted',
-      NAMING_HINT,
+      namingHint(unnamed),
     )
   }
-  step.unnamed.count += 1
-  return () => void step.unnamed.count--
+  unnamed.push(call)
+  return () => void unnamed.splice(unnamed.lastIndexOf(call), 1)
 }
 
 /** With `requireNames`, refuses a write that a repeated step could apply twice, even if it is the step's only change. */
@@ -46,7 +55,11 @@ export function reserveName(step: RunningStep, call: string, name: unknown, scop
   if (typeof name !== 'string') throw invalidArgument(`the name of ${call}() must be a string`)
   const key = JSON.stringify([call, name, scope])
   if (step.names.has(key))
-    throw stepError(step, `calls ${call}('${name}') twice`, 'Give each call its own name.')
+    throw stepError(
+      step,
+      `calls ${call}('${name}') twice`,
+      'The step has already made the first call, so leave that one as it is. Give each further call its own name.',
+    )
   step.names.add(key)
 }
 
@@ -76,18 +89,77 @@ export async function runTransaction(
   if (typeof callback !== 'function') throw invalidArgument('transaction() takes a function')
   checkOptions('transaction()', options, ['name', 'tenant', 'hashTag'])
   const [{ record, signal }, { name = '' }] = [step, options]
-  reserveName(step, 'transaction', name, step.block)
   if (name === '') countUnnamed(step, 'transaction()')
-  const block = step.block + JSON.stringify([name])
+  reserveName(step, 'transaction', name, step.block)
+  const own = step.block + JSON.stringify([name])
   // The entry tells a repeated step that these writes may not run again, so it must not drop and recreate their tables.
-  const earlier = record.claim((one) => one.call === 'once' && one.block === block)
-  const entry = earlier ?? record.append({ call: 'once', name: '', digest: '', target: null, block })
+  const earlier =
+    record.claim((one) => one.call === 'once' && one.block === own) ??
+    (name === UNNAMED_TRANSACTION ? claimUnnamed(step) : undefined)
+  const entry = earlier ?? record.append({ call: 'once', name: '', digest: '', target: null, block: own })
   await record.save(entry)
-  const id = `transaction ${block} ${step.scope}`
+  const { block } = entry
+  const idOf = (one: Entry): string => `transaction ${one.block} ${step.scope}`
+  const checked: Parameters<Journal['commitOnce']>[1] = async (tx, hasCommitted) => {
+    const tables = await tablesUsedBy(callback, tx)
+    for (const other of record.unclaimed)
+      if (other.index < entry.index && mayBeSame(step, other, tables) && (await hasCommitted(idOf(other))))
+        throw stepError(
+          step,
+          'has already applied a transaction without a name, and now has another transaction in its place',
+          `If it is the same transaction, pass { name: '${UNNAMED_TRANSACTION}' }, and the step skips it. Put a different one after the applied one, or move it to a step of its own.`,
+        )
+    if (block.endsWith(UNNAMED_BLOCK)) await record.save(entry, { tables })
+  }
   try {
-    await runningStep.run({ ...step, block }, () => journal.commitOnce(id, callback, options, signal))
+    const hasRun = await runningStep.run({ ...step, block }, () =>
+      journal.commitOnce(idOf(entry), checked, options, signal),
+    )
+    if (!hasRun && name === '')
+      step.warn(
+        'skips its unnamed transaction, which it has already applied',
+        'If you have corrected that transaction, make the correction in a new step.',
+      )
   } catch (error) {
     if (earlier === undefined && !isInDoubt(error)) await Promise.allSettled([record.erase([entry])])
     throw error
   }
+}
+
+/** Whether the entry is that of an unnamed transaction in the current `once` block, or in one around it. */
+function isUnnamedTransaction(step: RunningStep, { call, block }: Entry): boolean {
+  return (
+    call === 'once' &&
+    block.endsWith(UNNAMED_BLOCK) &&
+    step.block.startsWith(block.slice(0, -UNNAMED_BLOCK.length))
+  )
+}
+
+/** Claims the unnamed transaction of an earlier run. Another one without a name would find the same record, so it is refused. */
+function claimUnnamed(step: RunningStep): Entry | undefined {
+  const entry = step.record.claim((one) => isUnnamedTransaction(step, one))
+  if (entry !== undefined) reserveName(step, 'transaction', '', entry.block.slice(0, -UNNAMED_BLOCK.length))
+  return entry
+}
+
+/**
+ * Whether a new transaction that uses `tables` may be the unnamed one of `entry` under a new name. The code cannot show that,
+ * because its author may have edited it too. Two transactions differ if they use different tables.
+ */
+function mayBeSame(step: RunningStep, entry: Entry, tables: readonly string[]): boolean {
+  const { tables: earlier = tables } = entry
+  const usesOnlyKeys = earlier.length + tables.length === 0
+  return isUnnamedTransaction(step, entry) && (usesOnlyKeys || earlier.some((name) => tables.includes(name)))
+}
+
+/** Runs the callback, and returns the names of the tables that it has opened. */
+async function tablesUsedBy(callback: (tx: Transaction) => unknown, tx: Transaction): Promise<string[]> {
+  const names = new Set<string>()
+  const table = (handle: string): unknown => {
+    const opened = tx.table(handle)
+    names.add(opened.name)
+    return opened
+  }
+  await callback({ ...tx, table, collection: table } as Transaction)
+  return [...names]
 }

@@ -34,7 +34,7 @@ import {
   type RunningStep,
   whileRenewing,
 } from './running-step.ts'
-import { digestOf, withFormerNames } from './step-record.ts'
+import { digestOf, hasProgress, withFormerNames } from './step-record.ts'
 
 type Transform = (row: Row) => unknown
 type Request = {
@@ -110,23 +110,29 @@ async function rebuildInStep(request: Request, key: string | undefined, step: Ru
   if (entry.isDone && key === undefined)
     step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
   if (entry.isDone && record.isDisplaced(entry)) return
+  const isResumed = hasProgress(entry)
   await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(name) })
   const beforeSwitch = (changed: Iterable<string>): Promise<void> =>
     record.save(entry, { lostSources: step.rows.lostSources(entry, changed) })
-  await rebuild(
+  const hasRun = await rebuild(
     { ...request, beforeSwitch },
     entry.number ? `rebuild ${name} ${entry.number} ${step.scope}` : key,
     step,
   )
+  if (!hasRun && !isResumed && key !== undefined)
+    step.warn(
+      `skips the rebuild of '${name}', because an earlier one had the key '${key}'`,
+      'Pass a new key to run it.',
+    )
   await record.save(entry, { isDone: true })
 }
 
-async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<void> {
+/** Returns false if it has skipped the rebuild, because the table has already had it. */
+async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<boolean> {
   const { transport, get, name, options, transform, rules, settings, token } = request
   const { onProgress, allowLoss } = settings
   const keyOf = (code: string): string => digestOf(named ?? toWideJson([options, code]))
-  const key = keyOf(String(transform))
-  const formerKey = keyOf(withFormerNames(String(transform)))
+  const [key, formerKey] = [keyOf(String(transform)), keyOf(withFormerNames(String(transform)))]
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
   const plan = await afterOtherRebuilds(transport, signal, () =>
     transport.call('rebuild.begin', name, token, options, key, named !== undefined, formerKey),
@@ -136,7 +142,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       transport.policy.warnOnce(
         `the rebuild of '${name}' was skipped, because it repeats the latest one; pass a new key to run it again`,
       )
-    return
+    return false
   }
   const { source, staging } = plan
   const lost = new Set<string>()
@@ -190,6 +196,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
     if (changed !== null) await request.beforeSwitch?.(changed)
     await transport.call('rebuild.switch', source, token, key, sequence)
   })
+  return true
 }
 
 function requireAllowed(

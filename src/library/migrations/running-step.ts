@@ -4,6 +4,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isDeepStrictEqual } from 'node:util'
+import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RowProgress } from '../../api/migration-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
@@ -21,7 +22,8 @@ export type RunningStep = {
   readonly block: string
   /** The names that this run has given to its changes. */
   readonly names: Set<string>
-  readonly unnamed: { count: number }
+  /** The changes without a name that this run has made, as messages call them. */
+  readonly unnamed: string[]
   readonly requiresNames: boolean
   readonly record: StepRecord
   readonly rows: StepRows
@@ -85,7 +87,7 @@ export async function whileRenewing<Result>(
 }
 
 /** Calls the application's function for one row at a time, and yields to the event loop so that requests and renewals proceed. */
-export async function mapRows<Row>(
+export async function mapRows(
   env: ClientEnv,
   rows: readonly Row[],
   signal: AbortSignal,
@@ -120,4 +122,11 @@ export function keepPrecision(value: unknown, stored: unknown): unknown {
 /** Whether a value that the application has returned equals the stored one, in which a date is text. */
 export function isStoredAs(value: unknown, stored: unknown): boolean {
   return isDeepStrictEqual(value, value instanceof Date ? new Date(stored as string) : stored)
+}
+
+/** The fields in which a function's result differs from the stored row. A function that spreads its row returns the others too. */
+export function fieldsChangedBy(result: Row | null, stored: Row): string[] {
+  return Object.entries(result ?? {}).flatMap(([field, value]) =>
+    value === undefined || isStoredAs(value, stored[field]) ? [] : field,
+  )
 }

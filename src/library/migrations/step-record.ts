@@ -73,6 +73,8 @@ export type Entry = {
   isSealed?: boolean
   /** The lease token of a rebuild's latest attempt, if that attempt may have switched to its copy. */
   token?: string | undefined
+  /** The tables that an unnamed transaction has used. Release 0.9 omits them. */
+  tables?: readonly string[]
 }
 
 export type EntryStore = {
@@ -83,6 +85,10 @@ export type EntryStore = {
   /** Reads and writes the markers by which release 0.7 recognizes a finished schema change. */
   readonly has: (key: string) => Promise<boolean>
   readonly add: (key: string) => Promise<void>
+  /** Stores the encoded keys of a batch (passed-rows.ts). `count` is the number of rows by which it advances its backfill. */
+  readonly addPassed: (backfill: string, keys: string, count: number) => Promise<void>
+  /** Reads the batches of a backfill, and the sum of their counts. */
+  readonly passed: (backfill: string) => Promise<{ readonly batches: string[]; readonly count: number }>
 }
 
 export class StepRecord {
@@ -138,6 +144,14 @@ export class StepRecord {
     this.#entries = this.#entries.filter((entry) => !erased.includes(entry))
     for (const entry of erased) this.unclaimed.delete(entry)
     return this.store.write([], erased)
+  }
+
+  /** The name of the entry's table after the later renames. */
+  currentName(entry: Entry): string {
+    return this.appliedAfter(entry).reduce(
+      (current, { call, name, to = '' }) => (call === 'rename' && name === current ? to : current),
+      entry.name,
+    )
   }
 
   /** Whether a later call has dropped or renamed the entry's table, so that its name now means another table or none. */

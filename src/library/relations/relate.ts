@@ -56,14 +56,10 @@ export function createRelate(
   const runAlone: Runner['run'] = async (reads, signal) => {
     const inSnapshot = (): ReturnType<typeof reads> =>
       transact(
-        (tx) =>
-          reads(
-            new Matcher({
-              kind: 'snapshot',
-              open: ({ reader }) => tx.table(reader) as Collection,
-              lastShardKeyOf,
-            }),
-          ),
+        (tx) => {
+          const open: Source['open'] = ({ reader }) => tx.table(reader) as Collection
+          return reads(new Matcher({ kind: 'snapshot', open, lastShardKeyOf }))
+        },
         { readOnly: true, signal },
       )
     for (let attempt = 1; ; attempt++) {
@@ -75,12 +71,7 @@ export function createRelate(
           return reads(matcherOn('latest', transport, signal))
         if (code !== 'transactionExpired' || attempt === ATTEMPTS_MAX) throw error
       }
-      if (attempt >= IMMEDIATE_ATTEMPTS)
-        await delay(
-          transport.env,
-          Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** (attempt - IMMEDIATE_ATTEMPTS)),
-          signal,
-        )
+      if (attempt >= IMMEDIATE_ATTEMPTS) await delay(transport.env, backoffMs(attempt), signal)
     }
   }
 
@@ -94,15 +85,17 @@ export function createRelate(
       const { handle, declaration, reader } = table
       const observe: Runner['observe'] = (method, call) =>
         trace(`collection.${method}`, handle.name, () => calls.track(call))
-      const extended = withDeclaration(
-        withRelatedReads(table, handle, { run: runAlone, observe, searcher: reader }),
-        {
-          ...declaration,
-          withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
-        },
-      )
+      const alone = withRelatedReads(table, handle, { run: runAlone, observe, searcher: reader })
+      const extended = withDeclaration(alone, {
+        ...declaration,
+        withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
+      })
       return [key, extended]
     })
     return Object.fromEntries(related) as never
   }
+}
+
+function backoffMs(attempt: number): number {
+  return Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** (attempt - IMMEDIATE_ATTEMPTS))
 }

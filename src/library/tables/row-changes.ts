@@ -38,14 +38,14 @@ export function hasGeneratedIds(rows: object): boolean {
 export function rowChanges(
   name: string,
   declaration: Declaration,
-  { isStrict, warnOnce }: HandlePolicy,
+  policy: HandlePolicy,
   copy?: (value: unknown) => unknown,
 ): RowChanges {
   const { fields, strictFields, rules } = declaration
   const required = requiredNames(fields)
   const selected = (rows: Selection): Selection => {
     const plain = toPlainData(rows, 'IDs and filter values')
-    if (isStrict) refuseNullOperands(plain)
+    if (policy.isStrict) refuseNullOperands(plain)
     return (copy?.(plain) ?? plain) as Selection
   }
   const converted: Convert = (rows) => {
@@ -55,19 +55,7 @@ export function rowChanges(
   }
   return {
     put(method, given, options) {
-      // A strict handle only warns too, because an application may pass undefined on purpose.
-      if (
-        method === 'Upsert' &&
-        isPlainObject(options) &&
-        'update' in options &&
-        options['update'] === undefined
-      )
-        warnOnce(
-          `an upsert into '${name}' has update: undefined, so it overwrites a stored row with the given one`,
-          {
-            hint: 'Pass update: {} to leave a stored row unchanged, or omit the option to overwrite it.',
-          },
-        )
+      if (method === 'Upsert') warnOfUndefinedUpdate(policy, name, options)
       if (
         method === 'Upsert' &&
         isPlainObject(options) &&
@@ -108,6 +96,13 @@ export function rowChanges(
     },
     delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
   }
+}
+
+/** A strict handle only warns too, because an application may pass undefined on purpose. */
+function warnOfUndefinedUpdate(policy: HandlePolicy, name: string, options: unknown): void {
+  if (!isPlainObject(options) || !('update' in options) || options['update'] !== undefined) return
+  const hint = 'Pass update: {} to leave a stored row unchanged, or omit the option to overwrite it.'
+  policy.warnOnce(`an upsert into '${name}' has update: undefined, so it overwrites a stored row`, { hint })
 }
 
 /** Applies the rules to the new values of a stored row, and separates the increments. `what` names the values in errors. */

@@ -18,6 +18,12 @@ const breaks = (row: Row): Row => (row['id'] === 'k60' ? assert.fail('interrupte
 const surcharge = (row: Row): Row => ({ price: Number(row['price']) + 1 })
 const taxed = (row: Row): Row => ({ ...row, tax: row['price'] })
 
+const WITHOUT_PRICE = {
+  id: 'string',
+  schema: { tenant: 'string', tax: 'integer?', note: 'string?' },
+} as const
+const WITH_PRICE = { id: 'string', schema: { ...WITHOUT_PRICE.schema, price: 'integer?' } } as const
+
 /** A table of 100 rows with the price 5, and a step of the same name that makes the given calls. */
 async function setUp(shardBy?: 'tenant', options?: MigrateOptions) {
   const name = `t${++tables}`
@@ -152,6 +158,90 @@ test('a second unnamed change causes one warning, and requireNames refuses it', 
     () => db.transaction((tx) => tx.keys.get(name)),
   )
   assert.deepEqual([await counts(), await db.keys.has(name)], [{ 500: 100 }, false])
+})
+
+for (const call of ['transaction', 'rebuild'] as const) {
+  /** Converts the price of every row. `label` is the name of the change. */
+  const convert =
+    (name: string, change: (row: Row) => Row, label?: string): Call =>
+    ({ transaction }) =>
+      call === 'rebuild'
+        ? collections.rebuild(name, WITH_PRICE, change, { key: label })
+        : transaction(
+            async (tx) => {
+              const rows = await tx.table(name).query({ limit: 100 })
+              await tx.table(name).upsert(rows.map((row) => ({ ...row, ...change(row) })))
+            },
+            { name: label },
+          )
+
+  test(`an applied ${call} is not repeated when its author names both changes`, async () => {
+    const { name, deploy, interrupt, counts } = await setUp(undefined, { requireNames: true })
+    await assert.rejects(deploy(convert(name, cents), convert(name, surcharge)), {
+      hint: new RegExp(`^The step has already made its first unnamed change, ${call}\\(`),
+    })
+    for (const edited of [cents, (row: Row) => ({ price: Math.round(Number(row['price']) * 100) })])
+      await assert.rejects(deploy(convert(name, edited, 'cents'), convert(name, surcharge, 'surcharge')), {
+        message: new RegExp(`has already applied a ${call}`),
+        hint: /: 'unnamed 1' }/,
+      })
+    assert.deepEqual(await counts(), { 500: 100 })
+    const named = [convert(name, cents, 'unnamed 1'), convert(name, surcharge, 'surcharge')]
+    await interrupt(...named)
+    await deploy(...named)
+    assert.deepEqual(await counts(), { 501: 100 })
+  })
+
+  test(`an applied ${call} is not repeated when its author puts it in once()`, async () => {
+    const { name, deploy, interrupt, counts } = await setUp()
+    const inOnce =
+      (label?: string): Call =>
+      (step) =>
+        step.once('cents', () => convert(name, cents, label)(step))
+    await interrupt(convert(name, cents))
+    if (call === 'transaction') await assert.rejects(deploy(inOnce()), { hint: /name: 'unnamed 1'/ })
+    await deploy(inOnce(call === 'transaction' ? 'unnamed 1' : undefined))
+    assert.deepEqual(await counts(), { 500: 100 })
+  })
+
+  test(`a ${call} that has failed may get any name`, async () => {
+    const { name, deploy, interrupt, counts } = await setUp()
+    await interrupt(convert(name, breaks))
+    await deploy(convert(name, cents, 'cents'))
+    assert.deepEqual(await counts(), { 500: 100 })
+  })
+
+  test(`a new named ${call} of another table may precede an applied one`, async () => {
+    const [{ name, deploy, interrupt, counts }, other] = [await setUp(), await setUp()]
+    await interrupt(convert(name, cents))
+    await deploy(convert(other.name, cents, 'other'), convert(name, cents))
+    assert.deepEqual([await counts(), await other.counts()], [{ 500: 100 }, { 500: 100 }])
+  })
+
+  test(`a skipped ${call} that its author may expect to run is logged`, async () => {
+    const { name, deploy, interrupt, counts, logged } = await setUp()
+    if (call === 'transaction') await interrupt(convert(name, cents))
+    else await db.migrate([{ name: `before ${name}`, run: convert(name, cents, 'prices') }])
+    await deploy(convert(name, surcharge, call === 'rebuild' ? 'prices' : undefined))
+    assert.deepEqual(await counts(), { 500: 100 })
+    assert.match(
+      logged().join(),
+      call === 'rebuild' ? /skips .* the key 'prices'/ : /skips its unnamed transaction/,
+    )
+  })
+}
+
+test('a second unnamed transaction is not taken for the one that has been given a name', async () => {
+  const { name, deploy, interrupt } = await setUp()
+  const count =
+    (label?: string): Call =>
+    ({ transaction }) =>
+      transaction((tx) => tx.keys.increment(name), { name: label })
+  await interrupt(count())
+  await assert.rejects(deploy(count('first'), count('second')), /has already applied a transaction/)
+  await assert.rejects(deploy(count('unnamed 1'), count()), /twice/)
+  await deploy(count('unnamed 1'), count('second'))
+  assert.equal(await db.keys.get(name), '2')
 })
 
 test('the attempts of a transaction count as one change', async () => {
@@ -360,11 +450,6 @@ test("requireNames refuses a step's only change if it could apply twice", async 
   await deploy(() => table.update({ where: { tax: null } }, { tax: 1 }))
 })
 
-const WITHOUT_PRICE = {
-  id: 'string',
-  schema: { tenant: 'string', tax: 'integer?', note: 'string?' },
-} as const
-const WITH_PRICE = { id: 'string', schema: { ...WITHOUT_PRICE.schema, price: 'integer?' } } as const
 const SOURCE_LOSSES: Record<string, (name: string, step: MigrationStep) => Promise<unknown>> = {
   dropped: (name) => collections.dropField(name, 'price'),
   'renamed and dropped': (name) =>

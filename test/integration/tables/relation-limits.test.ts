@@ -47,6 +47,7 @@ test('relations through connect()', async (t) => {
   await testSizes(t, fixture)
   await testCompositeKeys(t, fixture)
   await testFailures(t, fixture)
+  await testSchemaChanges(t, fixture)
 })
 
 async function testCompositeKeys(t: TestContext, { db, calls }: Fixture): Promise<void> {
@@ -139,20 +140,6 @@ async function testFailures(t: TestContext, { db, calls, posts, sharded, comment
     assert.equal(calls.before, null)
   })
 
-  await t.test(
-    'a call outlasts a create() that adds five fields, each during one of its attempts',
-    async () => {
-      // create() adds its fields one at a time, as these calls do.
-      const added = ['a', 'b', 'c', 'd', 'e']
-      calls.before = async (call) => {
-        const field = call[0] === 'readAt' && call.includes(comments.name) ? added.shift() : undefined
-        if (field !== undefined) await db.tables.addField(comments.name, field, 'string?')
-      }
-      const { rows } = await posts.page({ limit: 1, with: { comments: true } })
-      assert.deepEqual([rows[0]?.comments.length, added], [4, []])
-    },
-  )
-
   await t.test('without a snapshot, a concurrent delete does not end the paging', async () => {
     beforeFirst(
       (call) => call[0] === 'aggregate',
@@ -192,4 +179,20 @@ async function testFailures(t: TestContext, { db, calls, posts, sharded, comment
     const read = () => related.get([{ tenant: 'a', id: 1 }], { with: { parent: { fields: [] } } })
     read satisfies () => Promise<{ parent: { tenant: string; id: number } | null }[]>
   })
+}
+
+async function testSchemaChanges(t: TestContext, { db, calls, posts, comments }: Fixture): Promise<void> {
+  await t.test(
+    'a call outlasts a create() that adds five fields, each during one of its attempts',
+    async () => {
+      // create() adds its fields one at a time, as these calls do.
+      const added = ['a', 'b', 'c', 'd', 'e']
+      calls.before = async (call) => {
+        const field = call[0] === 'readAt' && call.includes(comments.name) ? added.shift() : undefined
+        if (field !== undefined) await db.tables.addField(comments.name, field, 'string?')
+      }
+      const { rows } = await posts.page({ limit: 1, with: { comments: true } })
+      assert.deepEqual([rows[0]?.comments.length, added], [4, []])
+    },
+  )
 }

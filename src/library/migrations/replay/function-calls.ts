@@ -34,7 +34,25 @@ export async function entryOf(step: RunningStep, given: FunctionCall): Promise<[
   const isSame = (one: Entry): boolean =>
     one.call === call && one.name === name && (one.number === number || one.digest === label)
   const created = { call, name, digest: label, block, target: null, ...(number > 0 && { number }) }
-  return [Object.assign(record.claim(isSame) ?? record.append(created), { editedAfter: undefined }), false]
+  const entry = record.claim(isSame) ?? record.append(created)
+  if (call === 'rebuild' && !hasProgress(entry)) refuseSecondRebuild(step, entry, given.code)
+  return [Object.assign(entry, { editedAfter: undefined }), false]
+}
+
+/**
+ * Stops a rebuild with a new key if it may be an applied one that had none. It is another rebuild only if the step still has
+ * the applied one's transform elsewhere.
+ */
+function refuseSecondRebuild(step: RunningStep, { index, call, name, block }: Entry, code: string): void {
+  for (const other of step.record.unclaimed) {
+    const isPeer = other.call === call && other.name === name && other.block === block && other.index < index
+    if (!isPeer || other.number === undefined || !hasProgress(other)) continue
+    if (
+      other.digest.startsWith(codeDigestOf(code)) ||
+      occurrences(step.source, other) <= occurrences(code, other)
+    )
+      throw changedStep(step, other)
+  }
 }
 
 async function unnamedEntryOf(step: RunningStep, given: FunctionCall): Promise<[Entry, boolean]> {

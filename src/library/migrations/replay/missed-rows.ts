@@ -1,0 +1,116 @@
+/**
+ * Finds the values that a repeated step would lose by a drop. A backfill has missed a row if its `where` matches the row, it
+ * has not passed the row (passed-rows.ts), and its function would change the row. The node evaluates `where`, so this holds
+ * for every form of it.
+ *
+ * The function has no side effects, so this file calls it on stored rows and discards the results. It never changes a row.
+ */
+import type { Collection, Row } from '../../../api/api.ts'
+import type { Where } from '../../../api/where-types.ts'
+import { copyOf } from '../../copy-values.ts'
+import { declaredFields } from '../../tables/collections.ts'
+import { createRowDecoder } from '../../tables/row-decoder.ts'
+import { decodePassed } from '../passed-rows.ts'
+import { fieldsChangedBy } from '../running-step.ts'
+import type { Entry, EntryStore } from '../step-record.ts'
+import { isUnreadable } from './recorded-calls.ts'
+import { watchFields, wordsOf } from './used-fields.ts'
+
+/** A finished backfill in a repeated step. The members without a comment are those of backfill.ts. */
+type Finished = {
+  readonly entry: Entry
+  /** A handle without a schema, which returns whole stored rows. */
+  readonly table: Collection
+  readonly handle: { readonly name: string }
+  readonly change: (row: Row) => unknown
+  readonly conditions: readonly Where[]
+  readonly renamed: readonly (readonly string[])[]
+  readonly shardBy?: string | undefined
+  readonly passedKey: string
+  readonly rows: number
+  readonly mayCatchUp: boolean
+  /** The fields that the backfill reads, or `*` for all. */
+  readonly sources: readonly string[]
+  /** Whether the table has gained or lost rows since the backfill last finished. */
+  readonly hasOtherTotal: boolean
+}
+
+/** What the function returns for a row, and which fields that changes. Null if the function throws. */
+type Outcome = { readonly result: Row | null; readonly changed: readonly string[] } | null
+/** Calls the function, and adds the fields that it reads to `used`. */
+type DryRun = (stored: Row, used?: Set<string>) => Promise<Outcome>
+
+/** Returns the sources that have a value in a missed row, which the step must not drop. Null if there are none. */
+export async function missedFields(backfill: Finished, store: EntryStore): Promise<string[] | null> {
+  const { table, conditions, renamed, sources } = backfill
+  const missed = new Set<string>()
+  try {
+    const isMissed = await missedRowTest(backfill, store)
+    for await (const row of table.scan({ where: { and: conditions } })) {
+      // The function and the later calls of the step may know a field by a former name.
+      for (const names of renamed)
+        for (const one of names) row[one] ??= row[names.find((name) => row[name] !== undefined) ?? one]
+      // For this row, the function may read a field that no passed row has needed.
+      const used = new Set(sources)
+      if (!(await isMissed(row, used))) continue
+      for (const field of used.has('*') ? Object.keys(row) : used)
+        if ((row[field] ?? null) !== null) missed.add(field)
+    }
+  } catch (error) {
+    // The step has gone on to release the table, or to drop a field that `where` names.
+    if (!isUnreadable(error)) throw error
+  }
+  return missed.size === 0 ? null : [...missed]
+}
+
+/** Returns the test for the rows that `where` matches. */
+async function missedRowTest(
+  backfill: Finished,
+  store: EntryStore,
+): Promise<(row: Row, used: Set<string>) => Promise<boolean>> {
+  const { entry, table, conditions, rows, mayCatchUp } = backfill
+  const { batches, count } = await store.passed(backfill.passedKey)
+  const isRecorded = count >= rows
+  // Release 0.9 and earlier recorded only the number of passed rows. If more rows match, any of them may be a new one. If
+  // fewer match, new rows may be among them, and only their values can show it.
+  const surplus = isRecorded || !mayCatchUp ? 0 : (await table.count({ where: { and: conditions } })) - rows
+  const hasPassed = isRecorded
+    ? decodePassed(batches, backfill.shardBy)
+    : () => surplus <= 0 || entry.hasCaughtUp === true
+  const mayHaveNewRows = !isRecorded && backfill.hasOtherTotal
+
+  // A passed row can lack its value again, for example if it was deleted and inserted. That shows in a field by which `where`
+  // selects, unless the step itself may have cleared it. In any other field, the application may have set its own value.
+  const selecting = mayCatchUp || mayHaveNewRows ? wordsOf(conditions) : []
+  const targets = (entry.sample?.fields ?? []).filter((field) => surplus < 0 || selecting.includes(field))
+  const dryRun = dryRunOf(backfill)
+  return async (row, used) => {
+    if (!hasPassed(row)) return (await dryRun(row, used))?.changed.length !== 0
+    const first = targets.length === 0 ? null : await dryRun(row, used)
+    const filled = first?.changed.filter((field) => targets.includes(field)) ?? []
+    if (filled.length === 0) return false
+    // A conversion such as `price * 100` changes a row that has its value too. A copy returns the same value on a second pass.
+    // A function that returns nothing on that pass may be either.
+    const second = await dryRun({ ...row, ...first?.result })
+    const isCopied = (field: string): boolean =>
+      second?.changed.includes(field) === false && (second.result?.[field] !== undefined || mayHaveNewRows)
+    return filled.some(isCopied)
+  }
+}
+
+function dryRunOf({ handle, change }: Finished): DryRun {
+  const decode = createRowDecoder(handle.name, declaredFields(handle))
+  const decoded = (stored: Row): Row => {
+    const row = copyOf(stored) as Row
+    return decode?.(row, undefined) ?? row
+  }
+  return async (stored, used = new Set()) => {
+    // The function or the decoder may throw for a row whose source the step has already dropped or converted.
+    const [outcome] = await Promise.allSettled([
+      Promise.resolve(stored).then((row) => change(watchFields(decoded(row), used))),
+    ])
+    if (outcome.status === 'rejected') return null
+    const result = outcome.value as Row | null
+    return { result, changed: fieldsChangedBy(result, decoded(stored)) }
+  }
+}
