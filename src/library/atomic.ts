@@ -87,7 +87,10 @@ export class AtomicBuilder implements AtomicOperation {
     options?: { readonly by?: unknown; readonly update?: unknown },
   ): this {
     reportUnknown(this.#transport.policy, 'upsertRows()', options, ['by', 'update'])
-    return this.#put(collection, 'Upsert', rows, { by: options?.by, update: options?.update })
+    // An `update` that is present but undefined causes a warning, so an absent one must stay absent.
+    const update = options?.update
+    const hasUpdate = update !== undefined || Object.hasOwn(options ?? {}, 'update')
+    return this.#put(collection, 'Upsert', rows, { by: options?.by, ...(hasUpdate && { update }) })
   }
 
   #put(collection: Named, ...args: Parameters<RowChanges['put']>): this {

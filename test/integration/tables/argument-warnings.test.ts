@@ -20,6 +20,10 @@ test('an upsert with update: undefined overwrites the row and warns, in every ca
     const logged = () => warnings.filter((one) => one.includes(`'${name}' has update: undefined`)).length
     await table.upsert([{ id: 1, credits: 90 }], { returning: true })
     await table.upsert(rows, { update: {} })
+    await db
+      .atomic()
+      .upsertRows(table, [{ id: 1, credits: 90 }])
+      .commit()
     assert.equal(logged(), 0)
     await upsert()
     assert.deepEqual([await table.get([1]), logged()], [rows, 1], name)
