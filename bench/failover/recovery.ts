@@ -75,7 +75,7 @@ async function measureKvrocks(): Promise<Measured[]> {
   const pending = new Set<Promise<unknown>>()
   const writer = setInterval(() => {
     for (let at = 0; at < (WRITES_PER_SECOND * POLL_MS) / 1_000; at++) {
-      const written = write(1).then(() => pending.delete(written))
+      const written: Promise<unknown> = write(1).then(() => pending.delete(written))
       pending.add(written)
     }
   }, POLL_MS)
