@@ -10,10 +10,9 @@ const PEER = id(3)
 
 /** A leader of term 2 whose history holds the entries of term 1 up to `BASE`, in batches of two entries of 100 bytes. */
 class Leader {
-  readonly harness = new RaftHarness(
-    { base: position(1, BASE), term: 1 },
-    { historyWindowBytes: 600 },
-  ).lead(2)
+  readonly harness = new RaftHarness({ base: position(1, BASE), term: 1 }, { historyWindowBytes: 600 }).lead(
+    2,
+  )
   readonly requests: HistoryRequest[] = []
   readonly snapshots: number[] = []
   oldest = 0

@@ -24,7 +24,8 @@ export function catchUp(core: Core, peer: Progress): void {
   // An empty append finds the match point, or reveals that an earlier append was lost.
   if (previous !== null && peer.isDue) sendBatch(core, peer, previous, [])
   const { state, inflights } = peer
-  const hasCapacity = state === 'replicate' && inflights.bytes < historyWindowBytes && inflights.hasCapacityFor(1)
+  const hasCapacity =
+    state === 'replicate' && inflights.bytes < historyWindowBytes && inflights.hasCapacityFor(1)
   if (peer.isReadingHistory || (previous !== null && !hasCapacity)) return
   peer.isReadingHistory = true
   core.historyToRead.push({ to: peer.id, after })

@@ -136,7 +136,12 @@ test('a follower that applies slowly catches up from the log history with bounde
 })
 
 test('the log history is held for a follower that is catching up, but not once it makes no progress', () => {
-  const cluster = new ReplicaCluster(9, { logBytesMax: 10_000, logKeepBytes: 2_500, maxMessageBytes: 2_000, tickMs: 100 })
+  const cluster = new ReplicaCluster(9, {
+    logBytesMax: 10_000,
+    logKeepBytes: 2_500,
+    maxMessageBytes: 2_000,
+    tickMs: 100,
+  })
   cluster.keepsHistory = true
   return cluster.run(async () => {
     await cluster.found(3)

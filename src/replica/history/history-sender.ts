@@ -99,7 +99,8 @@ export class HistorySender {
       return null
     }
     const catchUp = this.#catchUps.get(to) ?? { readBytes: 0, match: after, sinceMs: clock.monotonicMs() }
-    if (!this.#catchUps.has(to)) logger.info('sending entries from the log history', { group: this.#group, to, after })
+    if (!this.#catchUps.has(to))
+      logger.info('sending entries from the log history', { group: this.#group, to, after })
     this.#catchUps.set(to, catchUp)
     catchUp.readBytes += payloadBytes(batch.entries)
     await untilSendable(this.#world, to, () => !this.#callbacks.isRunning())

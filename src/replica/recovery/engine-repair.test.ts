@@ -106,7 +106,9 @@ test('a failed write of the log history loses none of the entries that left memo
     const { cluster, victim } = repair
     await writeMuch(repair, 'a')
     let failures = 1
-    victim.disk.setFaults(({ path }) => (path.endsWith('.partial') && failures-- > 0 ? { kind: 'error', errno: 'EMFILE' } : null))
+    victim.disk.setFaults(({ path }) =>
+      path.endsWith('.partial') && failures-- > 0 ? { kind: 'error', errno: 'EMFILE' } : null,
+    )
     await append(cluster, 40)
     await cluster.until('the replica is repaired', () => isHealthy(victim), 60_000)
     assert.deepEqual([failures < 0, countOf(cluster, 'sending a snapshot')], [true, 1])

@@ -136,7 +136,9 @@ export class StateTransfer {
   }
 
   #isUseful(index: LogIndex): boolean {
-    return this.#accepted === null && index > this.#store.applied.position.index && this.#target.reaches(index)
+    return (
+      this.#accepted === null && index > this.#store.applied.position.index && this.#target.reaches(index)
+    )
   }
 
   #offer(position: LogPosition): boolean {
