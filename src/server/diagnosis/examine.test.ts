@@ -102,6 +102,9 @@ test('reports unserved slots, missing replicas, storage faults, alerts, versions
     'critical node n2, group 1: A group has no leader (HoldfastNoLeader)',
   )
   assert.match(only(examine(cluster(1, { version: '0.0.9' }))), /different versions: 0.0.9, 0.1.0/)
+  const upgrading = cluster(1, { version: '0.10.0' })
+  upgrading[0] = cluster(0, { version: '0.9.0' })[0] as Examined
+  assert.match(only(examine(upgrading)), /different versions: 0.1.0, 0.9.0, 0.10.0/)
   assert.match(only(examine(cluster(1, {}, -7_000))), /clock of n[13] is 7 s ahead of n2/)
   const closed = cluster()
   closed[0] = { ...(closed[0] as Examined), closedPorts: ['the port for Redis clients (h:1)'] }

@@ -254,7 +254,9 @@ function alertsOf({ node, answer }: Examined): readonly Finding[] {
 
 function disagreements(nodes: readonly Examined[]): readonly Finding[] {
   const answers = nodes.flatMap(({ node, answer }) => (answer === null ? [] : [{ id: node.id, ...answer }]))
-  const versions = [...new Set(answers.map(({ status }) => status.version))].sort()
+  const versions = [...new Set(answers.map(({ status }) => status.version))].sort((left, right) =>
+    left.localeCompare(right, 'en', { numeric: true }),
+  )
   const found: Finding[] = []
   if (versions.length > 1)
     found.push({
