@@ -23,9 +23,10 @@ import { readShardKey, Tenants } from './tenants.ts'
 
 /**
  * Each change of a table's schema ends the snapshots that read it, and one `create` can make a change for each field. The
- * first attempts follow each other at once, and the others back off, for about 7 s in total, to outlast such a series.
+ * first attempts follow each other at once, and the others back off for this long, to outlast such a series. The limit is
+ * a time, because a long call that always loses its snapshot would otherwise repeat all its reads many times.
  */
-const ATTEMPTS_MAX = 16
+const RETRY_MS_MAX = 7_000
 const IMMEDIATE_ATTEMPTS = 3
 const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
@@ -62,6 +63,8 @@ export function createRelate(
         },
         { readOnly: true, signal },
       )
+    const { clock } = transport.env
+    let deadlineMs = Number.POSITIVE_INFINITY
     for (let attempt = 1; ; attempt++) {
       try {
         return await unlessAborted(signal, (derived) => calls.enqueue(inSnapshot, derived))
@@ -69,8 +72,9 @@ export function createRelate(
         const code = (error as Row | null)?.['code']
         if (code === 'crossShard' || code === 'crossGroup')
           return reads(matcherOn('latest', transport, signal))
-        if (code !== 'transactionExpired' || attempt === ATTEMPTS_MAX) throw error
+        if (code !== 'transactionExpired' || clock.monotonicMs() >= deadlineMs) throw error
       }
+      if (attempt === IMMEDIATE_ATTEMPTS) deadlineMs = clock.monotonicMs() + RETRY_MS_MAX
       if (attempt >= IMMEDIATE_ATTEMPTS) await delay(transport.env, backoffMs(attempt), signal)
     }
   }

@@ -195,4 +195,18 @@ async function testSchemaChanges(t: TestContext, { db, calls, posts, comments }:
       assert.deepEqual([rows[0]?.comments.length, added], [4, []])
     },
   )
+
+  await t.test('a long call that always loses its snapshot gives up after four attempts', async (t) => {
+    const now = performance.now.bind(performance)
+    let attempts = 0
+    // Each attempt takes 10 s.
+    t.mock.method(performance, 'now', () => now() + attempts * 10_000)
+    calls.before = ([operation]) => {
+      if (operation !== 'readAt') return
+      attempts += 1
+      throw new HoldfastError({ code: 'transactionExpired', message: 'the snapshot has ended' })
+    }
+    await assert.rejects(posts.first({ with: { comments: true } }), { code: 'transactionExpired' })
+    assert.equal(attempts, 4)
+  })
 }
