@@ -253,7 +253,7 @@ async function finish(context: Context, request: Request, entry: Entry, ending: 
     : ending.isResumed
       ? await missedFields(
           { ...request, ...ending, table, entry, sources, hasOtherTotal: total !== counts.total },
-          step.record.store,
+          step,
         )
       : null
   reportMissed(step, name, missed)

@@ -122,6 +122,25 @@ test('a conversion whose rows still match is not taken for one that has missed t
   assert.equal(await finish(db), 'finished')
 })
 
+test('an abort ends the search for missed rows', async () => {
+  const { table, interrupt, write } = await setUp(BY_EQ)
+  await interrupt(db, 'after')
+  await write(5, 0)
+  const controller = new AbortController()
+  let calls = 0
+  const aborting = (row: Row): Row => {
+    calls += 1
+    controller.abort()
+    return BY_EQ.target.fill(row)
+  }
+  const ended = Promise.withResolvers<void>()
+  const run = ({ backfill }: MigrationStep): Promise<void> =>
+    backfill(table.name, aborting, { name: 'copy', where: BY_EQ.where }).finally(ended.resolve)
+  await assert.rejects(db.migrate([{ name: table.name, run }], { signal: controller.signal }))
+  await ended.promise
+  assert.equal(calls, 1)
+})
+
 test('a completed step leaves no record of the rows that it has passed', async () => {
   const records = () =>
     db.tables.get('holdfast_migrations').count({ where: { id: { startsWith: 'passed ' } } })

@@ -11,7 +11,7 @@ import { copyOf } from '../../copy-values.ts'
 import { declaredFields } from '../../tables/collections.ts'
 import { createRowDecoder } from '../../tables/row-decoder.ts'
 import { decodePassed } from '../passed-rows.ts'
-import { fieldsChangedBy } from '../running-step.ts'
+import { fieldsChangedBy, type RunningStep } from '../running-step.ts'
 import type { Entry, EntryStore } from '../step-record.ts'
 import { isUnreadable } from './recorded-calls.ts'
 import { watchFields, wordsOf } from './used-fields.ts'
@@ -41,12 +41,15 @@ type Outcome = { readonly result: Row | null; readonly changed: readonly string[
 type DryRun = (stored: Row, used?: Set<string>) => Promise<Outcome>
 
 /** Returns the sources that have a value in a missed row, which the step must not drop. Null if there are none. */
-export async function missedFields(backfill: Finished, store: EntryStore): Promise<string[] | null> {
+export async function missedFields(
+  backfill: Finished,
+  { record, signal }: RunningStep,
+): Promise<string[] | null> {
   const { table, conditions, renamed, sources } = backfill
   const missed = new Set<string>()
   try {
-    const isMissed = await missedRowTest(backfill, store)
-    for await (const row of table.scan({ where: { and: conditions } })) {
+    const isMissed = await missedRowTest(backfill, record.store)
+    for await (const row of table.scan({ where: { and: conditions }, signal })) {
       // The function and the later calls of the step may know a field by a former name.
       for (const names of renamed)
         for (const one of names) row[one] ??= row[names.find((name) => row[name] !== undefined) ?? one]
