@@ -1,4 +1,4 @@
 /** Types of process-settings.js. */
 
-export const ALLOCATOR: Readonly<Record<string, string>>
-export const YOUNG_SPACE: string
+export declare const ALLOCATOR: Readonly<Record<string, string>>
+export declare const YOUNG_SPACE: string
