@@ -33,6 +33,7 @@ import { encodePassed } from './passed-rows.ts'
 import { missedSources, setsOtherFields } from './replay/dry-runs.ts'
 import { changedStep, entryOf, refuseSecondPass } from './replay/function-calls.ts'
 import { missedFields } from './replay/missed-rows.ts'
+import { withOverwritten } from './replay/placeholders.ts'
 import { historyOf, isUnreadable, restoreNames } from './replay/recorded-calls.ts'
 import { watchFields, wordsOf } from './replay/used-fields.ts'
 import {
@@ -434,6 +435,7 @@ class Backfill {
       [...used].slice(0, FIELDS_MAX),
       changedFields.flat(),
       keyOf(originals.find((_, at) => changedFields[at]?.length) ?? (found[0] as Row)),
+      withOverwritten(this.#entry.overwritten, originals, changedFields),
     )
     const growth = Math.min(
       tx.attempt > 1 ? 0.5 : 2,
@@ -455,15 +457,30 @@ class Backfill {
   }
 
   /** Adds the fields that a batch reads and changes to the entry, before the batch commits. `key` names a row that it changes. */
-  async #recordFields(sources: readonly string[], changed: readonly string[], key: RowKey): Promise<void> {
+  async #recordFields(
+    sources: readonly string[],
+    changed: readonly string[],
+    key: RowKey,
+    overwritten: NonNullable<Entry['overwritten']>,
+  ): Promise<void> {
     const { step } = this.#context
     const { name, sample, supersedes = step.rows.supersededBy(name) } = this.#entry
     const fields = [...new Set([...(sample?.fields ?? []), ...changed])].slice(0, FIELDS_MAX)
-    if (fields.length === sample?.fields.length && sources.length === (this.#entry.sources?.length ?? 0))
-      return
+    const hasSameFields =
+      fields.length === sample?.fields.length && sources.length === (this.#entry.sources?.length ?? 0)
+    if (hasSameFields)
+      return overwritten === this.#entry.overwritten
+        ? undefined
+        : step.record.save(this.#entry, { overwritten })
     if (fields.length !== sample?.fields.length) refuseSecondPass(step, this.#entry, fields)
     const lostSources = step.rows.lostSources(this.#entry, fields)
-    await step.record.save(this.#entry, { supersedes, lostSources, sources, sample: { key, fields } })
+    await step.record.save(this.#entry, {
+      supersedes,
+      lostSources,
+      sources,
+      overwritten,
+      sample: { key, fields },
+    })
   }
 }
 

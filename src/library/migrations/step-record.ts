@@ -66,6 +66,8 @@ export type Entry = {
   sources?: readonly string[]
   /** A row that the backfill has passed, and the fields that the backfill has changed in any row. */
   sample?: { readonly key: RowKey; readonly fields: readonly string[] } | undefined
+  /** What the backfill has replaced in those fields, other than null (replay/placeholders.ts). Release 0.9 omits it. */
+  overwritten?: readonly (readonly [field: string, digest: string])[]
   /**
    * Set if the step wrote to the table after this backfill. The backfill must not run again, or it would convert those
    * rows.

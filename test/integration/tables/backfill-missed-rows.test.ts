@@ -97,6 +97,65 @@ test("a step finishes after the application's writes to passed rows, and new row
   )
 })
 
+test('a step finishes if new rows have values of their own that its function would not return', async () => {
+  const own = { id: 'a', tenant: 'a', source: 7, text: 'own' }
+  let calls = 0
+  type Trial = { fill?: (row: Row) => Row; later: (name: string, step: MigrationStep) => Promise<unknown> }
+  const trials: Record<string, Trial> = {
+    'the step has inserted the row': {
+      later: (name, { transaction }) => transaction((tx) => tx.table(name).insert([{ ...own, id: 'b' }])),
+    },
+    'the step has dropped another source': {
+      fill: ({ word, source }) => ({ text: `${String(word)} ${String(source)}` }),
+      later: (name, { once }) => once('word', () => db.tables.dropField(name, 'word')),
+    },
+    'the function salts its result': {
+      fill: ({ source }) => ({ text: `${String(source)} ${++calls}` }),
+      later: async () => {},
+    },
+  }
+  for (const [what, { fill = TARGETS.text.fill, later }] of Object.entries(trials))
+    for (const text of ['own', '']) {
+      const { table, migrate } = await setUp(OF_ALL_ROWS)
+      const run = (end: () => unknown) => migrate(db, fill, (step) => later(table.name, step).then(end))
+      await assert.rejects(
+        run(() => assert.fail('interrupted')),
+        /interrupted/,
+      )
+      await table.insert([{ ...own, text }])
+      const repeated = run(() => db.tables.dropField(table.name, 'source'))
+      if (text === '') await assert.rejects(repeated, /stops before it drops/, what)
+      else await assert.doesNotReject(repeated, what)
+    }
+})
+
+test('a backfill that replaces different values has missed a new row with any other value', async () => {
+  const { table, interrupt, finish } = await setUp(OF_ALL_ROWS)
+  await table.update(['k23'], { text: 'outdated' })
+  await interrupt(db, 'after')
+  await table.insert([{ id: 'a', tenant: 'a', source: 7, text: 'outdated too' }])
+  assert.equal(await finish(db), 'stopped')
+})
+
+test('a step that has dropped a field of its where stops only if it has missed rows', async () => {
+  for (const inserts of [0, 1]) {
+    const { table, migrate, write } = await setUp({ target: TARGETS.text, where: { flag: false } })
+    await table.insert([{ id: 'excluded', tenant: 'a', source: 7, flag: true }])
+    const run = (end: () => unknown) =>
+      migrate(db, TARGETS.text.fill, ({ once }) =>
+        once('flag', () => db.tables.dropField(table.name, 'flag')).then(end),
+      )
+    await assert.rejects(
+      run(() => assert.fail('interrupted')),
+      /interrupted/,
+    )
+    await write(inserts, 1)
+    const repeated = run(() => db.tables.dropField(table.name, 'source'))
+    if (inserts > 0) await assert.rejects(repeated, /stops before it drops/)
+    else await assert.doesNotReject(repeated)
+  }
+})
+
 test('a step stops before it drops a field that its function reads only in a missed row', async () => {
   const { table, migrate } = await setUp(BY_EQ)
   const copy = (row: Row): Row => ({ text: String(row['source'] ?? row['optional']) })

@@ -1,7 +1,7 @@
 /**
  * Finds the values that a repeated step would lose by a drop. A backfill has missed a row if its `where` matches the row, it
- * has not passed the row (passed-rows.ts), and its function would change the row. The node evaluates `where`, so this holds
- * for every form of it.
+ * has not passed the row (passed-rows.ts), and its function would change a value that is not the row's own (placeholders.ts).
+ * The node evaluates `where`, so this holds for every form of it.
  *
  * The function has no side effects, so this file calls it on stored rows and discards the results. It never changes a row.
  */
@@ -13,6 +13,7 @@ import { createRowDecoder } from '../../tables/row-decoder.ts'
 import { decodePassed } from '../passed-rows.ts'
 import { fieldsChangedBy, type RunningStep } from '../running-step.ts'
 import type { Entry, EntryStore } from '../step-record.ts'
+import { isPlaceholder } from './placeholders.ts'
 import { isUnreadable } from './recorded-calls.ts'
 import { watchFields, wordsOf } from './used-fields.ts'
 
@@ -41,29 +42,48 @@ type Outcome = { readonly result: Row | null; readonly changed: readonly string[
 type DryRun = (stored: Row, used?: Set<string>) => Promise<Outcome>
 
 /** Returns the sources that have a value in a missed row, which the step must not drop. Null if there are none. */
-export async function missedFields(
-  backfill: Finished,
-  { record, signal }: RunningStep,
-): Promise<string[] | null> {
+export async function missedFields(backfill: Finished, step: RunningStep): Promise<string[] | null> {
+  const missed =
+    (await unlessUnreadable(searchMatchingRows(backfill, step))) ??
+    (await unlessUnreadable(searchAllRows(backfill, step)))
+  return missed?.length ? missed : null
+}
+
+/** A search fails if the step has gone on to release the table, or to drop a field that `where` names. */
+function unlessUnreadable(search: Promise<string[]>): Promise<string[] | null> {
+  return search.catch((error: Error) => (isUnreadable(error) ? null : Promise.reject(error)))
+}
+
+async function searchMatchingRows(backfill: Finished, { record, signal }: RunningStep): Promise<string[]> {
   const { table, conditions, renamed, sources } = backfill
   const missed = new Set<string>()
-  try {
-    const isMissed = await missedRowTest(backfill, record.store)
-    for await (const row of table.scan({ where: { and: conditions }, signal })) {
-      // The function and the later calls of the step may know a field by a former name.
-      for (const names of renamed)
-        for (const one of names) row[one] ??= row[names.find((name) => row[name] !== undefined) ?? one]
-      // For this row, the function may read a field that no passed row has needed.
-      const used = new Set(sources)
-      if (!(await isMissed(row, used))) continue
-      for (const field of used.has('*') ? Object.keys(row) : used)
-        if ((row[field] ?? null) !== null) missed.add(field)
-    }
-  } catch (error) {
-    // The step has gone on to release the table, or to drop a field that `where` names.
-    if (!isUnreadable(error)) throw error
+  const isMissed = await missedRowTest(backfill, record.store)
+  for await (const row of table.scan({ where: { and: conditions }, signal })) {
+    // The function and the later calls of the step may know a field by a former name.
+    for (const names of renamed)
+      for (const one of names) row[one] ??= row[names.find((name) => row[name] !== undefined) ?? one]
+    // For this row, the function may read a field that no passed row has needed.
+    const used = new Set(sources)
+    if (!(await isMissed(row, used))) continue
+    for (const field of used.has('*') ? Object.keys(row) : used)
+      if ((row[field] ?? null) !== null) missed.add(field)
   }
-  return missed.size === 0 ? null : [...missed]
+  return [...missed]
+}
+
+/**
+ * Searches without `where`, which the node can no longer evaluate. The backfill has not passed the rows that `where` excluded
+ * either, so the search runs only if the table now has more such rows than when the backfill finished.
+ */
+async function searchAllRows(backfill: Finished, step: RunningStep): Promise<string[]> {
+  const { entry, table, rows } = backfill
+  const { batches, count } = await step.record.store.passed(backfill.passedKey)
+  if (entry.counts === undefined || count < rows) return []
+  const hasPassed = decodePassed(batches, backfill.shardBy)
+  let unpassed = 0
+  for await (const row of table.scan({ signal: step.signal })) if (!hasPassed(row)) unpassed += 1
+  const excluded = Math.max(0, entry.counts.total - rows)
+  return unpassed > excluded ? searchMatchingRows({ ...backfill, conditions: [] }, step) : []
 }
 
 /** Returns the test for the rows that `where` matches. */
@@ -87,8 +107,17 @@ async function missedRowTest(
   const selecting = mayCatchUp || mayHaveNewRows ? wordsOf(conditions) : []
   const targets = (entry.sample?.fields ?? []).filter((field) => surplus < 0 || selecting.includes(field))
   const dryRun = dryRunOf(backfill)
+  const lacksValue = async (row: Row, used: Set<string>): Promise<boolean> => {
+    // Any value is outdated in a field by which `where` selects the row, or that the function converts in place.
+    const read = new Set(wordsOf(conditions))
+    const changed = (await dryRun(row, read))?.changed ?? entry.sample?.fields
+    for (const field of read) used.add(field)
+    return (
+      changed?.some((field) => !isRecorded || read.has(field) || isPlaceholder(entry, row, field)) ?? true
+    )
+  }
   return async (row, used) => {
-    if (!hasPassed(row)) return (await dryRun(row, used))?.changed.length !== 0
+    if (!hasPassed(row)) return lacksValue(row, used)
     const first = targets.length === 0 ? null : await dryRun(row, used)
     const filled = first?.changed.filter((field) => targets.includes(field)) ?? []
     if (filled.length === 0) return false
