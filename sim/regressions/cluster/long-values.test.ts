@@ -19,14 +19,16 @@ test('long values stay correct while their files tear, fail and flip bits', asyn
   const clock = createSimClock(cluster.scheduler)
   const milvus = new MilvusClient(clock, random.fork('latency'), 10_000)
   const client = new LongValueClient({ clock, milvus, nodes: cluster.nodes, onShard: () => {} }, random)
-  await Promise.race([cluster.run(30_000), client.done])
+  const unseen = () =>
+    ['file failed', 'checksum mismatch in the value', 'reading the value'].filter(
+      (fault) => !lines.some((line) => line.includes(fault)),
+    )
+  // The faults are random, so the run continues until each has occurred.
+  for (let round = 0; round < 6 && unseen().length > 0; round++)
+    await Promise.race([cluster.run(30_000), client.done])
   client.stop()
   assert(client.checkedRows > 100, `only ${client.checkedRows} rows were read`)
-  for (const fault of ['file failed', 'checksum mismatch in the value', 'reading the value'])
-    assert(
-      lines.some((line) => line.includes(fault)),
-      `no node logged '${fault}'`,
-    )
+  assert.deepEqual(unseen(), [], 'no node logged these faults')
 })
 
 test('below cluster version 6, strings keep their old limit and large values are refused', () =>
