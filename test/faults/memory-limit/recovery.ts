@@ -21,7 +21,7 @@ process.env['NODE_COMPILE_CACHE'] ??= fileURLToPath(
 )
 
 const nodes = new Map<string, { readonly cgroup: MemoryCgroup; peakBytes: number }>()
-setInterval(() => {
+const sampler = setInterval(() => {
   for (const node of nodes.values()) node.peakBytes = Math.max(node.peakBytes, node.cgroup.anonymousBytes())
 }, SAMPLE_MS).unref()
 
@@ -37,6 +37,7 @@ process.exitCode = await runProgram(['drill', 'recovery', ...process.argv.slice(
     return node.cgroup.launcher
   },
 })
+clearInterval(sampler)
 for (const [id, { cgroup, peakBytes }] of nodes) {
   console.error(
     `${id}: at most ${Math.round(peakBytes / MIB)} of ${limitMib} MiB; ${cgroup.oomKills()} OOM kills`,
