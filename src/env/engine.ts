@@ -42,8 +42,12 @@ export interface BatchSize {
   adapt(sizes: readonly number[]): void
 }
 
-/** `batchSize` limits only the engine's working memory, and does not change the result. */
-export type EngineRange = KeyRange & { readonly batchSize?: BatchSize }
+/** The options affect only the engine's working memory and speed, and do not change the result. */
+export type EngineRange = KeyRange & {
+  readonly batchSize?: BatchSize
+  /** The caller expects `limit` records to fit into `bytesMax`, so the engine may load them all at once. */
+  readonly isBulk?: true | undefined
+}
 
 export interface EngineReader {
   /**

@@ -49,3 +49,21 @@ test('one large key does not shrink the batches, however often it is written', (
   largest.add('other', 20 * MIB)
   assert.equal(largest.batchRecordsMax, 1)
 })
+
+test('a bulk read loads as many small records at once as memory allows, but not once a value is large', async (t) => {
+  const store = createRocksEngineStore({ directory: await temporaryDirectory(t), memoryBytes: 256 * MIB })
+  const engine = await store.open('e')
+  const largestBatch = async (records: typeof RECORDS): Promise<number> => {
+    await engine.write(records.map((record) => ({ kind: 'put', ...record })))
+    const counts: number[] = []
+    const batchSize = { records: 1_000, adapt: ({ length }: readonly number[]) => void counts.push(length) }
+    assert.deepEqual(await engine.range({ ...ALL, batchSize, isBulk: true }), records)
+    return Math.max(...counts)
+  }
+  try {
+    assert.equal(await largestBatch(RECORDS.slice(0, 200)), 129)
+    assert((await largestBatch(RECORDS)) <= 64)
+  } finally {
+    await engine.close()
+  }
+})

@@ -89,8 +89,10 @@ export function readRange(
   assert(limit >= 0)
   // Return early, because the binding treats an empty bound as unbounded.
   if (limit === 0 || from >= to) return Promise.resolve([])
+  // On a busy node, each thread pool call waits for a turn of the event loop, so a bulk read makes as few as memory allows.
+  const batchRecords = range.isBulk && !largest.hasLarge ? largest.batchRecordsMax : ITERATOR_RECORDS_MAX
   // Fetch one extra, so that a single call also detects the end of the range.
-  const capacity = Math.min(limit + 1, ITERATOR_RECORDS_MAX)
+  const capacity = Math.min(limit + 1, batchRecords)
   const bounds = { gte: Buffer.from(from, 'latin1'), lt: Buffer.from(to, 'latin1') }
   return new Promise((resolve, reject) => {
     const records: KeyValue[] = []

@@ -207,7 +207,7 @@ class Transfer {
     if (cursor === undefined)
       throw new Error(`the receiver asks for chunk ${ordinal} of ${this.#cursors.length}`)
     const { from, records } = cursor
-    const limits = { records, bytes: this.#dependencies.chunkBytes }
+    const limits = { records, bytes: this.#dependencies.chunkBytes, isBulk: true } as const
     const reading = readPage(this.#view, this.#state.applied.epochs, { from, to: null }, limits)
     // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
     reading.catch(() => undefined)

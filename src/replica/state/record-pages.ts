@@ -13,7 +13,8 @@ export type KeySpan = { readonly from: KeyBound; readonly to: KeyBound }
 
 export const FIRST_KEY: KeyBound = META_PREFIX
 
-export type PageLimits = { readonly records: number; readonly bytes: number }
+/** `isBulk`: see `EngineRange`. */
+export type PageLimits = { readonly records: number; readonly bytes: number; readonly isBulk?: true }
 
 export type RecordPage = {
   readonly records: readonly KeyValue[]
@@ -49,7 +50,7 @@ export async function readPage(
   let bytes = 0
   for (const range of engineRangesOf(epochs, span)) {
     const asked = { ...range, limit: limits.records - records.length, bytesMax: limits.bytes - bytes }
-    const found = await engine.range(asked)
+    const found = await engine.range({ ...asked, isBulk: limits.isBulk })
     for (const { key, value } of found) records.push({ key: keys.machineKeyOf(key), value })
     bytes += bytesOf(found)
     if (!isExhausted(asked, found)) return { records, bytes, next: `${(records.at(-1) as KeyValue).key}\x00` }
