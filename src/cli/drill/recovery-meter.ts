@@ -100,8 +100,11 @@ function findMissingRedundancy(before: StatusRound, after: StatusRound): string 
   return reasons[0] ?? null
 }
 
-/** The returned function throws once the recovery of `nodes` is stuck. Progress is a new minimum of the lag, or more bytes. */
-function watchProgress(
+/**
+ * The returned function throws once the recovery of `nodes` is stuck. Progress is a new minimum of the lag, more bytes, or a copy
+ * or replay that a node reports as advancing. A repair shows only in the last, because it reuses the replica's own records.
+ */
+export function watchProgress(
   {
     cluster,
     load,
@@ -122,7 +125,13 @@ function watchProgress(
       Math.max(...groups.map((group) => group?.commit ?? 0)) -
       Math.min(...groups.map((group) => group?.local?.applied ?? 0))
     const [bytes, nowMs] = [surplusBytes(), performance.now()]
-    if (lag < best.lag || bytes >= best.bytes + PROGRESS_BYTES_MIN)
+    const isAdvancing = statuses
+      .flatMap(({ recoveries = [] }) => recoveries)
+      .some(
+        ({ phase, obstacle, bytesPerSecond }) =>
+          phase !== 'catch-up' && obstacle === null && (bytesPerSecond ?? 0) > 0,
+      )
+    if (isAdvancing || lag < best.lag || bytes >= best.bytes + PROGRESS_BYTES_MIN)
       best = { bytes, lag: Math.min(lag, best.lag), atMs: nowMs }
     const dataBytes = initialBytes + load.writtenBytes
     const fail = (how: string): never =>
