@@ -103,6 +103,11 @@ export class PeerConnection {
     return this.#hello
   }
 
+  /** The dialed address of an outgoing connection, or the source address of an incoming one. */
+  get remote(): Address {
+    return this.#connection.remote
+  }
+
   get isUp(): boolean {
     return this.#hello !== null && !this.#isClosed
   }

@@ -43,6 +43,8 @@ const LOST_MS = 400
 const BUFFERED_BYTES_MAX = 128 * 1024 * 1024
 /** Bulk transfers wait while more than this many bytes are unsent. */
 const BULK_BUFFERED_BYTES_MAX = 1024 * 1024
+const IP_ADDRESS = /^[\d.]+$|:/
+const LOOPBACK_ADDRESS = /^127\.|^::1$/
 
 export type PeerLinkCallbacks = {
   readonly connect: (
@@ -51,12 +53,14 @@ export type PeerLinkCallbacks = {
   ) => PeerConnection
   /** Asks the peer, over a new connection, how long it has received nothing from this node. Returns a cancel function. */
   readonly askSilence: (address: Address, onAnswer: (silentMs: number) => void) => () => void
+  /** The IP address from which the peer opened its newest connection to this node, if one is open. */
+  readonly sourceHost: () => string | undefined
   readonly onClosed: () => void
 }
 
 export type LinkStatus = {
   readonly peer: ReplicaId
-  /** The address that this node dials. */
+  /** The address that the peer advertises. */
   readonly address: Address
   readonly isUp: boolean
   /** Why the last connection was rejected; null if nothing answered, or the peer closed it. */
@@ -68,6 +72,8 @@ export class PeerLink {
   readonly #world: TransportWorld
   readonly #callbacks: PeerLinkCallbacks
   #address: Address
+  /** The source address that was last dialed instead of `#address`. It is not dialed again until the link has been up. */
+  #triedSourceHost: string | undefined
   #connection: PeerConnection | null = null
   #timer: Timer | null = null
   #failures = 0
@@ -165,10 +171,25 @@ export class PeerLink {
     this.#connection?.close()
   }
 
-  #connect(): void {
+  /**
+   * Returns the address from which the peer has connected, as an alternative to a host name that could not be reached. A replaced
+   * pod keeps its name and gets a new IP address, and DNS caches return the old one for up to 30 s.
+   *
+   * Behind a NAT or a proxy the source address is not the peer's. It is therefore dialed only once, and the handshake checks
+   * which node answers. A loopback address is that of a sidecar proxy, and would lead to this node.
+   */
+  #takeSourceAddress(): Address | null {
+    const host = this.#callbacks.sourceHost()
+    if (host === undefined || host === this.#triedSourceHost || host === this.#address.host) return null
+    if (IP_ADDRESS.test(this.#address.host) || LOOPBACK_ADDRESS.test(host)) return null
+    this.#triedSourceHost = host
+    return { host, port: this.#address.port }
+  }
+
+  #connect(sourceAddress: Address | null = null): void {
     this.#timer = null
     let rejection: string | null = null
-    this.#connection = this.#callbacks.connect(this.#address, {
+    this.#connection = this.#callbacks.connect(sourceAddress ?? this.#address, {
       onHello: (hello) => {
         if (hello.from !== this.#peer)
           rejection = `node ${hello.nodeId} (${hello.from === null ? 'starting' : `replica ${hello.from}`}) answers at that address`
@@ -178,7 +199,7 @@ export class PeerLink {
         rejection = problem
       },
       onClosed: (wasUp) => {
-        this.#rejection = rejection
+        if (sourceAddress === null) this.#rejection = rejection
         this.#onClosed(wasUp)
       },
     })
@@ -218,7 +239,7 @@ export class PeerLink {
    */
   #closeIfLost(connection: PeerConnection): void {
     const { receivedChunks } = connection
-    this.#cancelCheck = this.#callbacks.askSilence(this.#address, (silentMs) => {
+    this.#cancelCheck = this.#callbacks.askSilence(connection.remote, (silentMs) => {
       if (silentMs < LOST_MS || connection.receivedChunks !== receivedChunks) return
       this.#world.logger.warning('a peer connection drops all data; reconnecting', { peer: this.#peer })
       connection.close()
@@ -226,13 +247,15 @@ export class PeerLink {
   }
 
   #onHello(hello: Hello): void {
+    const connection = this.#connection as PeerConnection
     if (hello.from === this.#peer) {
       this.#failures = 0
+      this.#triedSourceHost = undefined
       // The keepalive connection opens and closes together with this connection, because the peer treats any closed connection as
       // a hint that this node died.
       this.#stopKeepalives = this.#world.keepalive?.add({
-        address: this.#address,
-        hello: (this.#connection as PeerConnection).helloFrame(),
+        address: connection.remote,
+        hello: connection.helloFrame(),
         message: makeFrame(FrameType.notice, (writer) => writer.u8(NoticeKind.receiving)),
       })
       return
@@ -240,12 +263,12 @@ export class PeerLink {
     // Log a node without a replica ID only at debug level: a joining node does not know its ID yet when its peers first learn of
     // it.
     this.#world.logger[hello.from === null ? 'debug' : 'warning']('unexpected node at a peer address', {
-      address: this.#address,
+      address: connection.remote,
       expected: this.#peer,
       found: hello.from,
       nodeId: hello.nodeId,
     })
-    this.#connection?.close()
+    connection.close()
   }
 
   #onClosed(wasUp: boolean): void {
@@ -257,8 +280,12 @@ export class PeerLink {
     this.#pingTimer?.cancel()
     if (this.#isStopped) return
     const ceilingMs = backoff(RECONNECT_MS_MIN, RECONNECT_MS_MAX, this.#failures)
+    // The first attempt after a working connection always dials the advertised address.
+    const hasFailed = !wasUp || this.#failures > 0
     this.#failures += 1
-    this.#timer = this.#world.clock.setTimer(this.#world.random.next() * ceilingMs, () => this.#connect())
+    this.#timer = this.#world.clock.setTimer(this.#world.random.next() * ceilingMs, () =>
+      this.#connect(hasFailed ? this.#takeSourceAddress() : null),
+    )
     if (wasUp) this.#callbacks.onClosed()
   }
 }

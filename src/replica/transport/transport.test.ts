@@ -87,6 +87,44 @@ test('members discover each other, and messages and notices arrive in order', ()
   })
 })
 
+/** Node 1 knows node 2 under `host`, which does not lead to it. Node 2 then connects to node 1. */
+async function withStaleAddress(wire: TestNetwork, host: string, port = PORT) {
+  const [one, two] = [await wire.add(1), await wire.add(2), await wire.add(3)]
+  const dialed: string[] = []
+  const connect = one.network.connect.bind(one.network)
+  one.network.connect = (address, options) => {
+    dialed.push(address.host)
+    return connect(address, options)
+  }
+  echo(two)
+  one.transport.setPeers(new Map([[two.id, { host, port }]]))
+  await wire.wait(5_000)
+  assert.equal(await ask(one, 2, 'x'), null)
+  two.transport.setPeers(new Map([[one.id, { host: one.host, port: PORT }]]))
+  await wire.wait(3_000)
+  return { one, sourceDials: () => dialed.filter((name) => name === two.host).length }
+}
+
+for (const [host, target] of Object.entries({ gone: 'no host', n3: 'another node' }))
+  test(`a peer whose name leads to ${target} is dialed at its source address`, () => {
+    const wire = createTestNetwork(1)
+    return wire.run(async () => {
+      const { one } = await withStaleAddress(wire, host)
+      assert.equal(await ask(one, 2, 'x'), 'x!')
+      assert.deepEqual(one.transport.links[0]?.address, { host, port: PORT })
+    })
+  })
+
+for (const [host, dials] of Object.entries({ gone: 1, '10.0.0.2': 0 }))
+  test(`an unreachable source address of the peer "${host}" gets ${dials} connection attempts`, () => {
+    const wire = createTestNetwork(1)
+    return wire.run(async () => {
+      const { sourceDials } = await withStaleAddress(wire, host, PORT + 1)
+      await wire.wait(20_000)
+      assert.equal(sourceDials(), dials)
+    })
+  })
+
 test('the receiver is notified while a large message is arriving', () => {
   const wire = createTestNetwork(1)
   return wire.run(async () => {

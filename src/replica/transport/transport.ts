@@ -247,14 +247,19 @@ export class Transport {
           (writer) => writer.varint(this.#identity.replicaId ?? 0),
           (body) => body !== null && onAnswer(body.varint()),
         ),
+      sourceHost: () => this.#incomingFrom(peer).at(-1)?.remote.host,
       onClosed: () => this.#callbacks.onPeerClosed(peer),
     })
   }
 
+  /** The open connections from the peer that have passed the handshake, oldest first. */
+  #incomingFrom(peer: number): PeerConnection[] {
+    return [...this.#incoming].filter(({ hello }) => hello?.from === peer)
+  }
+
   /** The time since any connection from the peer last received data. */
   #silentMsOf(peer: number): number {
-    const connections = [...this.#incoming].filter(({ hello }) => hello?.from === peer)
-    return Math.floor(Math.min(SILENT_MS_MAX, ...connections.map(({ silentMs }) => silentMs)))
+    return Math.floor(Math.min(SILENT_MS_MAX, ...this.#incomingFrom(peer).map(({ silentMs }) => silentMs)))
   }
 
   #connect(
