@@ -7,12 +7,7 @@ import type { Buffer } from 'node:buffer'
 import { storageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { ByteRange, ObjectInfo } from '../../src/env/object-store.ts'
-import type {
-  ObjectDriver,
-  PartUpload,
-  PutOptions,
-  StoredObject,
-} from '../../src/env-node/object-store/object-driver.ts'
+import type { ObjectDriver, PutOptions, StoredObject } from '../../src/env-node/object-store/object-driver.ts'
 import type { SimRandom } from '../world/random.ts'
 
 type Stored = StoredObject & { readonly bytes: Buffer }
@@ -83,10 +78,6 @@ export class FlakyService implements ObjectDriver {
     return this.#request(() => {
       for (const key of keys) this.#objects.delete(key)
     })
-  }
-
-  beginUpload(): Promise<PartUpload> {
-    throw new Error('streams are not part of this simulation')
   }
 
   close(): void {}

@@ -24,13 +24,13 @@ import {
   type PutCondition,
 } from '../../src/env/object-store.ts'
 import { assertPut, assertRange, refuseWhole } from '../../src/env-node/object-store/object-arguments.ts'
+import { orAborted } from '../../src/env-node/object-store/or-aborted.ts'
 import { probeObjectStore } from '../../src/env-node/object-store/probe-object-store.ts'
-import { orAborted, untilAborted } from '../../src/env-node/object-store/until-aborted.ts'
 
 export type SimStoreCall = {
   /** Counts up from 1 over the life of the store. */
   readonly number: number
-  readonly operation: 'put' | 'putStream' | 'get' | 'head' | 'list' | 'delete'
+  readonly operation: 'put' | 'get' | 'head' | 'list' | 'delete'
   /** The object's name, the prefix for `list`, or the first name for `delete`. */
   readonly name: string
 }
@@ -217,13 +217,6 @@ class Client implements ObjectStore {
       (conditions) => this.#bucket.write(name, copy, conditions === 'checked' ? (condition ?? null) : null),
       condition !== undefined,
     )
-  }
-
-  async putStream(name: string, pieces: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
-    assertObjectName(name)
-    const copies: Buffer[] = []
-    for await (const piece of untilAborted(pieces, this.#closing.signal)) copies.push(Buffer.from(piece))
-    return this.#call('putStream', name, () => this.#bucket.write(name, Buffer.concat(copies), null))
   }
 
   async get(name: string, range?: ByteRange): Promise<Buffer> {

@@ -21,7 +21,7 @@ import type { Buffer } from 'node:buffer'
 
 export const OBJECT_NAME_MAX = 512
 export const OBJECT_NAME_PART_MAX = 200
-/** The limit of one `put` or `get`. Larger objects are written with `putStream` and read in ranges. */
+/** The limit of one `put` or `get`. Callers split larger data into several objects. */
 export const OBJECT_BYTES_MAX = 64 * 1024 * 1024
 /** The default and maximum page size of `list`. */
 export const OBJECT_LIST_MAX = 1_000
@@ -33,8 +33,6 @@ export interface ObjectStore {
    * Fails with `objectExists` if `ifAbsent` does not hold, and with `objectChanged` if `ifVersion` does not.
    */
   put(name: string, bytes: Uint8Array, condition?: PutCondition): Promise<ObjectInfo>
-  /** Writes an object of any length from parts of any size. It appears under `name` only when complete. */
-  putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo>
   /**
    * Fails with `objectMissing` if the object does not exist. Returns fewer bytes than requested only at the
    * end of the object, and none past it. Without a range, an object larger than OBJECT_BYTES_MAX fails with

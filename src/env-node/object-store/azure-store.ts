@@ -4,7 +4,7 @@
  * Credentials come from the variables that the Azure CLI reads: AZURE_STORAGE_CONNECTION_STRING, or
  * AZURE_STORAGE_ACCOUNT (or `account` in the URL) with AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.
  */
-import { Buffer } from 'node:buffer'
+import type { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
 import {
   AnonymousCredential,
@@ -21,9 +21,7 @@ import type { OnBytes } from './endpoint-guard.ts'
 import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
-  inOrder,
   type ObjectDriver,
-  type PartUpload,
   type PutOptions,
   type StoredObject,
   WRITE_ID_KEY,
@@ -136,10 +134,6 @@ class AzureDriver implements ObjectDriver {
     for (const key of keys) await this.#blob(key).deleteIfExists({ abortSignal, deleteSnapshots: 'include' })
   }
 
-  async beginUpload(key: string, writeId: string): Promise<PartUpload> {
-    return new AzureUpload(key, writeId, this.#blob(key))
-  }
-
   close(): void {}
 
   #blob(key: string): BlockBlobClient {
@@ -151,47 +145,6 @@ class AzureDriver implements ObjectDriver {
     this.#bookmarks.set(`${prefix}\n${last}`, token)
     const [oldest] = this.#bookmarks.keys()
     if (this.#bookmarks.size > BOOKMARKS_MAX && oldest !== undefined) this.#bookmarks.delete(oldest)
-  }
-}
-
-class AzureUpload implements PartUpload {
-  readonly leavesParts = false
-  readonly #key: string
-  readonly #writeId: string
-  readonly #blob: BlockBlobClient
-  readonly #sizes = new Map<number, number>()
-
-  constructor(key: string, writeId: string, blob: BlockBlobClient) {
-    this.#key = key
-    this.#writeId = writeId
-    this.#blob = blob
-  }
-
-  async putPart(number: number, bytes: Buffer, abortSignal: AbortSignal): Promise<void> {
-    const transactionalContentMD5 = await contentSum(bytes)
-    await this.#blob.stageBlock(this.#id(number), bytes, bytes.length, {
-      abortSignal,
-      transactionalContentMD5,
-    })
-    this.#sizes.set(number, bytes.length)
-  }
-
-  async finish(abortSignal: AbortSignal): Promise<ObjectInfo> {
-    const parts = inOrder(this.#sizes)
-    const answer = await this.#blob.commitBlockList(
-      parts.map(([number]) => this.#id(number)),
-      { abortSignal, metadata: { [WRITE_ID_KEY]: this.#writeId } },
-    )
-    const sizeBytes = parts.reduce((sum, [, size]) => sum + size, 0)
-    return describeTagged(this.#key, sizeBytes, answer.etag, answer.lastModified)
-  }
-
-  /** The service has no abort call. It discards uncommitted blocks after a week. */
-  async abandon(): Promise<void> {}
-
-  /** All block IDs of a blob must have the same length. The write ID keeps the blocks of concurrent writers apart. */
-  #id(number: number): string {
-    return Buffer.from(`${this.#writeId}-${String(number).padStart(6, '0')}`).toString('base64')
   }
 }
 

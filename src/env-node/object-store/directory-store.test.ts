@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { execFile } from 'node:child_process'
-import { mkdir, mkdtemp, open, readdir, rm, utimes, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, open, readdir, rm, truncate, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { describeObjectStore, named } from '../../../test/support/conformance/object-store-suite.ts'
+import { OBJECT_BYTES_MAX } from '../../env/object-store.ts'
 import { createDirectoryStore, INCOMING_FOLDER } from './directory-store.ts'
 
 async function makeDirectory(): Promise<{ directory: string; dispose: () => Promise<void> }> {
@@ -119,6 +120,16 @@ describe('a directory as an object store', () => {
       await store.put('a', Buffer.from('a'))
       await store.put('a', Buffer.from('b'))
       assert.deepEqual((await readdir(incoming)).sort(), ['lock', 'young'])
+      await store.close()
+    }))
+
+  test('a file too large for one read is rejected, but can be read in ranges', () =>
+    withFolder(async (directory) => {
+      await writeFile(join(directory, 'a'), 'start')
+      await truncate(join(directory, 'a'), OBJECT_BYTES_MAX + 1)
+      const store = createDirectoryStore(directory)
+      await assert.rejects(store.get('a'), named('valueOutOfRange'))
+      assert.equal((await store.get('a', { offset: 0, length: 5 })).toString(), 'start')
       await store.close()
     }))
 

@@ -35,11 +35,10 @@ import { foldersIn, walkFiles } from './directory-walk.ts'
 import { createFolderLock, type FolderLock } from './folder-lock.ts'
 import { assertPut, assertRange, refuseWhole } from './object-arguments.ts'
 import { probeObjectStore } from './probe-object-store.ts'
-import { untilAborted } from './until-aborted.ts'
 
 export const INCOMING_FOLDER = '~incoming'
 const LOCK_FILE = 'lock'
-/** A temporary file that is unmodified for this long is considered abandoned. An active stream modifies its file more often. */
+/** A temporary file that is unmodified for this long is considered abandoned. */
 const LEFTOVER_MS = 24 * 60 * 60 * 1_000
 /**
  * A directory is removed with its last object, so recreating it can race with deletes and need several
@@ -73,14 +72,7 @@ class DirectoryStore implements ObjectStore {
 
   put(name: string, bytes: Uint8Array, condition?: PutCondition): Promise<ObjectInfo> {
     assertPut(name, bytes)
-    return this.#run('put', name, () => this.#write(name, [bytes], condition ?? null))
-  }
-
-  putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
-    assertObjectName(name)
-    return this.#run('putStream', name, () =>
-      this.#write(name, untilAborted(parts, this.#closing.signal), null),
-    )
+    return this.#run('put', name, () => this.#write(name, bytes, condition ?? null))
   }
 
   get(name: string, range?: ByteRange): Promise<Buffer> {
@@ -165,15 +157,11 @@ class DirectoryStore implements ObjectStore {
     }
   }
 
-  async #write(
-    name: string,
-    parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-    condition: PutCondition | null,
-  ): Promise<ObjectInfo> {
+  async #write(name: string, bytes: Uint8Array, condition: PutCondition | null): Promise<ObjectInfo> {
     await this.#prepareIncoming()
     const temporary = join(this.#incoming, randomUUID())
     try {
-      const info = await this.#fill(temporary, name, parts)
+      const info = await this.#fill(temporary, name, bytes)
       await this.#fence?.verify()
       await this.#publish(temporary, name, condition)
       return info
@@ -182,14 +170,10 @@ class DirectoryStore implements ObjectStore {
     }
   }
 
-  async #fill(
-    temporary: string,
-    name: string,
-    parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-  ): Promise<ObjectInfo> {
+  async #fill(temporary: string, name: string, bytes: Uint8Array): Promise<ObjectInfo> {
     const handle = await fs.open(temporary, 'wx', 0o600)
     try {
-      for await (const part of parts) await handle.appendFile(part)
+      await handle.writeFile(bytes)
       // The version combines inode and mtime. File system clocks tick only every few milliseconds, and an
       // inode can be reused within one tick, so a random fraction distinguishes such files.
       const now = (Date.now() + Math.random()) / 1_000

@@ -24,8 +24,8 @@ import {
   CircuitBreaker,
   type SavedBreaker,
 } from './circuit-breaker.ts'
+import { orAborted } from './or-aborted.ts'
 import { pause, startTimeLimit } from './time-limit.ts'
-import { orAborted } from './until-aborted.ts'
 
 export type GuardSettings = {
   readonly attemptsMax: number

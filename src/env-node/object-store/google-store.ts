@@ -3,12 +3,8 @@
  *
  * It uses application default credentials: GOOGLE_APPLICATION_CREDENTIALS, `gcloud auth`, or the host's. The
  * SDK cannot abort most requests, so an abandoned one ends at its own timeout.
- *
- * A large object is uploaded as separate part objects under `~parts` (not a valid object name), which the
- * service then composes. Each part can therefore be retried on its own.
  */
 import type { Buffer } from 'node:buffer'
-import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { addAbortSignal, type Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
@@ -17,20 +13,10 @@ import { type ByteRange, OBJECT_BYTES_MAX, type ObjectInfo } from '../../env/obj
 import { contentSum } from './content-sum.ts'
 import type { OnBytes } from './endpoint-guard.ts'
 import { refuseWhole } from './object-arguments.ts'
-import {
-  inOrder,
-  type ObjectDriver,
-  type PartUpload,
-  type PutOptions,
-  type StoredObject,
-  WRITE_ID_KEY,
-} from './object-driver.ts'
+import { type ObjectDriver, type PutOptions, type StoredObject, WRITE_ID_KEY } from './object-driver.ts'
 import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
 
-const PARTS_FOLDER = '~parts/'
-/** The most objects that the service composes in one request. */
-const COMPOSE_MAX = 32
 const LISTENERS_OF_CLIENT = 20
 /** The SDK's request timeout, which ends abandoned requests that cannot be aborted. */
 const REQUEST_MS_MAX = 60_000
@@ -44,12 +30,10 @@ type Answer = Readable & { readonly headers: Readonly<Record<string, string>> }
 class GoogleDriver implements ObjectDriver {
   readonly deleteMax = 1
   readonly #location: string
-  readonly #prefix: string
   readonly #bucket: Bucket
 
   constructor(place: RemotePlace) {
     this.#location = place.location
-    this.#prefix = place.prefix
     const storage = new Storage({
       timeout: REQUEST_MS_MAX,
       // Object operations need no project ID, but the SDK would look one up, which needs extra permissions.
@@ -116,62 +100,7 @@ class GoogleDriver implements ObjectDriver {
     for (const key of keys) await this.#bucket.file(key).delete({ ignoreNotFound: true })
   }
 
-  async beginUpload(key: string): Promise<PartUpload> {
-    return new GoogleUpload(this.#bucket, key, `${this.#prefix}${PARTS_FOLDER}${randomUUID()}/`)
-  }
-
   close(): void {}
-}
-
-class GoogleUpload implements PartUpload {
-  readonly leavesParts = true
-  readonly #bucket: Bucket
-  readonly #key: string
-  readonly #folder: string
-  readonly #parts = new Map<number, string>()
-  /** Every temporary object, to be removed at the end. */
-  readonly #created = new Set<string>()
-
-  constructor(bucket: Bucket, key: string, folder: string) {
-    this.#bucket = bucket
-    this.#key = key
-    this.#folder = folder
-  }
-
-  async putPart(number: number, bytes: Buffer, signal: AbortSignal): Promise<void> {
-    const name = `${this.#folder}${number}`
-    this.#created.add(name)
-    await upload(this.#bucket.file(name), bytes, {}, signal, null)
-    this.#parts.set(number, name)
-  }
-
-  /** Idempotent, so it is retried as a whole after a failure. */
-  async finish(signal: AbortSignal): Promise<ObjectInfo> {
-    let names = inOrder(this.#parts).map(([, name]) => name)
-    for (let level = 1; names.length > COMPOSE_MAX; level++) {
-      const groups = Array.from({ length: Math.ceil(names.length / COMPOSE_MAX) }, (_, group) =>
-        names.slice(group * COMPOSE_MAX, (group + 1) * COMPOSE_MAX),
-      )
-      names = []
-      for (const [at, group] of groups.entries()) {
-        signal.throwIfAborted()
-        const name = `${this.#folder}${level}-${at}`
-        this.#created.add(name)
-        await this.#bucket.combine(group, name)
-        names.push(name)
-      }
-    }
-    const [file, answer] = await this.#bucket.combine(names, this.#key)
-    return describe(file.name, answer as FileMetadata)
-  }
-
-  async abandon(signal: AbortSignal): Promise<void> {
-    for (const name of this.#created) {
-      signal.throwIfAborted()
-      await this.#bucket.file(name).delete({ ignoreNotFound: true })
-      this.#created.delete(name)
-    }
-  }
 }
 
 /**

@@ -23,8 +23,7 @@ import { assertPut, assertRange } from './object-arguments.ts'
 import type { ObjectDriver, StoredObject } from './object-driver.ts'
 import { probeObjectStore } from './probe-object-store.ts'
 import { fromService } from './service-error.ts'
-import { makeWriteId, outcomeUnknown, WriteSettlement, type WriteSteps } from './settle-write.ts'
-import { uploadParts } from './upload-parts.ts'
+import { makeWriteId, outcomeUnknown, WriteSettlement } from './settle-write.ts'
 
 /** Operations on one object, which may be missing. */
 const OBJECT_READS: ReadonlySet<string> = new Set(['get', 'head'])
@@ -33,10 +32,7 @@ const OBJECT_READS: ReadonlySet<string> = new Set(['get', 'head'])
  * Operations whose success proves that the bucket exists. Other operations may not contact the service, or may succeed
  * although the bucket is missing.
  */
-const FINDS_BUCKET: ReadonlySet<string> = new Set(['get', 'head', 'list', 'put', 'putPart'])
-
-/** The time allowed for cleaning up cancelled uploads. */
-const CLOSE_MS_MAX = 5_000
+const FINDS_BUCKET: ReadonlySet<string> = new Set(['get', 'head', 'list', 'put'])
 
 export type GuardedStoreOptions = {
   /** Used in messages. */
@@ -61,9 +57,6 @@ class GuardedStore implements ObjectStore {
   readonly #guard: EndpointGuard
   readonly #clock: Clock
   readonly #closing = new AbortController()
-  /** Aborted later than `#closing`, which leaves time to clean up unfinished uploads. */
-  readonly #cleanupAbort = new AbortController()
-  readonly #streams = new Set<Promise<unknown>>()
   /**
    * Services can report a missing object and a missing bucket with the same error. Once the bucket is known to exist, that
    * error means a missing object.
@@ -83,18 +76,6 @@ class GuardedStore implements ObjectStore {
     // Copy, because an abandoned attempt may still be sending the bytes after the caller has reused them.
     const copy = Buffer.from(bytes)
     return this.#putOnce(name, copy, condition ?? null)
-  }
-
-  async putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
-    assertObjectName(name)
-    this.#closing.signal.throwIfAborted()
-    const stream = this.#upload(name, parts)
-    this.#streams.add(stream)
-    try {
-      return await stream
-    } finally {
-      this.#streams.delete(stream)
-    }
   }
 
   async get(name: string, range?: ByteRange): Promise<Buffer> {
@@ -150,30 +131,7 @@ class GuardedStore implements ObjectStore {
     if (this.#closing.signal.aborted) return
     const reason = storageError('cancelled', { message: `${this.location} was closed` })
     this.#closing.abort(reason)
-    const limit = this.#clock.setTimer(CLOSE_MS_MAX, () => this.#cleanupAbort.abort(reason))
-    await Promise.allSettled(this.#streams)
-    limit.cancel()
     this.#driver.close()
-  }
-
-  #upload(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
-    const writeId = makeWriteId(null)
-    const key = this.#prefix + name
-    return uploadParts(parts, this.#closing.signal, {
-      putWhole: (bytes) => this.#putOnce(name, bytes, null),
-      begin: () =>
-        this.#call('beginUpload', name, 0, (signal) => this.#driver.beginUpload(key, writeId, signal)),
-      putPart: (upload, number, bytes) =>
-        this.#call('putPart', name, bytes.length, (signal) => upload.putPart(number, bytes, signal)),
-      finish: (upload) =>
-        this.#settle('finishUpload', name, 0, null, {
-          writeId,
-          write: (signal) => upload.finish(signal),
-          inspect: (signal) => this.#inspect(name, signal),
-        }),
-      abandon: (upload) =>
-        this.#call('abandonUpload', name, 0, (signal) => upload.abandon(signal), this.#cleanupAbort.signal),
-    })
   }
 
   #deleteBatch(names: readonly string[]): Promise<void> {
@@ -181,7 +139,7 @@ class GuardedStore implements ObjectStore {
     return this.#call('delete', names[0] ?? '', 0, (signal) => this.#driver.delete(keys, signal))
   }
 
-  #putOnce(name: string, bytes: Buffer, condition: PutCondition | null): Promise<ObjectInfo> {
+  async #putOnce(name: string, bytes: Buffer, condition: PutCondition | null): Promise<ObjectInfo> {
     const writeId = makeWriteId(condition)
     const write = async (signal: AbortSignal): Promise<ObjectInfo> => {
       try {
@@ -191,7 +149,13 @@ class GuardedStore implements ObjectStore {
       }
     }
     const inspect = (signal: AbortSignal): Promise<StoredObject | null> => this.#inspect(name, signal)
-    return this.#settle('put', name, bytes.length, condition, { writeId, write, inspect })
+    const settlement = new WriteSettlement({ writeId, write, inspect })
+    try {
+      return this.#named(await this.#call('put', name, bytes.length, (signal) => settlement.attempt(signal)))
+    } catch (error) {
+      if (condition === null || !settlement.isAmbiguous || isNamed(error, 'cancelled')) throw error
+      throw outcomeUnknown(this.location, name, error)
+    }
   }
 
   /** Normalises the various ways in which services report a failed condition. */
@@ -204,30 +168,6 @@ class GuardedStore implements ObjectStore {
     if (condition?.kind === 'ifVersion' && (isRefusal || error.name === 'objectMissing'))
       return storageError('objectChanged', { context })
     return this.#classify(error, 'put', name)
-  }
-
-  async #settle(
-    operation: string,
-    name: string,
-    sizeBytes: number,
-    condition: PutCondition | null,
-    steps: WriteSteps,
-  ): Promise<ObjectInfo> {
-    const write = async (signal: AbortSignal): Promise<ObjectInfo> => {
-      try {
-        return await steps.write(signal)
-      } catch (thrown) {
-        throw this.#classify(thrown, operation, name)
-      }
-    }
-    const settlement = new WriteSettlement({ ...steps, write })
-    try {
-      const attempt = (signal: AbortSignal): Promise<ObjectInfo> => settlement.attempt(signal)
-      return this.#named(await this.#call(operation, name, sizeBytes, attempt))
-    } catch (error) {
-      if (condition === null || !settlement.isAmbiguous || isNamed(error, 'cancelled')) throw error
-      throw outcomeUnknown(this.location, name, error)
-    }
   }
 
   async #inspect(name: string, signal: AbortSignal): Promise<StoredObject | null> {
@@ -260,11 +200,10 @@ class GuardedStore implements ObjectStore {
     name: string,
     sizeBytes: number,
     work: Work<Result>,
-    giveUp: AbortSignal = this.#closing.signal,
   ): Promise<Result> {
-    giveUp.throwIfAborted()
+    this.#closing.signal.throwIfAborted()
     const result = await this.#guard.run(
-      { operation, sizeBytes, signal: giveUp },
+      { operation, sizeBytes, signal: this.#closing.signal },
       async (signal, onBytes) => {
         try {
           return await work(signal, onBytes)

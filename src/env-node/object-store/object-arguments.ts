@@ -5,7 +5,7 @@ import { assertObjectName, type ByteRange, OBJECT_BYTES_MAX } from '../../env/ob
 
 export function assertPut(name: string, bytes: Uint8Array): void {
   assertObjectName(name)
-  assert(bytes.length <= OBJECT_BYTES_MAX, `${bytes.length} bytes exceed the limit of one put; use putStream`)
+  assert(bytes.length <= OBJECT_BYTES_MAX, `${bytes.length} bytes exceed the limit of one put`)
 }
 
 export function assertRange({ offset, length }: ByteRange): void {

@@ -3,7 +3,6 @@
  * Every call is a single attempt: it does not retry, rethrows SDK errors unchanged, and ends when its signal
  * is aborted if the SDK allows. Keys are full names in the bucket.
  */
-import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import type { ByteRange, ObjectInfo, PutCondition } from '../../env/object-store.ts'
 import type { OnBytes } from './endpoint-guard.ts'
@@ -28,26 +27,7 @@ export interface ObjectDriver {
   list(prefix: string, after: string, limit: number, signal: AbortSignal): Promise<readonly ObjectInfo[]>
   /** Missing keys are ignored. */
   delete(keys: readonly string[], signal: AbortSignal): Promise<void>
-  beginUpload(key: string, writeId: string, signal: AbortSignal): Promise<PartUpload>
   close(): void
-}
-
-/** A multipart upload. The object appears only when all parts are present. */
-export interface PartUpload {
-  /** Parts are numbered from 1 and may be sent concurrently, in any order. Resending a part replaces it. */
-  putPart(number: number, bytes: Buffer, signal: AbortSignal): Promise<void>
-  finish(signal: AbortSignal): Promise<ObjectInfo>
-  /** The parts remain after `finish`, so `abandon` must be called to remove them. */
-  readonly leavesParts: boolean
-  /** Removes the parts that were sent. */
-  abandon(signal: AbortSignal): Promise<void>
-}
-
-/** Sorts the parts by number, and asserts that none is missing, which would leave a hole in the object. */
-export function inOrder<Part>(parts: ReadonlyMap<number, Part>): readonly (readonly [number, Part])[] {
-  const sorted = [...parts].sort(([left], [right]) => left - right)
-  for (const [at, [number]] of sorted.entries()) assert(number === at + 1, `part ${at + 1} is missing`)
-  return sorted
 }
 
 /** For services whose object version is an ETag, which some of them quote. */

@@ -13,9 +13,6 @@
 import { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
 import {
-  AbortMultipartUploadCommand,
-  CompleteMultipartUploadCommand,
-  CreateMultipartUploadCommand,
   DeleteObjectsCommand,
   GetObjectCommand,
   HeadObjectCommand,
@@ -24,7 +21,6 @@ import {
   S3Client,
   type S3ClientConfig,
   type S3ServiceException,
-  UploadPartCommand,
 } from '@aws-sdk/client-s3'
 import { type ByteRange, OBJECT_BYTES_MAX, type ObjectInfo } from '../../env/object-store.ts'
 import { contentSum } from './content-sum.ts'
@@ -32,9 +28,7 @@ import type { OnBytes } from './endpoint-guard.ts'
 import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
-  inOrder,
   type ObjectDriver,
-  type PartUpload,
   type PutOptions,
   type StoredObject,
   WRITE_ID_KEY,
@@ -178,62 +172,12 @@ class S3Driver implements ObjectDriver {
     throw Object.assign(new Error(message), { code: first.Code })
   }
 
-  async beginUpload(key: string, writeId: string, abortSignal: AbortSignal): Promise<PartUpload> {
-    const command = new CreateMultipartUploadCommand({
-      ...this.#at(key),
-      Metadata: { [WRITE_ID_KEY]: writeId },
-    })
-    const { UploadId } = await this.#client.send(command, { abortSignal })
-    return new S3Upload(this.#client, { ...this.#at(key), UploadId })
-  }
-
   close(): void {
     this.#client.destroy()
   }
 
   #at(key: string): { readonly Bucket: string; readonly Key: string } {
     return { Bucket: this.#bucket, Key: key }
-  }
-}
-
-type UploadPlace = { readonly Bucket: string; readonly Key: string; readonly UploadId: string | undefined }
-
-class S3Upload implements PartUpload {
-  readonly leavesParts = false
-  readonly #client: S3Client
-  readonly #place: UploadPlace
-  readonly #parts = new Map<number, string | undefined>()
-
-  constructor(client: S3Client, place: UploadPlace) {
-    this.#client = client
-    this.#place = place
-  }
-
-  async putPart(number: number, bytes: Buffer, abortSignal: AbortSignal): Promise<void> {
-    const command = new UploadPartCommand({
-      ...this.#place,
-      PartNumber: number,
-      Body: bytes,
-      ContentMD5: (await contentSum(bytes)).toString('base64'),
-    })
-    const { ETag } = await this.#client.send(command, { abortSignal })
-    this.#parts.set(number, ETag)
-  }
-
-  async finish(abortSignal: AbortSignal): Promise<ObjectInfo> {
-    const command = new CompleteMultipartUploadCommand({
-      ...this.#place,
-      MultipartUpload: { Parts: inOrder(this.#parts).map(([PartNumber, ETag]) => ({ PartNumber, ETag })) },
-    })
-    await this.#client.send(command, { abortSignal })
-    // Read the ETag with a HEAD request, because Ceph omits it from the CompleteMultipartUpload response.
-    const { Bucket, Key } = this.#place
-    const found = await this.#client.send(new HeadObjectCommand({ Bucket, Key }), { abortSignal })
-    return describeTagged(Key, found.ContentLength, found.ETag, found.LastModified)
-  }
-
-  async abandon(abortSignal: AbortSignal): Promise<void> {
-    await this.#client.send(new AbortMultipartUploadCommand(this.#place), { abortSignal })
   }
 }
 
@@ -250,7 +194,7 @@ function configure({ endpoint, region }: RemotePlace): S3ClientConfig {
 }
 
 /**
- * The signature already covers the body through Content-MD5. Hashing each part again would block the event
+ * The signature already covers the body through Content-MD5. Hashing it again would block the event
  * loop.
  */
 function leaveBodiesUnsigned(client: S3Client): void {

@@ -23,7 +23,6 @@ export function subStore(store: ObjectStore, directory: string): ObjectStore {
   return {
     location: `${store.location.replace(/\/$/, '')}/${directory}`,
     put: async (name, bytes, condition) => relative(await store.put(full(name), bytes, condition)),
-    putStream: async (name, parts) => relative(await store.putStream(full(name), parts)),
     get: (name, range) => store.get(full(name), range),
     head: (name) => store.head(full(name)).then((info) => (info === null ? null : relative(info))),
     list: async (prefix, page = {}) => {

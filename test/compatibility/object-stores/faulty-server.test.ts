@@ -6,6 +6,7 @@ import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
+import { OBJECT_BYTES_MAX } from '../../../src/env/object-store.ts'
 import { openForTest } from './open-for-test.ts'
 
 Object.assign(process.env, {
@@ -36,13 +37,23 @@ const FAULTS: Record<string, RequestListener> = {
     response.writeHead(520, { 'content-type': 'text/html' }).end('<html><hr>origin error'),
 }
 
-for (const url of ['s3://bucket?', 'azure://bucket?account=test&', 'gs://bucket?'])
+const URLS = ['s3://bucket?', 'azure://bucket?account=test&', 'gs://bucket?']
+
+for (const url of URLS)
   for (const [fault, listener] of Object.entries(FAULTS))
     for (const operation of ['get', 'list'] as const)
       test(`${url.split(':')[0]}: ${operation} is retried after ${fault}`, async (t) => {
         const store = await storeOn(t, url, listener)
         await assert.rejects(store[operation]('a'), { name: 'retriesExhausted', message: /2 attempts/ })
       })
+
+for (const url of URLS)
+  test(`${url.split(':')[0]}: an object too large for one read is rejected before it is downloaded`, async (t) => {
+    const store = await storeOn(t, url, (_request, response) => {
+      response.writeHead(200, { 'content-length': OBJECT_BYTES_MAX + 1, etag: '"1"' }).write('start')
+    })
+    await assert.rejects(store.get('a'), { name: 'valueOutOfRange' })
+  })
 
 test('s3: DeleteObjects carries the Content-MD5 of its body', async (t) => {
   const matches: boolean[] = []

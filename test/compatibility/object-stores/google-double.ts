@@ -22,7 +22,6 @@ type Stored = {
 type Answer = { readonly status: number; readonly json?: unknown; readonly bytes?: Buffer }
 
 const BUCKET = 'test-bucket'
-const COMPOSE_MAX = 32
 const ACCESS_TOKEN = process.env['GOOGLE_DOUBLE_TOKEN'] ?? ''
 const objects = new Map<string, Stored>()
 let generations = Date.now() * 1_000
@@ -37,12 +36,11 @@ async function answer(request: IncomingMessage): Promise<Answer> {
   }
   if (request.headers.authorization !== `Bearer ${ACCESS_TOKEN}`)
     return refuse(401, 'authError', 'Invalid Credentials')
-  const [, upload, bucket, name = '', compose] =
-    /^(\/upload)?\/storage\/v1\/b\/([^/]+)\/o(?:\/([^/]+))?(\/compose)?$/.exec(url.pathname) ?? []
+  const [, upload, bucket, name = ''] =
+    /^(\/upload)?\/storage\/v1\/b\/([^/]+)\/o(?:\/([^/]+))?$/.exec(url.pathname) ?? []
   if (bucket !== BUCKET) return refuse(404, 'notFound', 'The specified bucket does not exist.')
   const key = decodeURIComponent(name)
   if (upload !== undefined) return insert(request, body, url.searchParams)
-  if (compose !== undefined) return composeFrom(key, body, url.searchParams)
   if (request.method === 'GET' && key === '') return list(url.searchParams)
   const stored = objects.get(key)
   if (stored === undefined) return refuse(404, 'notFound', `No such object: ${BUCKET}/${key}`)
@@ -85,16 +83,6 @@ function write(key: string, bytes: Buffer, metadata: unknown, query: URLSearchPa
   const stored = { bytes, generation: ++generations, updated: new Date().toISOString(), metadata }
   objects.set(key, stored)
   return ok(describe(key, stored))
-}
-
-function composeFrom(key: string, body: Buffer, query: URLSearchParams): Answer {
-  const { sourceObjects } = JSON.parse(body.toString()) as {
-    sourceObjects: readonly { readonly name: string }[]
-  }
-  if (sourceObjects.length > COMPOSE_MAX) return refuse(400, 'invalid', 'Too many source components.')
-  const sources = sourceObjects.map(({ name }) => objects.get(name)?.bytes)
-  if (sources.includes(undefined)) return refuse(404, 'notFound', 'No such object')
-  return write(key, Buffer.concat(sources as readonly Buffer[]), undefined, query)
 }
 
 function list(query: URLSearchParams): Answer {

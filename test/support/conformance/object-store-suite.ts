@@ -7,12 +7,7 @@ import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
 import type { ErrorName } from '../../../src/base/errors/error-catalogue.ts'
 import { StorageError } from '../../../src/base/errors/errors.ts'
-import {
-  OBJECT_BYTES_MAX,
-  type ObjectInfo,
-  type ObjectStore,
-  PROBE_PREFIX,
-} from '../../../src/env/object-store.ts'
+import { type ObjectInfo, type ObjectStore, PROBE_PREFIX } from '../../../src/env/object-store.ts'
 
 export type ObjectStoreUnderTest = {
   readonly store: ObjectStore
@@ -22,7 +17,6 @@ export type ObjectStoreUnderTest = {
 }
 
 const RACERS = 20
-/** Larger than the part size of every adapter, and not a multiple of any. */
 const LARGE_BYTES = 19 * 1024 * 1024 + 17
 
 type Check = (title: string, run: (store: ObjectStore, other: ObjectStore) => Promise<void>) => void
@@ -39,7 +33,7 @@ export function describeObjectStore(name: string, make: () => Promise<ObjectStor
     })
   }
   describe(`${name}: objects`, () => describeObjects(check))
-  describe(`${name}: streams`, () => describeStreams(check))
+  describe(`${name}: large objects`, () => describeLargeObjects(check))
   describe(`${name}: conditions`, () => describeConditions(check))
   describe(`${name}: lists`, () => describeLists(check))
   describe(`${name}: probe, location and close`, () => describeLifecycle(check))
@@ -59,10 +53,6 @@ function assertSame(actual: ObjectInfo | null | undefined, expected: ObjectInfo 
   assert.deepEqual({ ...actual, modifiedMs: 0 }, { ...expected, modifiedMs: 0 })
   const apartMs = Math.abs(actual.modifiedMs - expected.modifiedMs)
   assert(apartMs <= TICK_MS, `the modification times are ${apartMs} ms apart`)
-}
-
-async function* chunksOf(...texts: readonly string[]): AsyncGenerator<Uint8Array> {
-  for (const text of texts) yield Buffer.from(text)
 }
 
 function describeObjects(check: Check): void {
@@ -131,49 +121,17 @@ function describeObjects(check: Check): void {
   })
 }
 
-function describeStreams(check: Check): void {
-  check('chunks of any size become one object', async (store) => {
-    const info = await store.putStream('a', chunksOf('one ', '', 'two ', 'three'))
-    assert.equal(info.sizeBytes, 13)
-    assert.equal((await store.get('a')).toString(), 'one two three')
-    assertSame(await store.head('a'), info)
-    assert.equal((await store.putStream('b', chunksOf())).sizeBytes, 0)
-  })
-  check('a large streamed object can be read whole and in ranges', async (store) => {
+function describeLargeObjects(check: Check): void {
+  check('a large object can be read whole and in ranges', async (store) => {
     const bytes = Buffer.alloc(LARGE_BYTES)
     for (let at = 0; at + 4 < bytes.length; at += 997) bytes.writeUInt32BE(at, at)
-    const info = await store.putStream('large', slices(bytes, 1_500_001))
+    const info = await store.put('large', bytes)
     assert.equal(info.sizeBytes, LARGE_BYTES)
     assert((await store.get('large')).equals(bytes))
     const tail = await store.get('large', { offset: LARGE_BYTES - 5_000_000, length: 6_000_000 })
     assert(tail.equals(bytes.subarray(LARGE_BYTES - 5_000_000)))
     assertSame(await store.head('large'), info)
   })
-  check('an object too large for one read is rejected, but can be read in ranges', async (store) => {
-    const chunk = Buffer.alloc(1024 * 1024, 7)
-    async function* tooMuch(): AsyncGenerator<Uint8Array> {
-      for (let at = 0; at < OBJECT_BYTES_MAX; at += chunk.length) yield chunk
-      yield Buffer.from('end')
-    }
-    await store.putStream('a', tooMuch())
-    await assert.rejects(store.get('a'), named('valueOutOfRange'))
-    assert.equal((await store.get('a', { offset: OBJECT_BYTES_MAX, length: 9 })).toString(), 'end')
-  })
-  check('a failing source propagates its error and creates no object', async (store) => {
-    async function* failing(): AsyncGenerator<Uint8Array> {
-      yield Buffer.alloc(9_000_000)
-      throw new StorageError('checksumMismatch', 'corruption', {})
-    }
-    await store.put('kept', Buffer.from('before'))
-    await assert.rejects(store.putStream('a', failing()), named('checksumMismatch'))
-    await assert.rejects(store.putStream('kept', failing()), named('checksumMismatch'))
-    assert.deepEqual(await names(store, ''), ['kept'])
-    assert.equal((await store.get('kept')).toString(), 'before')
-  })
-}
-
-async function* slices(bytes: Buffer, length: number): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length)
 }
 
 function describeConditions(check: Check): void {
@@ -287,16 +245,9 @@ function describeLifecycle(check: Check): void {
   check('the location is a URL without secrets', async (store) => {
     assert.match(store.location, /^[a-z0-9]+:\/\/[^@?]+$/)
   })
-  check('close aborts requests in flight and rejects new ones', async (store, other) => {
+  check('a closed store rejects new requests', async (store, other) => {
     await store.put('a', Buffer.from('a'))
-    async function* stalling(): AsyncGenerator<Uint8Array> {
-      yield Buffer.from('begun')
-      await new Promise(() => {})
-    }
-    const stalled = assert.rejects(store.putStream('b', stalling()), named('cancelled'))
-    await new Promise((resolve) => setTimeout(resolve, 20))
     await store.close()
-    await stalled
     await assert.rejects(store.get('a'), named('cancelled'))
     await store.close()
     assert.deepEqual(await names(other, ''), ['a'])
