@@ -99,10 +99,10 @@ export interface NearestIndexes {
    * the vectors in `base`.
    */
   build(path: string, shape: IndexShape, batches: Iterable<VectorBatch>, options?: BuildOptions): BuildReport
-  /** Verifies the whole file first. Throws a corruption error if it is corrupt or has a different shape. */
-  open(path: string, shape: IndexShape, checksum?: number): NearestIndex
-  /** Reads the file in short steps. Given the result, `open` need not read it again. */
-  checksumOf?(path: string): Generator<void, number, void>
+  /** Verifies the whole file first. Throws a corruption error if it is corrupt, malformed or has a different shape. */
+  open(path: string, shape: IndexShape): NearestIndex
+  /** As `open`, in short steps. The file must not change meanwhile. */
+  openInSteps?(path: string, shape: IndexShape): Generator<void, NearestIndex, void>
 }
 
 export interface NearestIndex {

@@ -2,7 +2,7 @@
  * The layout of an index file. usearch maps the file from its first byte and aborts the process if a search meets corruption, so
  * Holdfast's data follows the graph, and every byte is verified before usearch opens the file.
  *
- *   graph          as usearch saves it
+ *   graph          as usearch saves it; see graph-validator.ts
  *   quantiser      see scalar-quantizer.ts; empty if the graph has no 8-bit codes
  *   product space  see product-space.ts; empty unless the metric is IP
  *   row IDs        see collections/view/search/index-labels.ts
@@ -42,6 +42,8 @@ const SHA256_AT = 32
 const SHA256_VERSION_MAX = 2
 const FOOTER_BYTES = 64
 const CHUNK_BYTES = 1024 * 1024
+/** Far above any result of a calibration. */
+const EXPANSION_MAX = 16_384
 const SECTIONS = ['quantizer', 'productSpace', 'rowIds'] as const
 
 export type IndexSections = Readonly<Record<(typeof SECTIONS)[number], Uint8Array>>
@@ -71,7 +73,7 @@ export function sealIndexFile(
     for (const [at, value] of [settings.connectivity, settings.expansionAdd, calibratedExpansion].entries())
       footer.writeUInt32LE(value ?? 0, TUNING_AT + 4 * at)
     const summed = tail.subarray(0, CRC32_AT - FOOTER_BYTES)
-    footer.writeUInt32LE(crc32(summed, crc32OfFile(descriptor, file, graphBytes)), CRC32_AT)
+    footer.writeUInt32LE(crc32(summed, runSteps(crc32OfFile(descriptor, file, graphBytes))), CRC32_AT)
     for (let done = 0; done < tail.length; )
       done += writeSync(descriptor, tail, done, tail.length - done, graphBytes + done)
     fsyncSync(descriptor)
@@ -81,28 +83,14 @@ export function sealIndexFile(
   }
 }
 
-/** Computes the checksum for `checkIndexFile` in steps. */
-export function* checksumOf(file: string): Generator<void, number, void> {
-  const descriptor = openSync(file, 'r')
-  try {
-    const summedBytes = Math.max(0, fstatSync(descriptor).size - FOOTER_BYTES + CRC32_AT)
-    let sum = 0
-    for (const chunk of chunksOf(descriptor, file, summedBytes)) {
-      sum = crc32(chunk, sum)
-      yield
-    }
-    return sum
-  } finally {
-    closeSync(descriptor)
-  }
-}
-
-/** Throws unless the file is complete, intact and of this shape. Each returned section has its own buffer. */
-export function checkIndexFile(
+/**
+ * Verifies the checksum and the footer in short steps, and throws unless the file is complete, intact and of this shape. Each
+ * returned section has its own buffer.
+ */
+export function* checkIndexFile(
   file: string,
   shape: IndexShape,
-  checksum?: number,
-): IndexSections & { readonly tuning: IndexTuning } {
+): Generator<void, IndexSections & { readonly tuning: IndexTuning; readonly graphBytes: number }, void> {
   const descriptor = openSync(file, 'r')
   try {
     const bodyBytes = fstatSync(descriptor).size - FOOTER_BYTES
@@ -114,10 +102,11 @@ export function checkIndexFile(
     const isLegacy = footer.readUInt32LE(8) <= SHA256_VERSION_MAX
     const isIntact = isLegacy
       ? sha256OfFile(descriptor, file, bodyBytes + SHA256_AT).equals(footer.subarray(SHA256_AT))
-      : (checksum ?? crc32OfFile(descriptor, file, bodyBytes + CRC32_AT)) === footer.readUInt32LE(CRC32_AT)
+      : (yield* crc32OfFile(descriptor, file, bodyBytes + CRC32_AT)) === footer.readUInt32LE(CRC32_AT)
     if (!isIntact) throw corrupt('checksumMismatch', file, 'checksum mismatch')
     checkFooter(file, footer, shape)
-    let position = Number(footer.readBigUInt64LE(24))
+    const graphBytes = Number(footer.readBigUInt64LE(24))
+    let position = graphBytes
     const sizes = isLegacy
       ? [Math.max(0, bodyBytes - position), 0, 0]
       : SECTIONS.map((_, at) => footer.readUInt32LE(SECTION_SIZES_AT + 4 * at))
@@ -130,7 +119,8 @@ export function checkIndexFile(
       return section
     }
     const tuning = isLegacy ? { settings: {}, calibratedExpansion: null } : readTuning(footer)
-    return { quantizer: next(), productSpace: next(), rowIds: next(), tuning }
+    if ((tuning.calibratedExpansion ?? 0) > EXPANSION_MAX) throw malformed(file, 'invalid calibration')
+    return { quantizer: next(), productSpace: next(), rowIds: next(), tuning, graphBytes }
   } finally {
     closeSync(descriptor)
   }
@@ -159,6 +149,19 @@ function checkFooter(file: string, footer: Buffer, shape: IndexShape): void {
     throw corrupt('invalidHeader', file, `an index of ${found.join(', ')}, not of ${expected.join(', ')}`)
 }
 
+/** The error for a file whose checksum is valid, but which no build can have written. */
+export function malformed(file: string, what: string): StorageError {
+  return corrupt('invalidHeader', file, what)
+}
+
+/** Runs all steps without a pause. */
+export function runSteps<Result>(steps: Generator<void, Result, void>): Result {
+  for (;;) {
+    const step = steps.next()
+    if (step.done === true) return step.value
+  }
+}
+
 function corrupt(
   name: 'truncatedData' | 'invalidHeader' | 'checksumMismatch',
   file: string,
@@ -171,9 +174,12 @@ function corrupt(
   })
 }
 
-function crc32OfFile(descriptor: number, file: string, sizeBytes: number): number {
+function* crc32OfFile(descriptor: number, file: string, sizeBytes: number): Generator<void, number, void> {
   let sum = 0
-  for (const chunk of chunksOf(descriptor, file, sizeBytes)) sum = crc32(chunk, sum)
+  for (const chunk of chunksOf(descriptor, file, sizeBytes)) {
+    sum = crc32(chunk, sum)
+    yield
+  }
   return sum
 }
 
@@ -193,7 +199,7 @@ function* chunksOf(descriptor: number, file: string, sizeBytes: number): Generat
   }
 }
 
-function readWhole(descriptor: number, file: string, into: Uint8Array, position: number): void {
+export function readWhole(descriptor: number, file: string, into: Uint8Array, position: number): void {
   for (let done = 0; done < into.length; ) {
     const read = readSync(descriptor, into, done, into.length - done, position + done)
     if (read === 0) throw corrupt('truncatedData', file, `ends at ${position + done}`)

@@ -10,7 +10,12 @@
  *
  * Stored as little-endian f32: the kind (0 neither, 1 and 2 the cases above), the bound, and the axis.
  */
-import { type Candidates, type NearestIndex, NO_CANDIDATES } from '../../env/nearest-index.ts'
+import {
+  type Candidates,
+  type IndexShape,
+  type NearestIndex,
+  NO_CANDIDATES,
+} from '../../env/nearest-index.ts'
 
 const Kind = { plain: 0, oneSided: 1, centred: 2 } as const
 
@@ -77,9 +82,13 @@ export class ProductSpace {
     return new ProductSpace(Kind.centred, Number.isFinite(Math.fround(common)) ? common : 0, mean)
   }
 
-  static fromBytes(bytes: Uint8Array): ProductSpace {
+  /** Null unless `bytes` hold a valid product space for vectors of this shape. */
+  static fromBytes({ metric, dimension }: IndexShape, bytes: Uint8Array): ProductSpace | null {
+    if (metric !== 'IP' || bytes.length !== 4 * (2 + dimension)) return null
     const stored = new Float32Array(bytes.slice().buffer)
-    return new ProductSpace(stored[0] as number, stored[1] as number, stored.subarray(2))
+    const kind = Object.values(Kind).find((one) => one === stored[0])
+    if (kind === undefined || !stored.every(Number.isFinite)) return null
+    return new ProductSpace(kind, stored[1] as number, stored.subarray(2))
   }
 
   toBytes(): Uint8Array {

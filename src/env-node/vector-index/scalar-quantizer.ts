@@ -92,12 +92,16 @@ export class ScalarQuantizer {
     return new ScalarQuantizer(metric, centres, scaleFor(radius * HEADROOM), 0)
   }
 
-  static fromBytes({ metric, dimension }: IndexShape, stored: Uint8Array): ScalarQuantizer {
+  /** Null unless `stored` holds a valid quantiser for vectors of this shape. */
+  static fromBytes({ metric, dimension }: IndexShape, stored: Uint8Array): ScalarQuantizer | null {
+    if (stored.length !== quantizerBytes(dimension)) return null
     const bytes = Buffer.from(stored)
     const centres = Float32Array.from({ length: dimension }, (_, at) =>
       bytes.readFloatLE(HEADER_BYTES + 4 * at),
     )
-    return new ScalarQuantizer(metric, centres, bytes.readFloatLE(0), bytes.readUInt32LE(4))
+    const scale = bytes.readFloatLE(0)
+    if (scale <= 0 || !Number.isFinite(scale) || !centres.every(Number.isFinite)) return null
+    return new ScalarQuantizer(metric, centres, scale, bytes.readUInt32LE(4))
   }
 
   toBytes(): Uint8Array {

@@ -1,7 +1,7 @@
 /**
  * Vector indexes built with usearch, an HNSW graph in C++. This module works around the limits of its Node binding:
  *
- *   - It aborts the process on a corrupt file: index-file.ts checks every byte first.
+ *   - It aborts the process on a corrupt file: index-file.ts and graph-validator.ts check every file first.
  *   - Opening takes dimension, metric and kind from the file: they are compared with the expected values.
  *   - The number of candidates of a search is fixed per index: a wider search requests more results instead.
  *   - It has no `close`, and V8 knows nothing of the memory behind its objects: see `unload`.
@@ -33,7 +33,8 @@ import {
 } from '../../env/nearest-index.ts'
 import { syncFolderBlocking } from '../files/sync-folder.ts'
 import { calibrate, isCalibrationDue } from './calibration.ts'
-import { checkIndexFile, checksumOf, type IndexTuning, sealIndexFile } from './index-file.ts'
+import { validateGraph } from './graph-validator.ts'
+import { checkIndexFile, type IndexTuning, malformed, runSteps, sealIndexFile } from './index-file.ts'
 import { ProductSpace } from './product-space.ts'
 import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
 import { SelfSearch } from './self-search.ts'
@@ -50,9 +51,10 @@ const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKi
 
 /** An index without vectors, stored beside the others: see `unload`. */
 const EMPTY = 'empty.usearch'
+const ROW_ID_BYTES = 8
 
 export function createUsearchIndexes(): NearestIndexes {
-  return { build, open, checksumOf }
+  return { build, open: (file, shape) => runSteps(openInSteps(file, shape)), openInSteps }
 }
 
 function build(
@@ -73,7 +75,7 @@ function build(
     }
     const sizeBytes = sealIndexFile(temporary, shape, sections, tuning)
     // Measuring the file instead of the graph in memory also proves that the file opens.
-    const index = openGraph(temporary, readStored(temporary, shape))
+    const index = openGraph(temporary, runSteps(readStored(temporary, shape)))
     const { recall, isBlurred } = sample.measure(index, quantizer, space)
     index.close()
     // A build that adds no rows only calibrates a graph that already serves searches.
@@ -109,7 +111,7 @@ function writeGraph(
   let step = iterator.next()
   const first = step.done === true ? new Float32Array() : step.value.vectors
   checkFinite(first)
-  const extended = base && readStored(base.path, base.shape)
+  const extended = base && runSteps(readStored(base.path, base.shape))
   const encoding = extended ?? train(shape, first, isQuantized)
   const { space, quantizer } = encoding
   const index = makeIndex(encoding.shape, settingsFor(shape.dimension, settings), quantizer !== null)
@@ -181,22 +183,22 @@ function asCodes(codes: Int8Array): Int8Array {
   return codes
 }
 
-/** Verifies the whole file. */
-function readStored(file: string, given: IndexShape, checksum?: number): Stored {
-  const { quantizer, productSpace, rowIds, tuning } = checkIndexFile(file, given, checksum)
-  const space = productSpace.length === 0 ? null : ProductSpace.fromBytes(productSpace)
+/** Verifies the checksum and the structure of the whole file. */
+function* readStored(file: string, given: IndexShape): Generator<void, Stored, void> {
+  const { quantizer: codes, productSpace, rowIds, tuning, graphBytes } = yield* checkIndexFile(file, given)
+  const space = ProductSpace.fromBytes(given, productSpace)
+  if (space === null && productSpace.length > 0) throw malformed(file, 'invalid product space')
   const shape = { ...given, dimension: space?.dimension ?? given.dimension }
-  return {
-    shape,
-    space,
-    quantizer: quantizer.length === 0 ? null : ScalarQuantizer.fromBytes(shape, quantizer),
-    rowIds: new Uint32Array(rowIds.buffer),
-    tuning,
-  }
+  const quantizer = ScalarQuantizer.fromBytes(shape, codes)
+  if (quantizer === null && codes.length > 0) throw malformed(file, 'invalid quantiser')
+  const rowIdCount = rowIds.length / ROW_ID_BYTES
+  if (!Number.isInteger(rowIdCount)) throw malformed(file, 'invalid row IDs')
+  yield* validateGraph(file, { shape, sizeBytes: graphBytes, hasCodes: quantizer !== null, rowIdCount })
+  return { shape, space, quantizer, rowIds: new Uint32Array(rowIds.buffer), tuning }
 }
 
-function open(file: string, shape: IndexShape, checksum?: number): NearestIndex {
-  const stored = readStored(file, shape, checksum)
+function* openInSteps(file: string, shape: IndexShape): Generator<void, NearestIndex, void> {
+  const stored = yield* readStored(file, shape)
   const graph = openGraph(file, stored)
   return stored.space?.wrap(graph) ?? graph
 }

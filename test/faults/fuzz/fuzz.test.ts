@@ -13,6 +13,7 @@ const CASES: Readonly<Record<string, number>> = {
   dump: 1_000,
   peer: 3_000,
   manifest: 1_000,
+  index: 500,
 }
 
 async function run(target: string, fuzzer: Fuzzer, cases: number): Promise<void> {

@@ -8,4 +8,5 @@ export const TARGETS: ReadonlyMap<string, () => Promise<readonly Format[]>> = ne
   ['dump', async () => (await import('./dump-target.ts')).DUMP_FORMATS],
   ['peer', async () => (await import('./peer-target.ts')).PEER_FORMATS],
   ['manifest', async () => (await import('./manifest-target.ts')).MANIFEST_FORMATS],
+  ['index', async () => (await import('./index-target.ts')).INDEX_FORMATS],
 ])

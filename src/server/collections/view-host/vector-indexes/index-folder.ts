@@ -22,8 +22,8 @@ export function* openIndexFile(
   field: Field,
 ): Task<NearestIndex> {
   const path = pathOf(formatIndexFile(file))
-  const checksum = nearest.checksumOf && (yield* nearest.checksumOf(path))
-  return nearest.open(path, shapeOf(file, field), checksum)
+  const shape = shapeOf(file, field)
+  return nearest.openInSteps ? yield* nearest.openInSteps(path, shape) : nearest.open(path, shape)
 }
 
 export function shapeOf({ metric, count }: IndexFile, { dimension }: Field): IndexShape {

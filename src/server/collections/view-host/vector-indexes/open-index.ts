@@ -164,7 +164,7 @@ export class OpenIndex {
     const { rows, covered, skipped } = this.#labels
     let count = 0
     for (let at = 0; at < labels.length; at++) {
-      const row = rows[labels[at] as number] as number
+      const row = rows[labels[at] as number] ?? NO_ROW
       if (row !== NO_ROW) labels[count++] = row
     }
     const found = count === labels.length ? labels : labels.subarray(0, count)
