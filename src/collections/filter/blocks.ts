@@ -4,7 +4,7 @@ import type { IndexedRows } from '../text/inverted-index.ts'
 /** The rows of a full block. A power of two, so that the smaller blocks of a costly filter also start on a byte boundary of a bitmap. */
 export const BLOCK_ROWS = 2048
 
-/** One byte per row, 1 if the row has no value. Null if all rows have one. */
+/** One byte per row, 1 if the row has no value. Null if all rows have one. The array is aligned to 4 bytes. */
 export type Missing = Uint8Array | null
 
 /** Rows `start` to `start + count` of all columns. */

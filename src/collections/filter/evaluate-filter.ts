@@ -22,6 +22,7 @@ import { testTextMatch } from './text-match.ts'
 import { compareBytes, testLike, testTextMember, testTextOrder } from './text-tests.ts'
 import {
   combineTruths,
+  complementTruths,
   FALSE,
   makeTruths,
   markUnknown,
@@ -29,6 +30,7 @@ import {
   packTruths,
   TRUE,
   type Truths,
+  testMissing,
 } from './truth.ts'
 
 /** The result of a filter for the first `count` rows. */
@@ -84,8 +86,11 @@ function evaluate(condition: Condition, block: Block): Truths {
       negateTruths(truths)
       return truths
     }
-    case 'complement':
-      return evaluate(condition.operand, block).map((truth) => (truth === TRUE ? FALSE : TRUE))
+    case 'complement': {
+      const truths = evaluate(condition.operand, block)
+      complementTruths(truths)
+      return truths
+    }
     case 'caseless':
       return testCaseless(loadTexts(condition.text, block), condition.patterns)
     case 'exactJson':
@@ -165,11 +170,7 @@ function evaluateLogical(
 }
 
 function evaluateNull(field: number, { rows, start, count }: Block): Truths {
-  const isMissing = missingOf(columnOf(rows, field).validity, start, count)
-  const truths = makeTruths(count)
-  if (isMissing === null) return truths
-  for (let row = 0; row < count; row++) truths[row] = isMissing[row] === 0 ? FALSE : TRUE
-  return truths
+  return testMissing(missingOf(columnOf(rows, field).validity, start, count), count)
 }
 
 /** Never unknown: a row without JSON does not have the key. */

@@ -6,7 +6,6 @@
 import { Buffer } from 'node:buffer'
 import { FilterError } from './filter-error.ts'
 import { PATTERN_BYTES_MAX } from './limits.ts'
-import { hasBytesAt } from './value-sets.ts'
 
 /** Represents `_` within a part. This byte never occurs in UTF-8. */
 const ANY_CHARACTER = 0xff
@@ -112,8 +111,4 @@ export function literalStartOf({ parts }: LikePattern): Uint8Array {
   const first = parts[0] as Uint8Array
   const wildcard = first.indexOf(ANY_CHARACTER)
   return wildcard < 0 ? first : first.subarray(0, wildcard)
-}
-
-export function startsWith(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
-  return end - start >= prefix.length && hasBytesAt(bytes, start, prefix, 0, prefix.length)
 }

@@ -19,7 +19,7 @@ import {
   wordsOf,
 } from './row-blocks.ts'
 import { FALSE, makeTruths, markUnknown, TRUE, type Truths, UNKNOWN } from './truth.ts'
-import { findText, findWide } from './value-sets.ts'
+import { findText, findWide, mayBeMember } from './value-sets.ts'
 
 type Contains = Condition & { readonly kind: 'contains' }
 
@@ -48,11 +48,13 @@ function findOrdinals(items: Column, members: Contains['members'], from: number,
   const ordinals = new Int32Array(count)
   if (members.form === 'texts') {
     const { bytes, starts, ends, isMissing } = sliceTexts(items, from, count)
+    const { set } = members
+    const { endings } = set
     for (let item = 0; item < count; item++) {
-      const hasItem = isMissing === null || isMissing[item] === 0
-      ordinals[item] = hasItem
-        ? findText(members.set, bytes, starts[item] as number, ends[item] as number)
-        : -1
+      const start = starts[item] as number
+      const end = ends[item] as number
+      const isCandidate = mayBeMember(endings, bytes, start, end) && isMissing?.[item] !== 1
+      ordinals[item] = isCandidate ? findText(set, bytes, start, end) : -1
     }
     return ordinals
   }

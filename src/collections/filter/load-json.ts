@@ -22,7 +22,11 @@ type JsonSource = Source & { readonly kind: 'json' }
 const UTF8 = new TextEncoder()
 
 /** Numbers, lengths, and booleans as 0 and 1; NaN marks a row without one. */
-export function loadJsonDoubles(texts: TextBlock, { path, type }: JsonSource, count: number): Float64Array {
+export function loadJsonDoubles(
+  texts: TextBlock,
+  { path, type }: Pick<JsonSource, 'path' | 'type'>,
+  count: number,
+): Float64Array {
   const { bytes, starts, ends, isMissing } = texts
   const values = new Float64Array(count)
   for (let row = 0; row < count; row++) {
@@ -43,7 +47,11 @@ function countItems(bytes: Uint8Array, at: number, end: number): number {
 }
 
 /** Copies the strings, because escapes must be decoded. */
-export function loadJsonTexts(texts: TextBlock, { path }: JsonSource, count: number): TextBlock {
+export function loadJsonTexts(
+  texts: TextBlock,
+  { path }: Pick<JsonSource, 'path'>,
+  count: number,
+): TextBlock {
   const { bytes, starts, ends } = texts
   const found = new Int32Array(count)
   let capacity = 0
@@ -68,7 +76,7 @@ function copyTexts({ bytes, ends }: TextBlock, found: Int32Array, capacity: numb
     else length += copyText(bytes, at, skipJson(bytes, at, ends[row] as number), copies, length)
     offsets[row + 1] = length
   }
-  return { bytes: copies, starts: offsets, ends: offsets.subarray(1), isMissing }
+  return { bytes: copies, starts: offsets.subarray(0, -1), ends: offsets.subarray(1), isMissing }
 }
 
 /** Decodes a string token into `copies`, and returns its length. */

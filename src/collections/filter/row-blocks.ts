@@ -18,7 +18,13 @@ export function columnOf({ columns }: Rows, field: number): Column {
 export function missingOf(validity: Validity, start: number, count: number): Missing {
   if (validity === null) return null
   const isMissing = pooledArray(Uint8Array, count)
-  for (let row = 0; row < count; row++) {
+  const words = new Int32Array(isMissing.buffer, isMissing.byteOffset, start % 4 === 0 ? count >>> 2 : 0)
+  for (let word = 0; word < words.length; word++) {
+    const at = start + 4 * word
+    // The product moves each of the four bits to the low bit of a byte.
+    words[word] = Math.imul(~((validity[at >>> 3] as number) >>> (at & 4)) & 15, 0x0020_4081) & 0x0101_0101
+  }
+  for (let row = 4 * words.length; row < count; row++) {
     const at = start + row
     isMissing[row] = (((validity[at >>> 3] as number) >>> (at & 7)) & 1) ^ 1
   }

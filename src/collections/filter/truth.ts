@@ -19,7 +19,7 @@ export function makeTruths(count: number): Truths {
 }
 
 function wordsOf(truths: Truths): Uint32Array {
-  return new Uint32Array(truths.buffer, truths.byteOffset, truths.length / 4)
+  return new Uint32Array(truths.buffer, truths.byteOffset, truths.length >>> 2)
 }
 
 /** Modifies `left`. */
@@ -33,6 +33,12 @@ export function combineTruths(operator: 'and' | 'or', left: Truths, right: Truth
   }
 }
 
+/** In place, makes the true rows false and all others true. */
+export function complementTruths(truths: Truths): void {
+  const words = wordsOf(truths)
+  for (let at = 0; at < words.length; at++) words[at] = ((~(words[at] as number) >>> 1) & LOW_BITS) * TRUE
+}
+
 /** Negates in place, by swapping and inverting the two bits of each row. Unknown stays unknown. */
 export function negateTruths(truths: Truths): void {
   const words = wordsOf(truths)
@@ -42,9 +48,24 @@ export function negateTruths(truths: Truths): void {
   }
 }
 
+/** True for the rows without a value, and false for the others. */
+export function testMissing(isMissing: Missing, count: number): Truths {
+  const truths = makeTruths(count)
+  if (isMissing === null) return truths
+  truths.set(isMissing)
+  const words = wordsOf(truths)
+  for (let at = 0; at < words.length; at++) words[at] = (words[at] as number) * TRUE
+  return truths
+}
+
 export function markUnknown(truths: Truths, isMissing: Missing): Truths {
   if (isMissing === null) return truths
-  for (let row = 0; row < isMissing.length; row++) {
+  const [words, missingWords] = [wordsOf(truths), wordsOf(isMissing)]
+  for (let at = 0; at < missingWords.length; at++) {
+    const missing = missingWords[at] as number
+    words[at] = ((words[at] as number) & ~(missing << 1)) | missing
+  }
+  for (let row = 4 * missingWords.length; row < isMissing.length; row++) {
     const missing = isMissing[row] as number
     truths[row] = ((truths[row] as number) & (missing - 1)) | missing
   }
