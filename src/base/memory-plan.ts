@@ -111,7 +111,7 @@ export function plannedCollectionBytes(
 }
 
 /**
- * The size to which the cache of long values may grow from `cachedBytes`, or must shrink. It takes at most an eighth of the limit,
+ * The size to which the column cache may grow from `cachedBytes`, or must shrink. It takes at most an eighth of the limit,
  * and leaves twice the reserve of inserts available.
  */
 export function columnCacheBytes(memory: MemorySizes, cachedBytes: number): number {

@@ -81,3 +81,13 @@ export function makeNumbers(type: DataType, length: number): NumberValues {
       return assert.fail(`not a numeric type: ${type}`)
   }
 }
+
+/** The size of the values and offsets of the rows [from, to). */
+export function rangeBytes(column: Column, from: number, to: number): number {
+  if (column.kind !== 'texts' && column.kind !== 'lists')
+    return (to - from) * (column.kind === 'vectors' ? column.width : column.values.BYTES_PER_ELEMENT)
+  const start = column.offsets[from] as number
+  const end = column.offsets[to] as number
+  const valueBytes = column.kind === 'texts' ? end - start : rangeBytes(column.items, start, end)
+  return (to - from) * Int32Array.BYTES_PER_ELEMENT + valueBytes
+}

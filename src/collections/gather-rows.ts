@@ -104,6 +104,15 @@ export function sliceRows(rows: Rows, from: number, count: number): Rows {
   return { count, columns }
 }
 
+/** A view of the first `length` rows, which copies nothing. */
+export function firstRows(column: Column, length: number): Column {
+  if (length === column.length) return column
+  const validity = column.validity?.subarray(0, Math.ceil(length / 8)) ?? null
+  return 'offsets' in column
+    ? { ...column, length, validity, offsets: column.offsets.subarray(0, length + 1) }
+    : { ...sliceColumn({ ...column, validity: null }, 0, length), validity }
+}
+
 function sliceColumn(column: Column, from: number, length: number): Column {
   if (column.kind === 'texts' || column.kind === 'lists')
     return gatherColumn(column, consecutiveRows(from, length))

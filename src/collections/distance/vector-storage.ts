@@ -21,7 +21,7 @@ export interface VectorStorage {
   readonly longValueBytesMin?: number | undefined
   /** A table or column up to this size stays in memory. Absent: 0. */
   readonly residentBytesMax?: number
-  /** Absent: every read of a long value reads its file. */
+  /** Absent: every read of a long value reads its file, and every filter on JSON parses it. */
   readonly columnCache?: ColumnCache | undefined
   /** False for a while after a failed write. */
   readonly isWritable: boolean

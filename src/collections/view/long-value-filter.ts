@@ -15,7 +15,7 @@ import { batchesOf, type SegmentColumn } from './segment-column.ts'
 type Columns = ReadonlyMap<number, SegmentColumn>
 
 /** A scan that reads a smaller share of a column's rows does not justify caching all of them. */
-const CACHED_SHARE_MIN = 1 / 16
+export const CACHED_SHARE_MIN: number = 1 / 16
 
 export class LongValueFilter {
   readonly #filter: Filter
@@ -108,7 +108,8 @@ export class LongValueFilter {
 
 const ALWAYS: Condition = { kind: 'always', isTrue: true }
 
-function relax(condition: Condition, fields: readonly number[]): Condition {
+/** Returns a condition that reads no value of `fields`, and passes at least the rows that `condition` passes. */
+export function relax(condition: Condition, fields: readonly number[]): Condition {
   if (!fields.some((field) => readsValues(condition, field))) return condition
   if (condition.kind === 'and' || condition.kind === 'or')
     return { ...condition, operands: condition.operands.map((operand) => relax(operand, fields)) }

@@ -10,6 +10,7 @@ import { type Column, hasValue, type Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
+import type { DerivedPlan } from '../filter/derived-plan.ts'
 import { evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
 import { type Filter, matchedFields } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
@@ -19,6 +20,7 @@ import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.t
 import type { Task } from '../task.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 import type { Choice } from './choice.ts'
+import { DerivedFilter } from './derived-filter.ts'
 import { EarlyColumns } from './early-columns.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
@@ -392,9 +394,11 @@ export class Segment {
   *passing(filter: Filter, count: number): Task<Uint8Array> {
     const earlier = this.#filterResults.get(filter)
     if (earlier !== undefined && earlier.count >= count) return earlier.bitmap
-    const rows = this.rowsWith(fieldsOf(filter))
-    const long = LongValueFilter.of(filter, rows, this.#scalars)
-    const bitmap = yield* long?.scan(this.oldestSnapshot, earlier) ?? evaluateInSteps(filter, rows, earlier)
+    const plain = { filter, rows: this.rowsWith(fieldsOf(filter)) }
+    const derived = DerivedFilter.of(plain, this.#scalars, count)
+    const { filter: bound, rows } = derived === null ? plain : yield* derived.forScan(earlier?.count ?? 0)
+    const long = LongValueFilter.of(bound, rows, this.#scalars)
+    const bitmap = yield* long?.scan(this.oldestSnapshot, earlier) ?? evaluateInSteps(bound, rows, earlier)
     if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
       this.#filterResults = new WeakMap()
       this.#uncachedUses = new WeakMap()
@@ -424,16 +428,25 @@ export class Segment {
     )
   }
 
+  /** The filter as a read would evaluate it now, for estimates of its cost. */
+  currentPlanOf(filter: Filter): DerivedPlan {
+    const derived = DerivedFilter.of({ filter, rows: this.rowsWith([]) }, this.#scalars, this.#count)
+    return derived?.readyPlan ?? { filter, derivations: [] }
+  }
+
   /** Records that a search is using `filter` through `select`. */
   countUse(filter: Filter): void {
     this.#uncachedUses.set(filter, (this.#uncachedUses.get(filter) ?? 0) + 1)
   }
 
-  /** Those of `rows` that are visible and pass the filter, in the same order. Reads no other row. */
+  /** Those of `rows` that are visible and pass the filter, in the same order. The cost is proportional to their number. */
   *select(rows: Uint32Array, choice: Choice, snapshot: SegmentSnapshot): Task<Uint32Array> {
-    const { filter, partitions, sinceSeconds = 0 } = choice
+    const { partitions, sinceSeconds = 0 } = choice
     const { alive } = snapshot
-    const short = this.rowsWith(filter?.fields ?? [])
+    let { filter } = choice
+    let short = this.rowsWith(filter?.fields ?? [])
+    const derived = filter && DerivedFilter.of({ filter, rows: short }, this.#scalars, rows.length)
+    if (derived !== null) ({ filter, rows: short } = yield* derived.forSelection(rows.length))
     const long = filter && LongValueFilter.of(filter, short, this.#scalars)
     if (long !== null)
       return yield* long.select(yield* this.select(rows, { ...choice, filter: null }, snapshot))

@@ -10,6 +10,8 @@ import { scanCodes } from '../../distance/code-scan.ts'
 import type { Hits } from '../../distance/metric.ts'
 import type { RowOrder } from '../../distance/ranking.ts'
 import type { VectorTable } from '../../distance/vector-table.ts'
+import type { DerivedPlan } from '../../filter/derived-plan.ts'
+import { DERIVED_LAYOUTS } from '../../filter/derived-values.ts'
 import { consecutiveRows, sampleRows } from '../../gather-rows.ts'
 import { DataType } from '../../schema.ts'
 import { finish, type Task } from '../../task.ts'
@@ -91,11 +93,12 @@ export function planSampledSearch(
   const size = Math.ceil(proposalSize(request, share))
   const indexCost = proposer?.costOf(size, field.dimension) ?? Number.POSITIVE_INFINITY
   const weightedCost = indexCost * graphWeight(request)
-  const rowCost = filterCostPerRow(read)
+  const evaluated = filter && segment.currentPlanOf(filter)
+  const rowCost = filterCostPerRow(read, evaluated)
   // Testing more candidates than this costs more than evaluating the filter on all rows.
   const testedMax = (count * rowCost) / (rowCost + CANDIDATE_COST)
   // Candidates are tested without a yield, which reading their long values would need.
-  const isInMemory = filter?.fields.every((id) => segment.longBytesOf(id) === 0) ?? true
+  const isInMemory = evaluated?.filter.fields.every((id) => segment.longBytesOf(id) === 0) ?? true
   return function* (vector) {
     const plan = planCodeScan(segment, share * count, request, weightedCost)
     const fullCost = (plan?.cost ?? scanCost(segment, share * count, field)) + rowCost * count
@@ -111,8 +114,11 @@ export function planSampledSearch(
   }
 }
 
-function filterCostPerRow({ schema, choice: { filter } }: ShardRead): number {
-  const fields = schema.fields.filter(({ id }) => filter?.fields.includes(id))
+function filterCostPerRow({ schema }: ShardRead, plan: DerivedPlan | null): number {
+  const fields = [
+    ...schema.fields.filter(({ id }) => plan?.filter.fields.includes(id)),
+    ...(plan?.derivations ?? []).map(({ type }) => DERIVED_LAYOUTS[type]),
+  ]
   return fields.reduce((sum, { type }) => sum + (FIELD_COSTS.get(type) ?? NUMBER_COST), 0) || NUMBER_COST
 }
 
