@@ -61,10 +61,14 @@ export const milvusLite: StoreDriver = {
   open: (place) => open(place, () => FILTER),
 }
 
-export async function untilIndexed(address: string, rows: number): Promise<void> {
+export async function untilIndexed(
+  address: string,
+  rows: number,
+  name: string = collection_name,
+): Promise<void> {
   const client = await connect(address)
   for (;;) {
-    const [index] = (await succeeded(client.describeIndex({ collection_name }))).index_descriptions
+    const [index] = (await succeeded(client.describeIndex({ collection_name: name }))).index_descriptions
     if (Number(index?.total_rows) === rows && Number(index?.pending_index_rows) === 0) break
     await sleep(POLL_MS)
   }
