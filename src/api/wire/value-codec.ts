@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
 import type { ByteString } from '../../base/bytes.ts'
-import { pooledArray } from '../../collections/pooled-array.ts'
+import { pooledArray } from '../../base/pooled-array.ts'
 import { DIGITS_MAX } from '../../collections/values/exact-json.ts'
 import { setMember } from '../../collections/values/stored-values.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'

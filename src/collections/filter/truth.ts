@@ -2,7 +2,7 @@
  * SQL's three truth values, one byte per row. Unknown has one of true's two bits, so `and` and `or` are
  * bitwise operations on four rows at a time.
  */
-import { pooledArray } from '../pooled-array.ts'
+import { pooledArray } from '../../base/pooled-array.ts'
 import type { Missing } from './blocks.ts'
 
 export const FALSE = 0

@@ -4,8 +4,8 @@
  */
 
 import assert from 'node:assert/strict'
+import { pooledArray } from '../../base/pooled-array.ts'
 import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
-import { pooledArray } from '../pooled-array.ts'
 import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'

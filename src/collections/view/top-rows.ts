@@ -1,8 +1,8 @@
 /** Keeps the first `limit` of the offered rows, in memory proportional to the limit. */
 
+import { pooledArray } from '../../base/pooled-array.ts'
 import type { Column } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
-import { pooledArray } from '../pooled-array.ts'
 import type { Task } from '../task.ts'
 import { lowestKeys } from './key-order.ts'
 import { comparePositions, type OrderColumn, type Position } from './order-position.ts'

@@ -8,12 +8,12 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors/errors.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Comparison, executeProgram } from '../../../collections/executor/execute.ts'
 import type { Execution, Program, RowOperation } from '../../../collections/executor/program.ts'
 import type { Table } from '../../../collections/executor/table.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
-import { pooledArray } from '../../../collections/pooled-array.ts'
 import { type EncodedBatch, encodeRecordBatch, insertedRowsOf } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
