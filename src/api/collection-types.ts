@@ -36,8 +36,24 @@ type FirstRow<R> = {
   first(options?: Omit<QueryOptions, 'limit'> & Matching & { readonly orderBy?: OrderBy }): Promise<R | null>
 }
 
+type SearchesMany<R extends object> = {
+  /**
+   * Runs `search` for each query in one call, and returns one list of hits per query. The queries share the options, and
+   * search the same field.
+   *
+   * @example
+   * const [first, second] = await books.searchMany([[1, 0.2], [0, 1]], { limit: 5 })
+   * @throws The errors of `search`; `parameterTooLarge` above 16,384 queries.
+   */
+  searchMany(queries: readonly SearchQuery[], options?: SearchOptions & Matching): Promise<Hit<R>[][]>
+}
+
 /** A read sees every write that resolved before it started. */
-export interface Collection<R extends object = Row> extends Aggregates, Indexes, Added<FirstRow<R>> {
+export interface Collection<R extends object = Row>
+  extends Aggregates,
+    Indexes,
+    Added<FirstRow<R>>,
+    Added<SearchesMany<R>> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert(rows: readonly R[], options: WriteOptions & InsertOptions & Returning): Promise<R[]>

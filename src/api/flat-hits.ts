@@ -6,6 +6,9 @@ import { type ResultRows, unpackRows } from './packed-rows.ts'
 /** If the search returns only the primary key, `rows` is that field's name instead of an array. */
 export type FlatHits = readonly [ids: readonly Id[], scores: readonly number[], rows: ResultRows | string]
 
+/** The hits of several queries in their order, and how many belong to each. */
+export type HitLists = readonly [counts: readonly number[], hits: FlatHits]
+
 export function toHits([ids, scores, result]: FlatHits): Hit[] {
   const rows = typeof result === 'string' ? result : unpackRows(result)
   return ids.map((id, at) => ({

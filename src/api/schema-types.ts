@@ -267,6 +267,21 @@ type FirstRow<O extends TypedOptions, ShardKey> = {
   ): Promise<Rows<O, Name | ShardKey>[number] | null>
 }
 
+type SearchesMany<O extends TypedOptions, ShardKey> = {
+  /**
+   * Runs `search` for each query in one call, and returns one list of hits per query. The queries share the options, and
+   * search the same field.
+   *
+   * @example
+   * const [first, second] = await notes.searchMany([[1, 0.2], [0, 1]], { limit: 5 })
+   * @throws The errors of `search`; `parameterTooLarge` above 16,384 queries.
+   */
+  searchMany<Name extends FieldOf<O> = FieldOf<O>>(
+    queries: readonly SearchQuery[],
+    options?: Omit<SearchOptions, 'fields'> & Matching<RowOf<O>> & Fields<Name>,
+  ): Promise<Hits<O, Name | ShardKey>[]>
+}
+
 export type ShardedOptions = TypedOptions & { readonly shardBy: string }
 
 /** A table with `shardBy`. Its reads always return that field, and a key has the form `{ tenant, id }`, unless the field is `id`. */
@@ -279,7 +294,8 @@ export type ShardedCollection<O extends ShardedOptions> = TypedCollection<O, O['
 export interface TypedCollection<O extends TypedOptions, ShardKey extends string = never>
   extends Indexes<FieldOf<O>, RowOf<O>>,
     Aggregates<RowOf<O>>,
-    Added<FirstRow<O, ShardKey>> {
+    Added<FirstRow<O, ShardKey>>,
+    Added<SearchesMany<O, ShardKey>> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert<Name extends FieldOf<O> = FieldOf<O>>(

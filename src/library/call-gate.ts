@@ -17,7 +17,7 @@ import type { ReadBatches } from './read-batches.ts'
 import { whenSettled } from './when-settled.ts'
 
 const READS: ReadonlySet<string> = new Set(
-  'get query page scan count countBy aggregate search hybridSearch'.split(' '),
+  'get query page scan count countBy aggregate search searchMany hybridSearch'.split(' '),
 )
 const ORDERED: ReadonlySet<string> = new Set(
   'write update delete change commit command transaction revision'.split(' '),

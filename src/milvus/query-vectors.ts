@@ -5,15 +5,13 @@
  */
 import { isUtf8 } from 'node:buffer'
 import type { Column } from '../collections/column.ts'
-import { QUERY_TEXTS_BYTES_MAX } from '../collections/request/read-plans.ts'
+import { QUERIES_MAX, QUERY_TEXTS_BYTES_MAX } from '../collections/request/read-plans.ts'
 import { RequestError } from '../collections/request/request-error.ts'
 import { DataType, type Field, vectorBytes } from '../collections/schema.ts'
 import { typeName } from '../collections/type-names.ts'
 import { joinBytes } from '../collections/values/joined-bytes.ts'
 import { findNotFinite, sortSparse } from '../collections/values/vector-checks.ts'
 import { wrongDimension } from './vector-decoder.ts'
-
-const QUERIES_MAX = 16_384
 
 export type PlaceholderGroup = {
   readonly placeholders: readonly { readonly type: number; readonly values: readonly Uint8Array[] }[]

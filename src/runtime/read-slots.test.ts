@@ -49,6 +49,7 @@ test('a small read round-trips through a slot, and a large one is rejected', () 
 test('every field of a forwarded read round-trips through a slot', () => {
   const request: ViewRequest = {
     kind: 'forwarded',
+    isSearch: true,
     shard: 'shard',
     read: '\0\xff',
     number: 1,

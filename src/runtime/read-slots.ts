@@ -58,6 +58,7 @@ type EncodedForwarded = [
   resultBytesMax: number,
   client: string | number | undefined,
   isBrief: true | undefined,
+  isSearch: boolean,
 ]
 
 export class ReadSlots {
@@ -172,6 +173,7 @@ function listOf(shard: ByteString, request: ViewRequest, sinceSeconds: number): 
       resultBytesMax,
       client,
       isBrief,
+      request.isSearch,
     ]
   }
   if (!('choice' in request)) return [shard, sinceSeconds, request as object]
@@ -193,5 +195,6 @@ function forwardedOf(list: EncodedForwarded): ViewRequest {
     resultBytesMax: list[8],
     client: list[9],
     isBrief: list[10],
+    isSearch: list[11],
   } as ViewRequest
 }

@@ -245,6 +245,7 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   aggregate: [thenRename(({ table }) => table.aggregate({ sum: 'price' }))],
   countBy: [thenRename(({ table }) => table.countBy('price'))],
   search: [thenRename(({ table }) => table.search([1, 2]), searchable)],
+  searchMany: [thenRename(({ table }) => table.searchMany([[1, 2]]), searchable)],
   hybridSearch: [thenRename(({ table }) => table.hybridSearch([[1, 2]]), searchable)],
   explain: [thenRename(({ table }) => table.explain({ filter: 'id > 0' }))],
 

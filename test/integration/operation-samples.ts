@@ -53,6 +53,7 @@ export function sampleCalls(
     aggregate: [collection, { sum: 'id' }],
     countBy: [collection, 'id', {}],
     search: [collection, [1, 2], { limit: 1, ef: 10 }],
+    searchMany: [collection, [[1, 2]], { limit: 1 }],
     hybridSearch: [collection, [[1, 2]], { weights: [1] }],
     createIndex: [collection, 'note'],
     listIndexes: [collection],

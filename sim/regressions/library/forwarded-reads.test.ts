@@ -66,6 +66,57 @@ for (const nodes of [1, 3])
       }
     }))
 
+for (const nodes of [1, 3])
+  test(`the views of ${nodes} nodes answer searches with the gateway's hits`, (t) =>
+    runConnected({ seed: 'searches', nodes }, async ({ connect, wait }) => {
+      const db = await connect()
+      const options = {
+        dimension: 2,
+        metric: 'L2',
+        analyzer: 'standard',
+        schema: { tenant: 'string', body: 'string', until: 'date?' },
+        expiryField: 'until',
+      } as const
+      const plain = await db.tables.create('plain', options)
+      const sharded = await db.tables.create('sharded', { ...options, shardBy: 'tenant' })
+      const rows = ROWS.map(({ id, tenant, text }) => ({
+        id,
+        tenant,
+        body: text,
+        text: `word ${id}`,
+        vector: [id, 0],
+      }))
+      await Promise.all([plain.insert(rows), sharded.insert(rows)])
+      await wait(2_000)
+      await plain.update([1], { until: new Date(1) })
+      await wait(200)
+      const [watch, plans] = [watchViews(t), t.mock.method(READ_PLANNER, 'planSearch').mock]
+      const where = { tenant: 'a' }
+      const searches: [search: () => Promise<{ id: unknown }[]>, ids: number[], reply: string][] = [
+        [() => plain.search([0, 0], { fields: [] }), [0, 2, 3], 'answered'],
+        [() => plain.search(Float32Array.of(2, 0), { limit: 1 }), [2], 'answered'],
+        [() => plain.search('word', { where }), [0], 'answered'],
+        [() => sharded.search([9, 0], { where }), [1, 0], 'answered'],
+        [() => plain.search([9, 0]), [3, 2, 0], 'hits'],
+      ]
+      for (const [search, ids, reply] of searches) {
+        const forwarded = await watch(search)
+        plans.mockImplementationOnce(() => null)
+        const declined = await watch(search)
+        assert.deepEqual(forwarded.served, [`forwarded ${reply}`], String(search))
+        assert.deepEqual(declined.served, ['forwarded declined', 'search hits'])
+        assert.deepEqual(forwarded.result, declined.result)
+        assert.deepEqual(
+          (await search()).map(({ id }) => id),
+          ids,
+        )
+      }
+      for (const search of [() => plain.search([0, 0], { offset: 1 }), () => sharded.search([0, 0])])
+        assert.deepEqual(new Set((await watch(search)).served), new Set(['search hits']))
+      await assert.rejects(plain.search([0]), /the search vector has 1 dimensions/)
+      await assert.rejects(plain.search([0, 0], { filter: 'id <' }), /cannot parse expression/)
+    }))
+
 test('the views answer a read after the writes of its transaction, and a read of a snapshot', (t) =>
   runConnected({ seed: 'transactions', nodes: 1 }, async ({ connect, wait }) => {
     const db = await connect()

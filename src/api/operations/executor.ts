@@ -33,6 +33,7 @@ const RETURNS_READS: ReadonlySet<string> = new Set([
   'query',
   'page',
   'count',
+  'search',
   'preview',
   'readAt',
   'readBatch',

@@ -11,6 +11,8 @@ import { RequestError } from './request-error.ts'
 
 export const RESULTS_MAX = 16_384
 export const QUERY_TEXTS_BYTES_MAX = 1024 * 1024
+/** The limit on the query vectors or texts of one search. */
+export const QUERIES_MAX = 16_384
 export const RRF_K_DEFAULT = 60
 
 export const ConsistencyLevel = { strong: 0, session: 1, bounded: 2, eventually: 3, customized: 4 } as const

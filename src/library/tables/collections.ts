@@ -146,8 +146,34 @@ export function createCollection(
       } while (cursor !== null)
     },
     ...createCounts(thread, policy, name, declaration),
+    ...createSearches(thread, name, hits),
+    ...createIndexes(transport, name),
+    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
+    load: () => thread.call('load', name),
+    release: () => thread.call('release', name),
+  })
+}
+
+function createSearches(
+  thread: Pick<HandleTransport, 'call'>,
+  name: string,
+  hits: ReturnType<typeof resultReaders>['hits'],
+): Pick<Collection, 'search' | 'searchMany' | 'hybridSearch'> {
+  return {
     search: async (vector, options = {}) =>
       hits(abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK), options),
+    async searchMany(queries, options = {}) {
+      if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
+      const [counts, flat] = await abortable(thread, options).call(
+        'searchMany',
+        name,
+        queries.map(trim),
+        sent(options),
+      )
+      const all = await hits(Promise.resolve(flat), options)
+      let end = 0
+      return counts.map((count) => all.slice(end, (end += count)))
+    },
     async hybridSearch(queries, options = {}) {
       if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
       return hits(
@@ -155,11 +181,7 @@ export function createCollection(
         options,
       )
     },
-    ...createIndexes(transport, name),
-    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
-    load: () => thread.call('load', name),
-    release: () => thread.call('release', name),
-  })
+  }
 }
 
 function createCounts(

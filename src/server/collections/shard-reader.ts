@@ -125,6 +125,8 @@ export class ShardReader {
       : views.ask('', request, 0, signal))
     if (reply?.kind === 'executed')
       for (const { shard, plan } of reply.slowScans) this.#slowScans.record(collectionNameOf(shard), plan)
+    else if (request.kind === 'forwarded' && reply?.plan !== undefined)
+      this.#slowScans.record(collectionNameOf(request.shard), reply.plan)
     return targets.every(isReady) ? reply : null
   }
 

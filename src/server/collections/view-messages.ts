@@ -129,6 +129,7 @@ export type ForwardedRequest = {
   readonly kind: 'forwarded'
   /** The encoded arguments, which only the `ReadPlanner` understands. */
   readonly read: ByteString
+  readonly isSearch: boolean
   readonly shard: ByteString
   /** The position of `shard` in its collection. */
   readonly number: number

@@ -98,6 +98,7 @@ export const SCHEMA_CASES: Cases = {
       rows.query({ limit: 1, ...options }),
       rows.count(options),
       rows.search([1], options),
+      rows.searchMany([[1]], options),
       rows.hybridSearch([[1]], options),
       rows.explain({ limit: 1, ...options }),
       rows.scan(options)[Symbol.asyncIterator]().next(),

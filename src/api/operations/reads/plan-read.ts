@@ -18,12 +18,17 @@ import type { PlannedRead, ReadPlanner } from '../../../server/collections/view-
 import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
 import { decodeByteString, encodeIfPortable } from '../../wire/value-codec.ts'
 import { type EarlierWrites, planPreview } from '../preview-plan.ts'
+import { planForwardedSearch } from './plan-search.ts'
 import { type ReadArguments, rowReadOf } from './row-reads.ts'
 
 /** A read with `earlier` is a preview in a transaction. `planPreview` explains `catalogVersion`. */
 export type Read = readonly [...ReadArguments, earlier?: EarlierWrites, catalogVersion?: number | null]
 
-export const READ_PLANNER: ReadPlanner = { plan: planForwarded, encode: encodeIfPortable }
+export const READ_PLANNER: ReadPlanner = {
+  plan: planForwarded,
+  planSearch: planForwardedSearch,
+  encode: encodeIfPortable,
+}
 
 const NO_RANDOM = { u32: (): never => assert.fail('a random sample is not forwarded') }
 

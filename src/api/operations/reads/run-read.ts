@@ -1,11 +1,11 @@
 /**
- * Runs the library's `get`, `query`, `page` and `count`, whether they arrive alone, in a batch or in a transaction
+ * Runs the library's `get`, `query`, `page`, `count` and `search`, whether they arrive alone, in a batch or in a transaction
  * (docs/internals/design/collections/transactions.md#forwarded-reads).
  *
  * For a short read, converting a plan and its rows between threads costs more than finding the rows. So the gateway only
  * authorizes the read, chooses its shard and obtains the read index. It then forwards the arguments to the view, which
  * plans the read, runs it and encodes the result for the client. If no single view on this node can answer, the gateway
- * runs the same plan (plan-read.ts) and fetches the rows from the views that have them.
+ * runs the same plan (plan-read.ts, plan-search.ts) and fetches the rows from the views that have them.
  *
  * Failure model: a view declines an invalid read, so the gateway reports every error. A view never declines a single read
  * for its length or size, because a second attempt could see a later write of the caller.
@@ -20,12 +20,13 @@ import { skipsRows } from '../../../collections/executor/skip-rows.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { bucketOf, shardKeyOf } from '../../../collections/sharding.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
+import type { StatementShape } from '../../../server/activity/query-shape.ts'
 import { type Call, readSignal } from '../../../server/collections/service/call.ts'
 import { takesSample } from '../../../server/collections/service/query-rows.ts'
 import { programOf } from '../../../server/collections/statements/row-plan.ts'
 import { runStatements, withDecodedRows } from '../../../server/collections/statements/run-statements.ts'
 import { ShardAttempt } from '../../../server/collections/statements/shard-attempt.ts'
-import type { ForwardedRequest } from '../../../server/collections/view-messages.ts'
+import type { ForwardedRequest, ViewReply } from '../../../server/collections/view-messages.ts'
 import type { Filter } from '../../value-types.ts'
 import { EncodedValue, encodeIfPortable } from '../../wire/value-codec.ts'
 import { expectedValues } from '../row-keys.ts'
@@ -34,13 +35,56 @@ import { planForwarded, planRead, type Read } from './plan-read.ts'
 /** A view cannot pause while it plans, so the gateway plans a read with larger arguments. */
 export const FORWARDED_BYTES_MAX: number = 16 * 1024
 
-/** Runs an authorized read. With `acceptsEncoded`, the result may be an `EncodedValue`, which only a transport can use. */
-export async function runRead<Result>(
+/** The gateway's steps that differ between row reads and searches. */
+export type ReadKind<Arguments> = {
+  /** Plans the read for the activity report. Undefined if it is invalid. */
+  shapeOf(collection: Collection, read: Arguments, request: ForwardedRequest): StatementShape | undefined
+  /** Accounts for a reply that the view has not encoded, and builds the client's result from it. */
+  resultOf(
+    call: Call,
+    collection: Collection,
+    read: Arguments,
+    reply: ViewReply,
+    request: ForwardedRequest,
+  ): unknown
+  runOnGateway(call: Call, collection: Collection, read: Arguments): Promise<unknown>
+}
+
+const ROW_READ: ReadKind<Read> = {
+  shapeOf: (collection, _read, request) => planForwarded(request, collection)?.operations[0],
+  resultOf({ tracked }, collection, _read, reply, request) {
+    assert(reply.kind === 'executed')
+    const planned = planForwarded(request, collection) ?? assert.fail('the view has planned an invalid read')
+    tracked?.onProgram([], planned.program)
+    tracked?.onExecuted([{ collection, number: request.number }], reply)
+    return planned.resultOf(withDecodedRows(reply), request.sequence)
+  },
+  runOnGateway,
+}
+
+/** Runs an authorized read of rows, as `forwardRead` does. */
+export function runRead<Result>(
   call: Call,
   collection: Collection,
   read: Read,
   acceptsEncoded = false,
 ): Promise<Result> {
+  return forwardRead(ROW_READ, call, collection, read, acceptsEncoded) as Promise<Result>
+}
+
+/**
+ * Runs an authorized read, in its view if possible. That needs `acceptsEncoded`, because the result may then be an
+ * `EncodedValue`, which only a transport can use.
+ */
+export async function forwardRead<
+  Arguments extends readonly [operation: string, selection: unknown, ...unknown[]],
+>(
+  kind: ReadKind<Arguments>,
+  call: Call,
+  collection: Collection,
+  read: Arguments,
+  acceptsEncoded: boolean,
+): Promise<unknown> {
   const { reader, tracked, earlySequences } = call
   const clusterVersion = call.clusterVersion()
   const number =
@@ -49,14 +93,17 @@ export async function runRead<Result>(
       : null
   const encoded = number === null ? null : encodeIfPortable(read)
   if (number === null || encoded === null || encoded.length > FORWARDED_BYTES_MAX)
-    return runOnGateway(call, collection, read)
+    return kind.runOnGateway(call, collection, read)
   const table = tableOf(collection)
   const shard = table.shards[number] as ByteString
   const feed = call.feeds.feedOf(shard)
-  if (feed === null) return runOnGateway(call, collection, read)
+  const isSearch = read[0] === 'search'
+  // While this view lacks its vector indexes, another replica may answer a search much sooner.
+  if (feed === null || (isSearch && feed.isCold)) return kind.runOnGateway(call, collection, read)
   const request = {
     kind: 'forwarded',
     read: encoded,
+    isSearch,
     shard,
     number,
     clusterVersion,
@@ -65,28 +112,26 @@ export async function runRead<Result>(
     clockOffsetMs: 0,
     resultBytesMax: Number.MAX_SAFE_INTEGER as number,
   } satisfies ForwardedRequest
-  tracked?.onForwarded(collection, number, () => planForwarded(request, collection)?.operations[0])
+  tracked?.onForwarded(collection, number, () => kind.shapeOf(collection, read, request))
   const sequence =
     feed.currentSequence ?? (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
   request.sequence = sequence
   request.nowMs = call.clock.wallMs()
   request.clockOffsetMs = clockOffsetOf(call.clock)
   const reply = await reader.run(request, [{ shard, table, sequence }], readSignal(call))
-  if (reply?.kind !== 'answered' && reply?.kind !== 'executed') return runOnGateway(call, collection, read)
+  if (reply?.kind !== 'answered' && reply?.kind !== 'executed' && reply?.kind !== 'hits')
+    return kind.runOnGateway(call, collection, read)
   // A later read of this call may go to another replica, and must not see an older state.
   earlySequences.discard()
   if (reply.kind === 'answered') {
     tracked?.onAnswered(collection, reply)
-    return new EncodedValue(reply.result) as Result
+    return new EncodedValue(reply.result)
   }
   // A large result arrives as rows, because the call's memory lease must cover them before they become objects.
-  const planned = planForwarded(request, collection) ?? assert.fail('the view has planned an invalid read')
-  tracked?.onProgram([], planned.program)
-  tracked?.onExecuted([{ collection, number }], reply)
-  return planned.resultOf(withDecodedRows(reply), sequence) as Result
+  return kind.resultOf(call, collection, read, reply, request)
 }
 
-async function runOnGateway<Result>(call: Call, collection: Collection, read: Read): Promise<Result> {
+async function runOnGateway(call: Call, collection: Collection, read: Read): Promise<unknown> {
   const planned = planRead(call, collection, read)
   const attempts = planned.shards.map((number, draft) => new ShardAttempt(call, collection, number, draft))
   const isPreview = read[4] !== undefined
@@ -94,7 +139,7 @@ async function runOnGateway<Result>(call: Call, collection: Collection, read: Re
     const execution = await (isPreview || skipsRows(planned.operations)
       ? runStatements(attempts, planned.program, planned.compare)
       : runInParallel(attempts, planned.operations))
-    return planned.resultOf(execution, attempts[0]?.sequence ?? null) as Result
+    return planned.resultOf(execution, attempts[0]?.sequence ?? null)
   } finally {
     call.earlySequences.discard()
   }

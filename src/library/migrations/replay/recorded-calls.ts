@@ -62,6 +62,7 @@ const READS: readonly Operation[] = [
   'countBy',
   'aggregate',
   'search',
+  'searchMany',
   'hybridSearch',
   'explain',
   'listIndexes',

@@ -27,9 +27,18 @@ export type SearchSource = {
 const searches = new PlanCache<PreparedSearch>()
 
 export function searchCollection(call: Call, collection: Collection, source: SearchSource): Promise<Found> {
+  const { prepared, inputs } = bindSearch(collection, source)
+  return runSearch(call, prepared, inputs)
+}
+
+/** Returns the prepared search for the source's shape, and the inputs of this call. Throws if either is invalid. */
+export function bindSearch(
+  collection: Collection,
+  source: SearchSource,
+): { readonly prepared: PreparedSearch; readonly inputs: SearchInputs } {
   const cached = searches.get(collection, source.key)
-  if (cached !== undefined) return runSearch(call, cached, source.inputs(cached.plan))
+  if (cached !== undefined) return { prepared: cached, inputs: source.inputs(cached.plan) }
   const plan = source.plan()
   const prepared = prepareSearch(collection, { ...plan, search: { ...plan.search, ...NO_INPUTS } })
-  return runSearch(call, searches.set(collection, source.key, prepared), plan.search)
+  return { prepared: searches.set(collection, source.key, prepared), inputs: plan.search }
 }

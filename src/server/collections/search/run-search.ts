@@ -28,7 +28,7 @@ import {
   refuseOwnPartitions,
   requireLoaded,
 } from '../service/read-rows.ts'
-import type { Hits } from '../view-messages.ts'
+import type { Hits, RowChoice, ViewRequest } from '../view-messages.ts'
 import { fuse, isLargerFused } from './fuse-hits.ts'
 import { readOffsetPage } from './offset-pages.ts'
 import { boostFields, boostHits, orderHits, rankGroups, skipHits, sortByScore } from './reorder-hits.ts'
@@ -46,9 +46,6 @@ export type PreparedSearch = {
   readonly metric: Metric
   /** The fields that the shards return. */
   readonly fields: readonly number[]
-  readonly isStrong: boolean
-  /** True if the merged hits of the shards need no further processing. */
-  readonly isPlain: boolean
 }
 
 export type Found = {
@@ -60,41 +57,11 @@ export type Found = {
 export function prepareSearch(collection: Collection, plan: SearchRequest): PreparedSearch {
   refuseOwnPartitions(collection, plan.partitions, 'requestInvalid')
   requireLoaded(collection)
-  const { search, ranker, orderBy } = plan
-  const { offset, radius, groupBy, iterator, isLegacyPage, boosts } = search
-  const extras = [ranker, radius, groupBy, iterator, boosts]
-  return {
-    collection,
-    plan,
-    metric: metricFor(collection, search),
-    fields: fieldsOf(plan, [search], ranker),
-    isStrong: isStrongRead(collection, plan.consistency),
-    isPlain: offset === 0 && orderBy.length === 0 && !isLegacyPage && extras.every((extra) => extra === null),
-  }
+  const { search, ranker } = plan
+  return { collection, plan, metric: metricFor(collection, search), fields: fieldsOf(plan, [search], ranker) }
 }
 
-export function runSearch(call: Call, prepared: PreparedSearch, inputs: SearchInputs): Promise<Found> {
-  const { kind, column } = inputs.queries
-  if (!prepared.isPlain || kind !== 'vectors' || column.kind !== 'vectors' || column.length !== 1)
-    return runInBatches(call, prepared, inputs)
-  const { collection, plan, metric, fields, isStrong } = prepared
-  const request = {
-    kind: 'search',
-    choice: choiceOf(call, collection, inputs.filter, plan.partitions),
-    field: plan.search.field.id,
-    metric,
-    queries: column.values,
-    queryCount: 1,
-    limit: plan.search.limit,
-    expansion: expansionOf(plan.search),
-    bounds: null,
-    groupBy: null,
-    fields,
-  } as const
-  return askForHits(call, collection, request, isStrong).then((hits) => ({ prepared, hits, iterator: null }))
-}
-
-async function runInBatches(
+export async function runSearch(
   call: Call,
   prepared: PreparedSearch,
   { queries, filter }: SearchInputs,
@@ -249,8 +216,7 @@ async function hitsOf(
   wanted: VectorSearch,
   fields: readonly number[],
 ): Promise<Hits> {
-  const { field, filter, limit, offset, radius, rangeFilter, groupBy, iterator, isLegacyPage, boosts } =
-    wanted
+  const { filter, boosts } = wanted
   const metric = metricFor(collection, wanted)
   checkRange(metric, wanted)
   const isStrong = isStrongRead(collection, consistency)
@@ -258,24 +224,33 @@ async function hitsOf(
     wanted.queries.kind === 'vectors'
       ? wanted.queries.column
       : await vectorsOf(call, collection, wanted, isStrong)
-  const hits = await askForHits(
-    call,
-    collection,
-    {
-      kind: 'search',
-      choice: choiceOf(call, collection, filter, partitions),
-      field: field.id,
-      metric,
-      ...encodeQueries(call, collection, field, column),
-      limit: limit + offset,
-      expansion: expansionOf(wanted),
-      bounds: radius === null && iterator === null && !isLegacyPage ? null : { radius, rangeFilter },
-      groupBy: groupBy === null ? null : { ...groupBy, field: groupBy.field.id },
-      fields,
-    },
-    isStrong,
-  )
+  const choice = choiceOf(call, collection, filter, partitions)
+  const request = shardRequestOf(call, { collection, metric, fields }, wanted, column, choice)
+  const hits = await askForHits(call, collection, request, isStrong)
   return boosts === null ? hits : boostHits(hits, boosts, isLargerCloser(metric), call.random.u32())
+}
+
+/** Builds the request that each shard serves. `queries` and `choice` take the place of the inputs in `wanted`. */
+export function shardRequestOf(
+  call: Pick<Call, 'clusterVersion'>,
+  { collection, metric, fields }: Omit<PreparedSearch, 'plan'>,
+  wanted: VectorSearch,
+  queries: Column,
+  choice: RowChoice,
+): Extract<ViewRequest, { readonly kind: 'search' }> {
+  const { field, limit, offset, radius, rangeFilter, groupBy, iterator, isLegacyPage } = wanted
+  return {
+    kind: 'search',
+    choice,
+    field: field.id,
+    metric,
+    limit: limit + offset,
+    expansion: expansionOf(wanted),
+    bounds: radius === null && iterator === null && !isLegacyPage ? null : { radius, rangeFilter },
+    groupBy: groupBy === null ? null : { ...groupBy, field: groupBy.field.id },
+    fields,
+    ...encodeQueries(call, collection, field, queries),
+  }
 }
 
 /** Rejects a range whose bounds are reversed for the metric, which would be empty. Iterators may end on such a range. */

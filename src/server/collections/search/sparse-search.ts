@@ -15,7 +15,7 @@ type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 
 /** The query part of a search request, for dense vectors, sparse vectors or texts. */
 export function encodeQueries(
-  call: Call,
+  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   field: Field,
   column: Column,

@@ -26,14 +26,21 @@ import { aggregateBytes } from '../../../collections/view/group-table.ts'
 import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
 import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
 import { shapeKeyOf } from '../../activity/query-shape.ts'
-import { DECLINED, type ForwardedRequest, type ProgramRequest, type ViewReply } from '../view-messages.ts'
+import {
+  DECLINED,
+  type ForwardedRequest,
+  type Hits,
+  type ProgramRequest,
+  type ViewReply,
+  type ViewRequest,
+} from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
 import { type Run, ViewStore } from './view-store.ts'
 
 /** A larger result crosses the threads in its encoding, which the gateway can forward. */
 const CELL_BYTES_MAX = 2_048
 /** The rows of a forwarded read up to this size are encoded for the client here, without a memory lease. */
-const ANSWERED_BYTES_MAX = 16 * 1024
+export const ANSWERED_BYTES_MAX: number = 16 * 1024
 const DECLINED_ERRORS = [RequestError, FilterError, AnswerTooLarge, LanguageLibraryError, TextIndexTooLarge]
 
 /** A read of the library that is ready to run, beside the views or on the gateway. */
@@ -48,9 +55,17 @@ export type PlannedRead = {
   resultOf(execution: Execution, sequence: number | null): unknown
 }
 
+/** A search of the library that one shard can answer. */
+export type ForwardedSearch = {
+  readonly request: Extract<ViewRequest, { readonly kind: 'search' }>
+  /** Builds the client's reply. */
+  resultOf(hits: Hits): unknown
+}
+
 /** The library's part of a forwarded read. Each method returns null to leave its work to the gateway. */
 export type ReadPlanner = {
   plan(request: ForwardedRequest, collection: Collection): PlannedRead | null
+  planSearch(request: ForwardedRequest, collection: Collection): ForwardedSearch | null
   encode(result: unknown): ByteString | null
 }
 
@@ -64,7 +79,8 @@ export function* runForwarded(
 ): Task<ViewReply> {
   const { shard, nowMs, clockOffsetMs, resultBytesMax } = request
   const collection = views.get(shard)?.definition.collection
-  if (planner === null || collection === undefined) return DECLINED
+  // A search arrives here only if `resolveSearch` could not plan it.
+  if (planner === null || collection === undefined || request.isSearch) return DECLINED
   const planned = planner.plan(request, collection)
   if (planned === null) return DECLINED
   const answer: typeof replyOf = (program, execution, stores, run) => {

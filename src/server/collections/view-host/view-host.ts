@@ -48,6 +48,7 @@ import {
   searchRequestOf,
 } from './answer-request.ts'
 import { DeletionCounts } from './deletion-counts.ts'
+import { resolveSearch } from './forwarded-search.ts'
 import { KnownFilters } from './known-filters.ts'
 import type { PostingsFiles } from './postings-files.ts'
 import { type ReadPlanner, runForwarded, runProgram } from './run-program.ts'
@@ -80,6 +81,8 @@ export type Read = {
   readonly request: ViewRequest
   readonly sinceSeconds: number
   readonly checkCancelled: () => void
+  /** Set by `resolve` for a forwarded search. */
+  readonly encodeReply?: (reply: ViewReply) => ViewReply
 }
 
 export class ViewHost {
@@ -257,6 +260,16 @@ export class ViewHost {
     this.#shards.delete(shard)
   }
 
+  /** Plans a forwarded search, and returns any other read unchanged. Pass the result to `prepare` and `read`. */
+  resolve(read: Read): Read {
+    const { request, checkCancelled } = read
+    if (request.kind !== 'forwarded' || !request.isSearch || this.planner === null) return read
+    const { shard } = request
+    const definition = this.#shards.get(shard)?.definition
+    const search = definition && resolveSearch(request, this.planner, definition)
+    return search ? { shard, checkCancelled, ...search } : read
+  }
+
   /**
    * Evaluates the filters of several searches, and groups their first index lookups for up to `threads` threads. Pass each result
    * to `read`, and start that before any view changes.
@@ -338,7 +351,7 @@ export class ViewHost {
     checkCancelled: () => void = () => {},
     prepared?: Prepared,
   ): ViewReply {
-    return finish(this.read({ shard, request, sinceSeconds, checkCancelled }, prepared))
+    return finish(this.read(this.resolve({ shard, request, sinceSeconds, checkCancelled }), prepared))
   }
 
   /**
@@ -370,7 +383,7 @@ export class ViewHost {
   }
 
   *#read(
-    { shard, request, sinceSeconds, checkCancelled }: Read,
+    { shard, request, sinceSeconds, checkCancelled, encodeReply }: Read,
     prepared?: Prepared,
     pinned?: PinnedChoice['pinned'],
   ): Task<ViewReply> {
@@ -388,7 +401,7 @@ export class ViewHost {
       const plan = request.explain
         ? trace.plan
         : trace.slowPlan(reply.kind === 'rows' ? reply.rows.count : undefined)
-      return plan === null ? reply : { ...reply, plan }
+      return plan === null ? (encodeReply?.(reply) ?? reply) : { ...reply, plan }
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a spill file is corrupt' }

@@ -1,0 +1,57 @@
+/**
+ * Turns a search that the library has forwarded into the request that a gateway would send for it. From there on the
+ * view treats both alike, so they share index lookups, time slices and memory limits.
+ *
+ * Failure model: the view declines a search that cannot be planned. The gateway then plans it, and reports the error.
+ */
+
+import { expiredBefore } from '../../../collections/catalog/row-life.ts'
+import { rowsBytes } from '../../../collections/rows-codec.ts'
+import { shapeKeyOf } from '../../activity/query-shape.ts'
+import type { ForwardedRequest, ShardDefinition, ViewReply, ViewRequest } from '../view-messages.ts'
+import { ANSWERED_BYTES_MAX, type ReadPlanner } from './run-program.ts'
+
+type ResolvedSearch = {
+  readonly request: ViewRequest
+  readonly sinceSeconds: number
+  /** Encodes a few hits for the client. It leaves larger ones to the gateway, whose memory lease must cover them. */
+  readonly encodeReply: (reply: ViewReply) => ViewReply
+}
+
+/** Returns null if the search is invalid, or does not read exactly the shard of the request. */
+export function resolveSearch(
+  forwarded: ForwardedRequest & Pick<ViewRequest, 'client' | 'isBrief'>,
+  planner: ReadPlanner,
+  { collection, lifeSeconds, expiryField }: ShardDefinition,
+): ResolvedSearch | null {
+  if (collection === undefined) return null
+  const planned = planner.planSearch(forwarded, collection)
+  if (planned === null) return null
+  const { nowMs, clockOffsetMs } = forwarded
+  // The planner builds a request for each search, so it needs no copy.
+  const request: { -readonly [Name in keyof ViewRequest]: ViewRequest[Name] | undefined } = planned.request
+  request.client = forwarded.client
+  request.isBrief = forwarded.isBrief
+  request.resultBytesMax = forwarded.resultBytesMax
+  request.isMetered = true
+  request.nextFieldId = collection.nextFieldId
+  request.schemaRevision = collection.schema.revision ?? 0
+  request.expiry = expiryField && { field: expiryField.id, nowMs }
+  return {
+    request: planned.request,
+    sinceSeconds: expiredBefore(lifeSeconds, nowMs + clockOffsetMs),
+    encodeReply(reply) {
+      if (reply.kind !== 'hits' || rowsBytes(reply.rows) > ANSWERED_BYTES_MAX) return reply
+      const result = planner.encode(planned.resultOf(reply))
+      if (result === null) return reply
+      const shapeKey = shapeKeyOf({ kind: 'search', filter: planned.request.choice })
+      return {
+        kind: 'answered',
+        result,
+        shapeKey,
+        count: reply.rows.count,
+        rowsExamined: reply.rowsExamined ?? 0,
+      }
+    },
+  }
+}
