@@ -99,7 +99,7 @@ function compareJson(
 }
 
 /** Whether several integers round to the same double as the value. */
-function isLarge(value: ScalarValue): boolean {
+export function isLarge(value: ScalarValue): boolean {
   return Math.abs(Number(value)) > Number.MAX_SAFE_INTEGER
 }
 
@@ -147,7 +147,7 @@ function neighbour(value: number, direction: 1 | -1): number {
   return double[0] as number
 }
 
-function compareLong(operator: ComparisonOperator, source: Source, value: number | bigint): Condition {
+export function compareLong(operator: ComparisonOperator, source: Source, value: number | bigint): Condition {
   const below = typeof value === 'bigint' ? value : BigInt(Math.floor(value))
   const above = typeof value === 'bigint' ? value : BigInt(Math.ceil(value))
   const low = operator === '>' ? below + 1n : operator.startsWith('<') ? INT64_MIN : above

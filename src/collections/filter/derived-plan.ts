@@ -2,6 +2,8 @@
  * Rewrites a filter to read derived columns (derived-values.ts) instead of JSON. Every rewritten condition has the same truth value
  * as the original in every row, including unknown.
  */
+import { INT64_MAX, INT64_MIN } from './arithmetic.ts'
+import { compareLong, isLarge, wideMembers } from './compile-comparison.ts'
 import type { DerivedType } from './derived-values.ts'
 import type { JsonMembers } from './json-members.ts'
 import { type Condition, costOf, type Filter, type ListItems, type Source } from './plan.ts'
@@ -58,7 +60,7 @@ class Rewriter {
       case 'jsonListEquals':
         return this.#listEquals(node)
       case 'exactJson':
-        return this.#onJsonText(node)
+        return this.#exactComparison(node)
       default:
         return node
     }
@@ -104,6 +106,19 @@ class Rewriter {
         { kind: 'listEquals', field, expected },
       ],
     }
+  }
+
+  /** Neither truncating a fraction nor clamping changes how a number compares with a large constant strictly inside the Int64 range. */
+  #exactComparison(node: Condition & { readonly kind: 'exactJson' }): Condition {
+    const values = [...node.values]
+    if (!values.every((value) => isLarge(value) && value > INT64_MIN && value < INT64_MAX))
+      return this.#onJsonText(node)
+    const field = this.#idOf(node, 'long')
+    if (field === null) return node
+    const source: Source = { kind: 'column', field }
+    return values.length === 1
+      ? compareLong(node.operator, source, values[0] as bigint)
+      : { kind: 'wideMember', source, ...wideMembers(values, true, false) }
   }
 
   /** For a condition that no typed column can serve. It then parses only the value at its path. */

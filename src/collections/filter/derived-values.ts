@@ -6,7 +6,9 @@ import { setBits } from '../bitmap.ts'
 import type { Column, Validity } from '../column.ts'
 import type { ColumnType } from '../column-buffer.ts'
 import { DataType } from '../schema.ts'
+import { INT64_MAX, INT64_MIN } from './arithmetic.ts'
 import type { TextBlock } from './blocks.ts'
+import { readExactNumber } from './json-members.ts'
 import { loadJsonDoubles, loadJsonTexts } from './load-json.ts'
 import {
   findJson,
@@ -25,6 +27,7 @@ import { sliceTexts } from './row-blocks.ts'
  * What a derived column keeps of the value at its path.
  *
  *   number, boolean, text     the value, if it has that type
+ *   long                      a number, truncated and clamped to an Int64
  *   length                    the length of a list
  *   numberItems, textItems    the items of a list that have that type
  *   presence                  only whether there is a non-null value
@@ -34,6 +37,7 @@ export type DerivedType =
   | 'number'
   | 'boolean'
   | 'text'
+  | 'long'
   | 'length'
   | 'numberItems'
   | 'textItems'
@@ -44,6 +48,7 @@ export const DERIVED_LAYOUTS: Readonly<Record<DerivedType, ColumnType>> = {
   number: layoutOf(DataType.double),
   boolean: layoutOf(DataType.bool),
   text: layoutOf(DataType.varChar),
+  long: layoutOf(DataType.int64),
   length: layoutOf(DataType.double),
   numberItems: layoutOf(DataType.array, DataType.double),
   textItems: layoutOf(DataType.array, DataType.varChar),
@@ -81,6 +86,8 @@ function derive(json: TextBlock, path: JsonPath, type: DerivedType): Column {
       const validity = validityOf(length, (row) => isMissing?.[row] !== 1)
       return { kind: 'texts', length, validity, offsets, values: bytes }
     }
+    case 'long':
+      return deriveLongs(json, positionsOf(json, path))
     case 'numberItems':
       return deriveItems(json, positionsOf(json, path), 'number')
     case 'textItems':
@@ -100,6 +107,19 @@ function positionsOf({ bytes, starts, ends, isMissing }: TextBlock, path: JsonPa
   return ends.map((end, row) =>
     isMissing?.[row] === 1 ? -1 : findJson(bytes, starts[row] as number, end, path),
   )
+}
+
+function deriveLongs({ bytes, ends }: TextBlock, positions: Int32Array): Column {
+  const { length } = positions
+  const values = new BigInt64Array(length)
+  for (let row = 0; row < length; row++) {
+    const value = readExactNumber(bytes, positions[row] as number, ends[row] as number)
+    if (value >= INT64_MAX) values[row] = INT64_MAX
+    else if (value <= INT64_MIN) values[row] = INT64_MIN
+    else values[row] = typeof value === 'bigint' ? value : BigInt(Math.trunc(value) || 0)
+  }
+  const validity = validityOf(length, (row) => isNumberStart(bytes[positions[row] as number]))
+  return { kind: 'longs', length, validity, values }
 }
 
 function deriveItems({ bytes, ends }: TextBlock, positions: Int32Array, type: 'number' | 'text'): Column {

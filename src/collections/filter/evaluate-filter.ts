@@ -16,13 +16,16 @@ import { testDoubleRange, testLongRange, testWideMember } from './number-tests.t
 import { type Condition, costOf, type Filter, type Source } from './plan.ts'
 import { testSample } from './random-sample.ts'
 import { findJson, isJsonPresent } from './read-json.ts'
-import { columnOf, eitherMissing, loadDoubles, loadLongs, loadTexts, missingOf } from './row-blocks.ts'
+import { columnOf, loadDoubles, loadLongs, loadTexts, missingOf } from './row-blocks.ts'
 import { holds } from './syntax/fold-constants.ts'
 import { testTextMatch } from './text-match.ts'
 import { compareBytes, testLike, testTextMember, testTextOrder } from './text-tests.ts'
 import {
+  areAllMarked,
   combineTruths,
   complementTruths,
+  decidedRows,
+  eitherMissing,
   FALSE,
   makeTruths,
   markUnknown,
@@ -155,13 +158,8 @@ function evaluateLogical(
     }
     let isSettled = block.isSettled
     if (costOf(operand) > 0) {
-      const isDecided = new Uint8Array(block.count)
-      let undecided = 0
-      for (let row = 0; row < block.count; row++) {
-        if (truths[row] === decisive) isDecided[row] = 1
-        else undecided++
-      }
-      if (undecided === 0) return truths
+      const isDecided = decidedRows(truths, decisive, block.count)
+      if (areAllMarked(isDecided)) return truths
       isSettled = eitherMissing(isSettled, isDecided)
     }
     combineTruths(kind, truths, evaluate(operand, { ...block, isSettled }))

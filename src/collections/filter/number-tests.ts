@@ -2,11 +2,14 @@
  * Numeric predicates. Their loops are branch-free, which halves the time on values in random order (1.4 ns
  * per row instead of 2.9).
  */
-import type { DoubleBlock, LongBlock } from './blocks.ts'
+import { BLOCK_ROWS, type DoubleBlock, type LongBlock } from './blocks.ts'
 import { testBlockRange } from './range-kernel.ts'
 import { wordsOf } from './row-blocks.ts'
-import { FALSE, makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
-import { findWide, type WideSet } from './value-sets.ts'
+import { combineTruths, FALSE, makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
+import { findWide, type WideSet, wideValuesOf } from './value-sets.ts'
+
+/** Up to this many members, one pass of the range kernel for each costs less than a hash lookup for each row. */
+const FEW_MEMBERS = 6
 
 export function testDoubleRange(
   { values, isMissing }: DoubleBlock,
@@ -49,6 +52,8 @@ export function testLongRange(
 }
 
 export function testWideMember({ values, isMissing }: DoubleBlock | LongBlock, set: WideSet): Truths {
+  if (set.size <= FEW_MEMBERS && values.length === BLOCK_ROWS)
+    return markUnknown(testEachMember(values, set), isMissing)
   const words = wordsOf(values instanceof Float64Array ? withOneZero(values) : values)
   const truths = makeTruths(values.length)
   for (let row = 0; row < values.length; row++) {
@@ -56,6 +61,18 @@ export function testWideMember({ values, isMissing }: DoubleBlock | LongBlock, s
     truths[row] = ordinal >= 0 ? TRUE : FALSE
   }
   return markUnknown(truths, isMissing)
+}
+
+function testEachMember(values: Float64Array | BigInt64Array, set: WideSet): Truths {
+  const truths = makeTruths(values.length)
+  for (const member of wideValuesOf(set, values instanceof Float64Array ? 'doubles' : 'longs')) {
+    const equal =
+      values instanceof Float64Array
+        ? testDoubleRange({ values, isMissing: null }, Number(member), Number(member), true)
+        : testLongRange({ values, isMissing: null }, BigInt(member), BigInt(member), true)
+    combineTruths('or', truths, equal)
+  }
+  return truths
 }
 
 /** Normalises -0 to 0, since they are equal but have different bits. */

@@ -10,6 +10,7 @@ import type { Block, DoubleBlock, LongBlock, Missing, TextBlock } from './blocks
 import { loadJsonDoubles, loadJsonTexts } from './load-json.ts'
 import type { Source } from './plan.ts'
 import { addInterval } from './time/interval.ts'
+import { eitherMissing } from './truth.ts'
 
 export function columnOf({ columns }: Rows, field: number): Column {
   return columns.get(field) ?? assert.fail(`the rows lack the column ${field}`)
@@ -29,13 +30,6 @@ export function missingOf(validity: Validity, start: number, count: number): Mis
     isMissing[row] = (((validity[at >>> 3] as number) >>> (at & 7)) & 1) ^ 1
   }
   return isMissing
-}
-
-export function eitherMissing(left: Missing, right: Missing): Missing {
-  if (left === null || right === null) return left ?? right
-  const either = pooledArray(Uint8Array, left.length)
-  for (let row = 0; row < left.length; row++) either[row] = (left[row] as number) | (right[row] as number)
-  return either
 }
 
 export function loadDoubles(source: Source, block: Block): DoubleBlock {

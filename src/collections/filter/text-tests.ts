@@ -6,7 +6,16 @@ import type { TextBlock } from './blocks.ts'
 import { type LikePattern, matchesPattern, prefixOf } from './like-pattern.ts'
 import { holds } from './syntax/fold-constants.ts'
 import type { ComparisonOperator } from './syntax/syntax.ts'
-import { FALSE, makeTruths, markUnknown, negateTruths, TRUE, type Truths, UNKNOWN } from './truth.ts'
+import {
+  areAllMarked,
+  FALSE,
+  makeTruths,
+  markUnknown,
+  negateTruths,
+  TRUE,
+  type Truths,
+  UNKNOWN,
+} from './truth.ts'
 import { findText, hasBytesAt, mayBeMember, type TextSet } from './value-sets.ts'
 
 export function testTexts(
@@ -14,6 +23,7 @@ export function testTexts(
   passes: (bytes: Uint8Array, start: number, end: number) => boolean,
 ): Truths {
   const truths = makeTruths(starts.length)
+  if (areAllMarked(isMissing)) return truths.fill(UNKNOWN)
   for (let row = 0; row < starts.length; row++) {
     if (isMissing !== null && isMissing[row] !== 0) truths[row] = UNKNOWN
     else truths[row] = passes(bytes, starts[row] as number, ends[row] as number) ? TRUE : FALSE

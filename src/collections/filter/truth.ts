@@ -2,6 +2,8 @@
  * SQL's three truth values, one byte per row. Unknown has one of true's two bits, so `and` and `or` are
  * bitwise operations on four rows at a time.
  */
+
+import { Buffer } from 'node:buffer'
 import { pooledArray } from '../../base/pooled-array.ts'
 import type { Missing } from './blocks.ts'
 
@@ -56,6 +58,32 @@ export function testMissing(isMissing: Missing, count: number): Truths {
   const words = wordsOf(truths)
   for (let at = 0; at < words.length; at++) words[at] = (words[at] as number) * TRUE
   return truths
+}
+
+/** Marks the rows that have the `decisive` value, which no further operand of their `and` or `or` can change. */
+export function decidedRows(truths: Truths, decisive: typeof TRUE | typeof FALSE, count: number): Uint8Array {
+  const isDecided = makeTruths(count)
+  const [words, decided] = [wordsOf(truths), wordsOf(isDecided)]
+  for (let at = 0; at < decided.length; at++) {
+    const word = words[at] as number
+    decided[at] = (decisive === TRUE ? word >>> 1 : ~word) & LOW_BITS
+  }
+  return isDecided.subarray(0, count)
+}
+
+/** Whether every row is marked as missing or decided. */
+export function areAllMarked(marks: Missing): boolean {
+  // Buffer's search is vectorised, unlike that of a typed array.
+  return marks !== null && !Buffer.from(marks.buffer, marks.byteOffset, marks.length).includes(0)
+}
+
+export function eitherMissing(left: Missing, right: Missing): Missing {
+  if (left === null || right === null) return left ?? right
+  const [either, other] = [makeTruths(left.length), makeTruths(left.length)]
+  either.set(left)
+  other.set(right)
+  combineTruths('or', either, other)
+  return either.subarray(0, left.length)
 }
 
 export function markUnknown(truths: Truths, isMissing: Missing): Truths {

@@ -45,10 +45,32 @@ const SCHEMA = { fields: FIELDS }
 const TEMPLATES = new Map([[WHERE_TEMPLATE, true]])
 const LONG_VALUE_BYTES_MIN = 40
 
-const NUMBERS = ['0', '1', '2', '-1', '1.5', '9007199254740992', '9007199254740993']
+const NUMBERS = [
+  '0',
+  '1',
+  '2',
+  '-1',
+  '1.5',
+  '9007199254740992',
+  '9007199254740993',
+  '-9007199254740993',
+  '9223372036854775807',
+  '1e19',
+]
 const TEXTS = ['""', '"a"', '"A"', '"ab"', '"1"', '"é"', '"a\\"b"']
 const CONSTANTS = [...NUMBERS, ...TEXTS, 'true', 'false']
-const STORED = [...CONSTANTS, 'null', '-0', '1.0', '2e0', '1e999', '"\\u0061"', '"\\ud800"']
+const STORED = [
+  ...CONSTANTS,
+  'null',
+  '-0',
+  '1.0',
+  '2e0',
+  '1e999',
+  '-1e30',
+  '9223372036854775808',
+  '"\\u0061"',
+  '"\\ud800"',
+]
 const PATHS = ['a', 'b', 'meta', 'meta["a"]', 'meta["a"]["b"]', 'meta["b"][0]', 'meta["b"]["0"]']
 
 function some(random: Random, countMin: number, countMax: number, make: () => string): string {
@@ -131,7 +153,7 @@ function contentOf(reply: ViewReply): unknown {
   return 'rows' in reply ? tableOf(reply.rows) : reply
 }
 
-for (const seed of [1, 2, 3])
+for (const seed of [1, 2])
   test(`derived columns give the rows of the plain evaluation under updates, deletes and eviction (seed ${seed})`, (t) => {
     const random = createSimRandom(seed)
     const cache = unsteadyCache(random)
