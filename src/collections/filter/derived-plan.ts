@@ -8,7 +8,7 @@ import type { DerivedType } from './derived-values.ts'
 import type { JsonMembers } from './json-members.ts'
 import { type Condition, costOf, type Filter, type ListItems, type Source } from './plan.ts'
 import type { JsonPath } from './read-json.ts'
-import { makeWideSet } from './value-sets.ts'
+import { makeWideSet, textsOf } from './value-sets.ts'
 
 type JsonTarget = { readonly field: number; readonly path: JsonPath }
 
@@ -92,11 +92,11 @@ class Rewriter {
     if (type === null) return this.#onJsonText(node)
     const field = this.#idOf(node, type)
     if (field === null) return node
-    const { bytes, offsets } = members.texts
+    const texts = textsOf(members.texts)
     const numbers = numbersOf(members)
     const expected: ListItems =
       type === 'textItems'
-        ? { form: 'texts', values: ordinals.map((at) => bytes.subarray(offsets[at], offsets[at + 1])) }
+        ? { form: 'texts', values: ordinals.map((at) => texts[at] as Uint8Array) }
         : { form: 'doubles', values: ordinals.map((at) => numbers[at] as number) }
     const source = this.#source({ kind: 'json', field: node.field, path: node.path, type: 'length' })
     return {

@@ -21,7 +21,6 @@ import { holds } from './syntax/fold-constants.ts'
 import { testTextMatch } from './text-match.ts'
 import { compareBytes, testLike, testTextMember, testTextOrder } from './text-tests.ts'
 import {
-  areAllMarked,
   combineTruths,
   complementTruths,
   decidedRows,
@@ -34,6 +33,7 @@ import {
   TRUE,
   type Truths,
   testMissing,
+  UNKNOWN,
 } from './truth.ts'
 
 /** The result of a filter for the first `count` rows. */
@@ -78,6 +78,8 @@ export function fieldsOf(filter: Filter): readonly number[] {
 }
 
 function evaluate(condition: Condition, block: Block): Truths {
+  if ('source' in condition && isAllNull(condition.source, block))
+    return makeTruths(block.count).fill(UNKNOWN)
   switch (condition.kind) {
     case 'always':
       return makeTruths(block.count).fill(condition.isTrue ? TRUE : FALSE)
@@ -141,6 +143,14 @@ function evaluate(condition: Condition, block: Block): Truths {
   }
 }
 
+/** Common in a derived column, whose path may hold only values of another type. */
+function isAllNull(source: Source, { rows, start, count }: Block): boolean {
+  const validity = source.kind === 'column' ? columnOf(rows, source.field).validity : null
+  if (validity === null) return false
+  for (let at = start >>> 3; 8 * at < start + count; at++) if (validity[at] !== 0) return false
+  return true
+}
+
 function loadWide(form: 'doubles' | 'longs', source: Source, block: Block) {
   return form === 'longs' ? loadLongs(source, block) : loadDoubles(source, block)
 }
@@ -159,7 +169,7 @@ function evaluateLogical(
     let isSettled = block.isSettled
     if (costOf(operand) > 0) {
       const isDecided = decidedRows(truths, decisive, block.count)
-      if (areAllMarked(isDecided)) return truths
+      if (!isDecided.includes(0)) return truths
       isSettled = eitherMissing(isSettled, isDecided)
     }
     combineTruths(kind, truths, evaluate(operand, { ...block, isSettled }))

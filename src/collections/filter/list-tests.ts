@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import type { Column } from '../column.ts'
 import type { Block } from './blocks.ts'
+import { findPrefix } from './find-prefix.ts'
 import { findJsonMember } from './json-members.ts'
 import { withOneZero } from './number-tests.ts'
 import type { Condition } from './plan.ts'
@@ -18,8 +19,8 @@ import {
   sliceTexts,
   wordsOf,
 } from './row-blocks.ts'
-import { FALSE, makeTruths, markUnknown, TRUE, type Truths, UNKNOWN } from './truth.ts'
-import { findText, findWide, mayBeMember } from './value-sets.ts'
+import { combineTruths, FALSE, makeTruths, markUnknown, TRUE, type Truths, UNKNOWN } from './truth.ts'
+import { FEW_MEMBERS, findText, findWide, textsOf } from './value-sets.ts'
 
 type Contains = Condition & { readonly kind: 'contains' }
 
@@ -27,6 +28,15 @@ export function testContains({ field, members, isAll }: Contains, { rows, start,
   const column = columnOf(rows, field)
   assert(column.kind === 'lists')
   const { offsets, items, validity } = column
+  if (members.form === 'texts' && members.set.size <= FEW_MEMBERS) {
+    const truths = testEachText(
+      items,
+      offsets.subarray(start, start + count + 1),
+      textsOf(members.set),
+      isAll,
+    )
+    return markUnknown(truths, missingOf(validity, start, count))
+  }
   const from = offsets[start] as number
   const ordinals = findOrdinals(items, members, from, (offsets[start + count] as number) - from)
   const truths = makeTruths(count)
@@ -43,18 +53,45 @@ export function testContains({ field, members, isAll }: Contains, { rows, start,
   return markUnknown(truths, missingOf(validity, start, count))
 }
 
+/** Searches the items of the lists that `offsets` delimits once for each member. */
+function testEachText(
+  items: Column,
+  offsets: Int32Array,
+  members: readonly Uint8Array[],
+  isAll: boolean,
+): Truths {
+  const count = offsets.length - 1
+  const from = offsets[0] as number
+  const texts = sliceTexts(items, from, (offsets[count] as number) - from)
+  const truths = makeTruths(count).fill(isAll ? TRUE : FALSE)
+  for (const member of members) {
+    const hasMember = makeTruths(count)
+    let row = 0
+    findPrefix(texts, member, true, (item) => {
+      row = rowOfItem(offsets, from + item, row)
+      hasMember[row] = TRUE
+    })
+    combineTruths(isAll ? 'and' : 'or', truths, hasMember)
+  }
+  return truths
+}
+
+function rowOfItem(offsets: Int32Array, item: number, firstRow: number): number {
+  let row = firstRow
+  while ((offsets[row + 1] as number) <= item) row++
+  return row
+}
+
 /** The member ordinal of each item, or -1 for a non-member. */
 function findOrdinals(items: Column, members: Contains['members'], from: number, count: number): Int32Array {
   const ordinals = new Int32Array(count)
   if (members.form === 'texts') {
     const { bytes, starts, ends, isMissing } = sliceTexts(items, from, count)
-    const { set } = members
-    const { endings } = set
     for (let item = 0; item < count; item++) {
-      const start = starts[item] as number
-      const end = ends[item] as number
-      const isCandidate = mayBeMember(endings, bytes, start, end) && isMissing?.[item] !== 1
-      ordinals[item] = isCandidate ? findText(set, bytes, start, end) : -1
+      const hasItem = isMissing === null || isMissing[item] === 0
+      ordinals[item] = hasItem
+        ? findText(members.set, bytes, starts[item] as number, ends[item] as number)
+        : -1
     }
     return ordinals
   }

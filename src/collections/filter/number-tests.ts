@@ -6,10 +6,7 @@ import { BLOCK_ROWS, type DoubleBlock, type LongBlock } from './blocks.ts'
 import { testBlockRange } from './range-kernel.ts'
 import { wordsOf } from './row-blocks.ts'
 import { combineTruths, FALSE, makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
-import { findWide, type WideSet, wideValuesOf } from './value-sets.ts'
-
-/** Up to this many members, one pass of the range kernel for each costs less than a hash lookup for each row. */
-const FEW_MEMBERS = 6
+import { FEW_MEMBERS, findWide, type WideSet, wideValuesOf } from './value-sets.ts'
 
 export function testDoubleRange(
   { values, isMissing }: DoubleBlock,

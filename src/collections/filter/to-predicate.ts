@@ -5,7 +5,7 @@ import type { Schema } from '../schema.ts'
 import type { Predicate, Spelling, ValueRange } from '../shard/predicates.ts'
 import { casesOf } from './caseless.ts'
 import type { Condition } from './plan.ts'
-import { wideValuesOf } from './value-sets.ts'
+import { textsOf, wideValuesOf } from './value-sets.ts'
 
 /** Replicas compare each written row with each value. */
 const VALUES_MAX = 64
@@ -55,10 +55,7 @@ function rangesOf(condition: Condition): readonly ValueRange[] | null {
   if (!('set' in condition) || condition.set.size > VALUES_MAX) return null
   if (condition.kind === 'wideMember')
     return [...wideValuesOf(condition.set, condition.form)].map((one) => [boundOf(one), boundOf(one)])
-  const { size, bytes, offsets } = condition.set
-  return Array.from({ length: size }, (_, at) => textOf(bytes.subarray(offsets[at], offsets[at + 1]))).map(
-    (one) => [one, one],
-  )
+  return textsOf(condition.set).map((one) => [textOf(one), textOf(one)])
 }
 
 /** Rounding to a double preserves order, so an inclusive range keeps all its values. */

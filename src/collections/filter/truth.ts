@@ -3,7 +3,6 @@
  * bitwise operations on four rows at a time.
  */
 
-import { Buffer } from 'node:buffer'
 import { pooledArray } from '../../base/pooled-array.ts'
 import type { Missing } from './blocks.ts'
 
@@ -69,12 +68,6 @@ export function decidedRows(truths: Truths, decisive: typeof TRUE | typeof FALSE
     decided[at] = (decisive === TRUE ? word >>> 1 : ~word) & LOW_BITS
   }
   return isDecided.subarray(0, count)
-}
-
-/** Whether every row is marked as missing or decided. */
-export function areAllMarked(marks: Missing): boolean {
-  // Buffer's search is vectorised, unlike that of a typed array.
-  return marks !== null && !Buffer.from(marks.buffer, marks.byteOffset, marks.length).includes(0)
 }
 
 export function eitherMissing(left: Missing, right: Missing): Missing {

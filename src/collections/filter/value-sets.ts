@@ -7,11 +7,12 @@
  * salt, up to `SALTS` times. A list crafted against every salt is slow but still correct.
  */
 import { Buffer } from 'node:buffer'
-import { hasBit, setBits } from '../bitmap.ts'
 
 /** A longer probe sequence makes the table rebuild with another salt. */
 const PROBES_MAX = 64
 const SALTS = 8
+/** Up to this many members, one pass over a block for each costs less than a hash lookup for each row. */
+export const FEW_MEMBERS = 6
 
 /** 64-bit values as pairs of words, low word first: int64 or the bits of a double. */
 export type WideSet = {
@@ -85,38 +86,19 @@ export type TextSet = {
   readonly bytes: Uint8Array
   readonly offsets: Int32Array
   readonly salt: number
-  /** A Bloom filter with the bit `endingOf(member)` set for each member. It rejects most other texts without hashing them. */
-  readonly endings: Uint8Array
-}
-
-const ENDING_BITS = 9
-
-/** A hash of the length and the last two bytes, where names and IDs differ most. */
-function endingOf(bytes: Uint8Array, start: number, end: number): number {
-  const length = end - start
-  const last = length < 2 ? 0 : ((bytes[end - 2] as number) << 8) | (bytes[end - 1] as number)
-  return Math.imul((length << 16) | last, 0x9e3779b1) >>> (32 - ENDING_BITS)
-}
-
-/** False only if the text is not a member of the set that has these `endings`. */
-export function mayBeMember(endings: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-  return hasBit(endings, endingOf(bytes, start, end))
 }
 
 export function makeTextSet(texts: readonly string[]): TextSet {
   const members = [...new Set(texts)]
   const bytes = Buffer.from(members.join(''), 'utf8')
   const offsets = new Int32Array(members.length + 1)
-  const endings = new Uint8Array(2 ** ENDING_BITS / 8)
   for (const [index, member] of members.entries()) {
     offsets[index + 1] = (offsets[index] as number) + Buffer.byteLength(member, 'utf8')
-    const ending = endingOf(bytes, offsets[index] as number, offsets[index + 1] as number)
-    setBits(endings, ending, ending + 1)
   }
   for (let attempt = 0; ; attempt++) {
     const salt = Math.imul(attempt + 1, 0x9e3779b9)
     const slots = tryTextSlots(bytes, offsets, salt, attempt === SALTS)
-    if (slots !== null) return { size: members.length, slots, bytes, offsets, salt, endings }
+    if (slots !== null) return { size: members.length, slots, bytes, offsets, salt }
   }
 }
 
@@ -158,6 +140,11 @@ export function findText(set: TextSet, bytes: Uint8Array, start: number, end: nu
     }
     slot = (slot + 1) & mask
   }
+}
+
+/** Views of the members, in the order of their ordinals. */
+export function textsOf({ size, bytes, offsets }: TextSet): Uint8Array[] {
+  return Array.from({ length: size }, (_, at) => bytes.subarray(offsets[at], offsets[at + 1]))
 }
 
 function textHash(bytes: Uint8Array, start: number, end: number, salt: number): number {
