@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { QUERIES_MAX } from '../../../collections/request/read-plans.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
+import type { ShapedFilter } from '../../../server/activity/query-shape.ts'
 import { readOffsetPage } from '../../../server/collections/search/offset-pages.ts'
 import { bindSearch, searchCollection } from '../../../server/collections/search/prepared-searches.ts'
 import { runHybridSearch } from '../../../server/collections/search/run-search.ts'
@@ -34,7 +35,7 @@ export type SearchOperations = {
 const SEARCH: ReadKind<SearchArguments> = {
   shapeOf({ schema }, [, options]) {
     try {
-      return { kind: 'search', filter: filterOf(schema, options) }
+      return { kind: 'search', filter: filterOf(schema, options) as ShapedFilter }
     } catch {
       // The search itself reports the error.
       return undefined
