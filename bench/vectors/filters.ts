@@ -2,10 +2,10 @@
  * Compares one filter on a declared field, an undeclared field and a key of a JSON field, and a new constant with a repeated one.
  * Each row has a passage of 500 bytes, so its JSON is in a file. Every filter passes about 1% of the rows, and no field has an index.
  *
- *   node bench/vectors/filters.ts [--milvus] [--writes] [--rows 60000] [--calls 200] [--only REGEXP] [--directory DIR] [--release 0.9.0]
+ *   node bench/vectors/filters.ts [--milvus] [--writes] [--rows 60000] [--calls 200] [--only REGEXP] [--directory DIR]
  *
  * The calls go through `open()`, or with `--milvus` through the Milvus SDK. `--writes` replaces a row before each call, outside the
- * measured time. `--directory` keeps the tables for later runs, and `--release` measures an earlier release.
+ * measured time. `--directory` keeps the tables for later runs.
  */
 import assert from 'node:assert/strict'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
@@ -13,9 +13,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { MilvusClient } from '@zilliz/milvus2-sdk-node'
-import type { Database } from '../../src/index.ts'
+import { type Database, open } from '../../src/index.ts'
 import { succeeded } from '../../test/integration/milvus-client.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
 import { short, table } from '../reports/markdown.ts'
 import { summarize } from '../reports/rounds.ts'
 import { CLUSTERED_DIMENSION, clusteredVectors } from './clustered.ts'
@@ -30,7 +29,6 @@ const { values: flags } = parseArgs({
     calls: { type: 'string', default: '200' },
     only: { type: 'string', default: '' },
     directory: { type: 'string' },
-    release: { type: 'string' },
   },
 })
 const ROWS = Number(flags.rows)
@@ -160,9 +158,6 @@ const directory = flags.directory ?? mkdtempSync(join(tmpdir(), 'holdfast-filter
 if (flags.directory === undefined) cleanup.defer(() => rmSync(directory, { recursive: true }))
 const dataDir = join(directory, String(ROWS))
 const isLoaded = existsSync(dataDir)
-const { open }: typeof import('../../src/index.ts') = await import(
-  flags.release === undefined ? '../../src/index.ts' : join(checkoutOf(flags.release), 'src/index.ts')
-)
 const db = cleanup.use(await open({ dataDir, listen: { milvus: 0 } }))
 const { host, port } = db.endpoints.milvus ?? assert.fail('the Milvus port is not open')
 const address = `${host}:${port}`

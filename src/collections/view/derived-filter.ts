@@ -24,6 +24,10 @@ const TESTED_ROWS_MIN = 4
 const BUILDING_ROWS_MIN = 32
 /** The rows that a read derives for each row that it tests without a scan. */
 const DERIVED_PER_SELECTED_ROW = 4
+/** Limits the JSON that such a read parses for them, because a sampled search cannot yield meanwhile. */
+const SELECTION_BYTES_MAX = 4 * 1024 * 1024
+/** A segment keeps the key of each derived column on the heap, so a path with a longer one gets no column. */
+const KEY_CHARS_MAX = 2_048
 /** A scan derives up to this many missing rows without counting its candidates first. */
 const CATCH_UP_ROWS = 256
 
@@ -39,7 +43,7 @@ export class DerivedFilter {
   static of(plain: BoundFilter, columns: Columns, testedCount: number): DerivedFilter | null {
     const { filter } = plain
     if (testedCount < TESTED_ROWS_MIN || !filter.fields.some((id) => columns.get(id)?.derived)) return null
-    const plan = plans.get(filter) ?? derivedPlanOf(filter, () => true)
+    const plan = plans.get(filter) ?? derivedPlanOf(filter, (key) => key.length <= KEY_CHARS_MAX)
     plans.set(filter, plan)
     return plan.derivations.length === 0 ? null : new DerivedFilter(plain, plan, columns)
   }
@@ -69,9 +73,16 @@ export class DerivedFilter {
 
   /** Binds the filter for a test of `testedCount` rows. */
   *forSelection(testedCount: number): Task<BoundFilter> {
-    const rowsMax = testedCount * DERIVED_PER_SELECTED_ROW
-    if (testedCount >= BUILDING_ROWS_MIN || this.#covers(this.#plain.rows.count - rowsMax))
-      yield* this.#extend(rowsMax)
+    const { count } = this.#plain.rows
+    const bytes = this.#plan.derivations.reduce(
+      (sum, { field }) => sum + (this.#columns.get(field)?.sizeBytes ?? 0),
+      0,
+    )
+    const rowsMax = Math.min(
+      testedCount * DERIVED_PER_SELECTED_ROW,
+      Math.ceil((SELECTION_BYTES_MAX * count) / bytes),
+    )
+    if (testedCount >= BUILDING_ROWS_MIN || this.#covers(count - rowsMax)) yield* this.#extend(rowsMax)
     return this.#bind()
   }
 
