@@ -1,23 +1,20 @@
-"""Celery through Sentinel. Arguments: a role, a directory, the password and the addresses of the nodes.
+"""Celery through Sentinel. Arguments: the manual's code block, its variables as a JSON object, a role and a directory.
 
 The producer sends one task for each number on its input. The worker creates the file "done-NUMBER" for each task.
 While the file "hold" exists, the worker stays inside its current task and reports that with the file "held".
 """
+import json
 import pathlib
 import sys
 import time
 
-from celery import Celery
-
-role, directory, password, *addresses = sys.argv[1:]
+recipe, variables, role, directory = sys.argv[1:]
 files = pathlib.Path(directory)
 
-app = Celery("jobs", broker=";".join(f"sentinel://:{password}@{address}" for address in addresses))
-app.conf.update(
-    broker_transport_options={"master_name": "mymaster", "sentinel_kwargs": {"password": password}},
-    task_acks_late=True,
-    worker_prefetch_multiplier=1,
-)
+scope = json.loads(variables)
+exec(recipe, scope)
+app = scope["app"]
+app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1)
 
 
 @app.task(name="record")

@@ -10,7 +10,7 @@ import { endProcess } from '../../support/end-process.ts'
 export const PROGRAMS = join(import.meta.dirname, '../../../.programs')
 const WAIT_MS_MAX = 90_000
 
-/** `ask` must not be called again before it resolves. `log` has the process's standard error. */
+/** Concurrent calls of `ask` are answered in order. `log` has the process's standard error. */
 export function startClient(t: TestContext, program: string, args: readonly string[]) {
   const child = spawn(join(PROGRAMS, program), args)
   t.after(() => endProcess(child))

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../../.."
 
 bash tools/setup-conda.sh redis-6.2 redis-7.2 redis-8
 if [ "${1:-}" = all ]; then bash tools/setup-conda.sh valkey kvrocks; fi
-bash tools/setup-python.sh redis celery
+bash tools/setup-python.sh redis celery clients
 for folder in test/compatibility/redis-libraries examples/bullmq; do
   (cd "$folder" && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error)
 done

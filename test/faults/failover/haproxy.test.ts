@@ -1,18 +1,14 @@
 /** Three real nodes behind a real HAProxy with the shipped configuration, and the client settings of docs/operations/failover.md. */
 import assert from 'node:assert/strict'
-import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { readFile, writeFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
 import { connectMilvus, connectRedis } from '../../../src/client/index.ts'
-import { PROJECT_ROOT } from '../../../tools/source-files.ts'
-import { isListening } from '../../integration/holdfast-process.ts'
-import { connectMilvus as connectSdk, milvusAddress } from '../../integration/milvus-client.ts'
-import { endProcess } from '../../support/end-process.ts'
+import { runRecipe } from '../../support/failover-recipes.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
 import { connectResp } from '../nemesis/resp-connection.ts'
@@ -24,35 +20,19 @@ import {
   startLoad,
   vectorStep,
 } from './counting-load.ts'
+import { type Haproxy, startHaproxy } from './haproxy-process.ts'
 
 const TEST = { timeout: 240_000 }
-const [redisPort, milvusPort] = (await takeFreePorts(2)) as [number, number]
 let cluster: RealCluster
-let haproxy: ChildProcess
-let log = ''
+let haproxy: Haproxy
 
 before(async () => {
   cluster = await startCluster({ nodes: 3, fixedMilvusPorts: true })
-  let config = (await readFile(join(PROJECT_ROOT, 'deploy/haproxy/haproxy.cfg'), 'utf8'))
-    .replace('bind :6379', `bind 127.0.0.1:${redisPort}`)
-    .replace('bind :19530', `bind 127.0.0.1:${milvusPort}`)
-  for (const [index, { redis, http, directory }] of cluster.nodes.entries())
-    config = config
-      .replace(`10.0.0.${index + 1}:6379 port 9091`, `127.0.0.1:${redis.port} port ${http.port}`)
-      .replace(`10.0.0.${index + 1}:19530 port 9091`, `${await milvusAddress(directory)} port ${http.port}`)
-  assert.doesNotMatch(config, /10\.0\.0\./)
-  const file = join(cluster.directory, 'haproxy.cfg')
-  await writeFile(file, config)
-  haproxy = spawn('/usr/sbin/haproxy', ['-db', '-f', file], { stdio: ['ignore', 'pipe', 'pipe'] })
-  for (const stream of [haproxy.stdout, haproxy.stderr]) stream?.on('data', (chunk) => (log += String(chunk)))
-  while (!(await isListening(milvusPort))) {
-    assert.equal(haproxy.exitCode, null, log)
-    await sleep(20)
-  }
+  haproxy = await startHaproxy(cluster)
 })
 
 after(async () => {
-  if (haproxy !== undefined) await endProcess(haproxy)
+  await haproxy?.stop()
   await cluster?.destroy()
 })
 
@@ -94,13 +74,13 @@ test(
   async (t) => {
     const leader = await cluster.leader()
     const node = cluster.nodes.find((other) => other !== leader) as NodeProcess
-    log = ''
+    haproxy.log = ''
     for (const pauseMs of [50, 100, 250, 500, 1_000]) {
       node.signal('SIGSTOP')
       await sleep(pauseMs)
       node.signal('SIGCONT')
       await sleep(1_000)
-      assert.doesNotMatch(log, /is DOWN/, `after a pause of ${pauseMs} ms`)
+      assert.doesNotMatch(haproxy.log, /is DOWN/, `after a pause of ${pauseMs} ms`)
     }
     const frozenMs = performance.now()
     node.signal('SIGSTOP')
@@ -126,31 +106,35 @@ test('a draining node gets no new connections and keeps its existing ones', TEST
   t.after(() => direct.close())
   for (const other of others) other.signal('SIGSTOP')
   const pending = Promise.allSettled([direct.call('SET', 'pending', 'value')])
-  log = ''
+  haproxy.log = ''
   await sleep(100)
   await Promise.all([node.terminate(), pending])
-  assert.match(log, /Server redis\/n1 is stopping/)
-  assert.doesNotMatch(log, /redis\/n1 is DOWN, reason: Layer7/)
+  assert.match(haproxy.log, /Server redis\/n1 is stopping/)
+  assert.doesNotMatch(haproxy.log, /redis\/n1 is DOWN, reason: Layer7/)
 })
 
 async function startClients(t: TestContext, name: string, plainSteps: (redis: Redis) => Step[]) {
-  const plainRedis = new Redis({
+  const { redisPort, milvusPort } = haproxy
+  const { redis: plainRedis } = runRecipe<{ redis: Redis }>('retryStrategy', {
+    Redis,
+    host: '127.0.0.1',
     port: redisPort,
-    maxRetriesPerRequest: null,
-    retryStrategy: (attempt) => Math.min(attempt * 20, 500),
-    reconnectOnError: (error) => (/^(TRYAGAIN|CLUSTERDOWN|LOADING)/.test(error.message) ? 2 : false),
+    password: '',
   })
   let reconnects = 0
   // Ignore error events: they only report the connection losses that the test causes, and a failed command still rejects.
   plainRedis.on('error', () => undefined).on('reconnecting', () => reconnects++)
   const address = `127.0.0.1:${milvusPort}`
-  const channelOptions = { 'grpc.initial_reconnect_backoff_ms': 50, 'grpc.max_reconnect_backoff_ms': 500 }
-  const plainMilvus = await connectSdk(t, { address }, { maxRetries: 10, retryDelay: 10, channelOptions })
+  const { milvus: plainMilvus } = runRecipe<{ milvus: MilvusClient }>('new MilvusClient', {
+    MilvusClient,
+    address,
+    password: '',
+  })
   const redis = await connectRedis({ hosts: [`127.0.0.1:${redisPort}`] })
   const milvus = await connectMilvus({ hosts: [address] })
   t.after(async () => {
     for (const client of [plainRedis, redis]) client.disconnect()
-    await milvus.closeConnection()
+    for (const client of [plainMilvus, milvus]) await client.closeConnection()
   })
   const collections = [`${name}_plain`, `${name}_wrapped`] as const
   for (const collection of collections) await createNumbers(milvus, collection)
@@ -180,10 +164,10 @@ async function restart(node: NodeProcess): Promise<void> {
 
 async function untilState({ id }: NodeProcess, state: 'UP' | 'DOWN'): Promise<void> {
   const stateOf = (proxy: string): string | undefined =>
-    [...log.matchAll(new RegExp(`Server ${proxy}/${id} is (UP|DOWN)`, 'g'))].at(-1)?.[1]
+    [...haproxy.log.matchAll(new RegExp(`Server ${proxy}/${id} is (UP|DOWN)`, 'g'))].at(-1)?.[1]
   const endMs = performance.now() + 60_000
   while (stateOf('redis') !== state || stateOf('milvus') !== state) {
-    assert(performance.now() < endMs, `HAProxy did not mark ${id} ${state}:\n${log}`)
+    assert(performance.now() < endMs, `HAProxy did not mark ${id} ${state}:\n${haproxy.log}`)
     await sleep(20)
   }
 }

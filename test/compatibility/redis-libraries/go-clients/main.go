@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -17,16 +18,17 @@ import (
 	"github.com/redis/rueidis"
 )
 
-const service = "mymaster"
-
 type execute func(ctx context.Context, words []string) (string, error)
 
 func openGoRedis(password string, addresses []string) execute {
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName:       service,
+		MasterName:       "mymaster",
 		SentinelAddrs:    addresses,
 		SentinelPassword: password,
 		Password:         password,
+		DialTimeout:      time.Second,
+		DialerRetries:    1,
+		ReadTimeout:      2 * time.Second,
 	})
 	return func(ctx context.Context, words []string) (string, error) {
 		if words[0] == "set" {
@@ -60,17 +62,24 @@ func openRueidis(option rueidis.ClientOption) execute {
 }
 
 func open(kind, password string, addresses []string) execute {
-	option := rueidis.ClientOption{InitAddress: addresses, Password: password}
 	switch kind {
 	case "go-redis-sentinel":
 		return openGoRedis(password, addresses)
 	case "rueidis-sentinel":
-		option.Sentinel = rueidis.SentinelOption{MasterSet: service, Password: password}
+		dialer := net.Dialer{Timeout: time.Second, KeepAlive: time.Second}
+		option := rueidis.ClientOption{
+			InitAddress:      addresses,
+			Password:         password,
+			Dialer:           dialer,
+			ConnWriteTimeout: 3 * time.Second,
+			Sentinel:         rueidis.SentinelOption{MasterSet: "mymaster", Password: password, Dialer: dialer},
+		}
+		return openRueidis(option)
 	case "rueidis":
 	default:
 		log.Fatalf("unknown kind of client: %s", kind)
 	}
-	return openRueidis(option)
+	return openRueidis(rueidis.ClientOption{InitAddress: addresses, Password: password})
 }
 
 func main() {

@@ -1,0 +1,21 @@
+/** The client settings of docs/operations/failover.md. Tests run the page's code blocks, so that the two cannot differ. */
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { compileFunction } from 'node:vm'
+
+const PAGE = readFileSync(new URL('../../docs/operations/failover.md', import.meta.url), 'utf8')
+
+/** Returns the only code block that contains `marker`. */
+export function recipe(marker: string): string {
+  const blocks = [...PAGE.matchAll(/^```\w+\n(.*?)^```/gms)].map((match) => match[1] as string)
+  const found = blocks.filter((block) => block.includes(marker))
+  assert.equal(found.length, 1, `the number of code blocks with "${marker}"`)
+  return found[0] as string
+}
+
+/** Runs a JavaScript block with the variables of `scope`, and returns the constants that it declares. */
+export function runRecipe<Constants>(marker: string, scope: Record<string, unknown>): Constants {
+  const code = recipe(marker)
+  const names = [...code.matchAll(/^const (\w+)/gm)].map((match) => match[1])
+  return compileFunction(`${code}\nreturn { ${names.join()} }`, Object.keys(scope))(...Object.values(scope))
+}
