@@ -73,5 +73,5 @@ function descendants(command: Command): Command[] {
 
 function flagsOf(command: Command): string[] {
   const inherited = command.parent === null ? ['--help'] : flagsOf(command.parent)
-  return [...inherited, ...command.options.flatMap(({ long }) => long ?? [])]
+  return [...inherited, ...command.options.flatMap(({ flags }) => flags.match(FLAG) ?? [])]
 }

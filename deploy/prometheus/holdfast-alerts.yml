@@ -146,9 +146,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Exporting or deleting collection snapshots keeps failing
+          summary: Exporting or deleting table snapshots keeps failing
           description: No snapshot is lost, but one that is not exported cannot be restored and delays the
-            compaction of its collection. The control leader keeps retrying.
+            compaction of its table. The control leader keeps retrying.
           action: "`holdfast snapshot list` shows why an export fails, and `holdfast snapshot gc` why deletion
             does."
       - alert: HoldfastRestoreFailed
@@ -156,7 +156,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A collection restore has failed
+          summary: A table restore has failed
           description: Its target was removed. The alert clears after 15 minutes, or when a restore to the
             same target completes.
           action: "`holdfast snapshot jobs` shows the reason. Fix it and start the restore again."
@@ -165,7 +165,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A collection restore has made no progress for 2 minutes
+          summary: A table restore has made no progress for 2 minutes
           description: The job will fail if it does not complete within `restore-timeout`.
           action: Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader
             for every group.
@@ -320,9 +320,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Loaded collections use more than 90 % of their memory budget
+          summary: Loaded tables use more than 90 % of their memory budget
           description: At the budget, the node will reject new rows; keys, reads and deletes will continue.
-          action: Delete rows, release a collection, keep vectors on disk, or give the container or host more
+          action: Delete rows, release a table, keep vectors on disk, or give the container or host more
             memory.
       - alert: HoldfastOpenFilesHigh
         expr: process_open_fds / holdfast_client_limit_fds > 0.9 or (process_open_fds /

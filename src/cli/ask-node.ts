@@ -6,6 +6,7 @@ import { storageError } from '../base/errors/errors.ts'
 import { ReplyError, RespConnection } from '../client/resp-connection.ts'
 import { NotRespError } from '../client/resp-parser.ts'
 import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '../client/tls-socket.ts'
+import { inLibraryTerms } from '../collections/request/library-wording.ts'
 import type { Address } from '../env/network.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 
@@ -125,7 +126,7 @@ export function refusal({ address, user }: NodeTarget, text: string): Error {
   const name = known?.[2]
   if (isErrorName(name))
     return storageError(name, {
-      message: known?.[3] ?? text,
+      message: inLibraryTerms(known?.[3] ?? text),
       hint: `Run holdfast explain ${name} for details.`,
     })
   if (text.startsWith('ERR ') && !text.startsWith('ERR unknown'))

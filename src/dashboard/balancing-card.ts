@@ -53,6 +53,6 @@ function forecastText({
 
 function moveState({ snapshotBytes, stalledMs, views }: ReplicaMoveView): ComponentChildren {
   if (stalledMs >= STALL_NOTICE_MS) return badge('warning', `stalled for ${formatDuration(stalledMs)}`)
-  if (views) return badge('active', 'loading collections')
+  if (views) return badge('active', 'loading tables')
   return badge('active', snapshotBytes === null ? 'catching up' : 'copying a snapshot')
 }

@@ -168,6 +168,6 @@ function moveState({ isCancelled, progress }: MoveView): ComponentChildren {
   if (progress !== null && progress.stalledMs >= STALL_NOTICE_MS)
     return badge('warning', `stalled for ${formatDuration(progress.stalledMs)}`)
   if (isCancelled) return badge('neutral', 'cancelling')
-  if (progress?.views) return badge('active', 'loading collections')
+  if (progress?.views) return badge('active', 'loading tables')
   return progress === null ? badge('neutral', 'queued') : badge('active', 'copying')
 }

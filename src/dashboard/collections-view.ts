@@ -24,7 +24,7 @@ export function CollectionsView({ route }: { readonly route: Route }): Component
     { class: 'with-sidebar' },
     h(
       'nav',
-      { class: 'card sidebar', 'aria-label': 'Collections' },
+      { class: 'card sidebar', 'aria-label': 'Tables' },
       h(
         'div',
         { class: 'controls' },
@@ -33,7 +33,7 @@ export function CollectionsView({ route }: { readonly route: Route }): Component
         ),
       ),
       results(names, (found) =>
-        found.length === 0 ? h('p', { class: 'empty' }, 'No collections.') : found.map(link),
+        found.length === 0 ? h('p', { class: 'empty' }, 'No tables.') : found.map(link),
       ),
     ),
     collection !== undefined &&

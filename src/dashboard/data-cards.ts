@@ -85,16 +85,15 @@ export function schedulesCard({ queues }: DashboardState): ComponentChildren {
   )
 }
 
-export function collectionsCard({ collections, isEmbedded }: DashboardState): ComponentChildren {
-  const title = isEmbedded ? 'Tables' : 'Collections'
+export function collectionsCard({ collections }: DashboardState): ComponentChildren {
   return card(
-    title,
+    'Tables',
     '',
     table({
-      label: title,
+      label: 'Tables',
       rows: collections.items,
       total: collections.total,
-      empty: `No ${title.toLowerCase()}. Create one with db.tables.create().`,
+      empty: 'No tables. Create one with db.tables.create().',
       columns: [
         {
           title: 'Name',
@@ -131,10 +130,10 @@ export function snapshotsCard({ snapshots }: DashboardState): ComponentChildren 
       label: 'Snapshots',
       rows: snapshots.items,
       total: snapshots.total,
-      empty: 'No collection snapshots.',
+      empty: 'No table snapshots.',
       columns: [
         { title: 'Name', cell: ({ name, description }) => named(name, description) },
-        { title: 'Collection', cell: ({ collection }) => collection },
+        { title: 'Table', cell: ({ collection }) => collection },
         {
           title: 'State',
           cell: ({ state, progress, problem }) => [

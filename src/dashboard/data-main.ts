@@ -21,7 +21,7 @@ function App(): ComponentChildren {
         'nav',
         { 'aria-label': 'Sections' },
         h('a', { href: linkTo({}), 'aria-current': !showsCollections }, 'Keys'),
-        h('a', { href: linkTo({ view: 'collections' }), 'aria-current': showsCollections }, 'Collections'),
+        h('a', { href: linkTo({ view: 'collections' }), 'aria-current': showsCollections }, 'Tables'),
         session?.mayOpenCluster === true && h('a', { href: '../dashboard/' }, 'Cluster'),
       ),
       h('span', { class: 'muted' }, session !== null && `${session.user} · read-only`),

@@ -26,7 +26,7 @@ const SECTIONS = [
   'Groups',
   'Balancing',
   'Queues',
-  'Collections',
+  'Tables',
   'Snapshots',
   'Backups',
   'Activity',

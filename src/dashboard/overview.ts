@@ -61,7 +61,7 @@ export function summary(state: DashboardState): ComponentChildren {
       'Keys',
       formatCount(keys.includes(null) ? null : keys.reduce((sum: number, count) => sum + Number(count), 0)),
     ],
-    [state.isEmbedded ? 'Tables' : 'Collections', formatCount(collections.total)],
+    ['Tables', formatCount(collections.total)],
     ...(state.isEmbedded ? [['Queues', formatCount(state.queues.length)]] : []),
     ['Alerts', formatCount(alerts.length)],
   ]

@@ -59,7 +59,7 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
           label: 'Rows',
           rows: reply.rows,
           page: pages.page,
-          empty: filter === undefined && !isSearch ? 'The collection is empty.' : 'No rows match.',
+          empty: filter === undefined && !isSearch ? 'The table is empty.' : 'No rows match.',
           columns: columnsOf(reply, route, fields),
         }),
       ),

@@ -2,23 +2,19 @@
 
 import { toStorageError } from '../../base/errors/errors.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
+import { inLibraryTerms } from '../../collections/request/library-wording.ts'
 import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
-import { inLibraryWords } from './library-wording.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {
-  const fields = originalFieldsOf(error)
-  return { ...fields, message: inLibraryWords(fields.message) }
-}
-
-function originalFieldsOf(error: unknown): ErrorFields {
-  if (error instanceof HoldfastError) return { code: error.code, message: error.message, hint: error.hint }
-  if (error instanceof PermissionDenied) return { code: 'permissionDenied', message: error.message }
+  if (error instanceof HoldfastError)
+    return { code: error.code, message: inLibraryTerms(error.message), hint: error.hint }
+  if (error instanceof PermissionDenied) return { code: 'permissionDenied', message: error.libraryMessage }
   if (error instanceof Rejection && error.fields !== undefined)
-    return { code: error.kind, message: error.message, fields: error.fields }
+    return { code: error.kind, message: error.libraryMessage, fields: error.fields }
   if (error instanceof RequestError || error instanceof ChangeRefused)
-    return { code: error.kind === 'invalid' ? 'parameterInvalid' : error.kind, message: error.message }
+    return { code: error.kind === 'invalid' ? 'parameterInvalid' : error.kind, message: error.libraryMessage }
   const { name, message, hint } = toStorageError(error)
-  return { code: name, message, hint: inLibraryWords(hint) }
+  return { code: name, message: inLibraryTerms(message), hint: inLibraryTerms(hint) }
 }

@@ -346,7 +346,9 @@ function named<Value>(what: string, convert: () => Value, advice = ''): Value {
   try {
     return convert()
   } catch (error) {
-    throw error instanceof BadValue ? invalidArgument(`${what}: ${error.message}${advice}`) : error
+    if (!(error instanceof BadValue)) throw error
+    // The library's wording ends with a remedy, which `advice` would contradict.
+    throw invalidArgument(`${what}: ${advice === '' ? error.libraryMessage : error.message + advice}`)
   }
 }
 

@@ -130,7 +130,12 @@ function render(history: ClusterHistory, limit: number): string {
     )
   if (commands === null) parts.push('listing the destructive commands requires the encryption key\n')
   else if (commands.length > 0) {
-    const listed = commands.map(({ time, command, undoAt }) => [time, command, undoAt ?? 'not restorable'])
+    // The archive and the JSON output say "drop collection".
+    const listed = commands.map(({ time, command, undoAt }) => [
+      time,
+      command.replace(/^(\w+|truncate a partition of) collection /, '$1 table '),
+      undoAt ?? 'not restorable',
+    ])
     parts.push(renderColumns(['TIME', 'DESTRUCTIVE COMMAND', 'UNDO WITH --at'], listed))
     if (commands.length === limit) parts.push(`these are the newest ${limit}; --limit shows more\n`)
   } else if (rows.length > 0) parts.push('no destructive commands\n')

@@ -56,21 +56,20 @@ function refuse(message: string): never {
 
 function validateOptions(flags: RestoreFlags): void {
   const { name, at, address, http, redis, prefix, collection } = flags
-  if (collection !== undefined && prefix !== undefined)
-    refuse('--collection and --prefix are mutually exclusive')
+  if (collection !== undefined && prefix !== undefined) refuse('--table and --prefix are mutually exclusive')
   if (
     collection === undefined &&
     ((flags.database ?? flags.to ?? flags.toDatabase) !== undefined || flags.wait === false)
   )
-    refuse('--database, --to, --to-database and --no-wait require --collection')
+    refuse('--database, --to, --to-database and --no-wait require --table')
   if (collection === undefined && (flags.replace ?? flags.allowSchemaChange))
-    refuse('--replace and --allow-schema-change require --collection')
+    refuse('--replace and --allow-schema-change require --table')
   if (name !== undefined && at !== undefined) refuse('--name and --at are mutually exclusive')
   if (name !== undefined && flags.cluster !== undefined) refuse('--name and --cluster are mutually exclusive')
   if (flags.follow === true && (name ?? at ?? prefix ?? collection) !== undefined)
-    refuse('--follow cannot be combined with --name, --at, --prefix or --collection')
+    refuse('--follow cannot be combined with --name, --at, --prefix or --table')
   if ((address ?? http ?? redis) !== undefined && (prefix ?? collection) === undefined)
-    refuse('restoring into a running cluster requires --prefix or --collection')
+    refuse('restoring into a running cluster requires --prefix or --table')
 }
 
 type Selection = {
@@ -90,7 +89,7 @@ async function restoreCollection(
   // `backup history` prints DATABASE.COLLECTION. Neither name can contain a dot.
   const [, qualifier, collection = name] = /^([^.]+)[.]([^.]+)$/.exec(name) ?? []
   if (qualifier !== undefined && qualifier !== (flags.database ?? qualifier))
-    refuse(`--collection ${name} and --database ${flags.database} name different databases`)
+    refuse(`--table ${name} and --database ${flags.database} name different databases`)
   const { database = qualifier ?? DEFAULT_DATABASE, to = collection, toDatabase = database } = flags
   const session = new SnapshotSession(flags, context)
   const restore = (from: string, backup: string): Promise<void> =>
@@ -144,7 +143,7 @@ async function writeKeys(
     const names = collections.map(({ database, name }) => qualified({ database, collection: name }))
     if (names.length > 0) {
       context.writeError(
-        `warning: --prefix restores keys only; ${counted(names.length, 'collection')} not restored: ${names.join(', ')}\n  Restore each with --collection NAME instead of --prefix.\n`,
+        `warning: --prefix restores keys only; ${counted(names.length, 'table')} not restored: ${names.join(', ')}\n  Restore each with --table NAME instead of --prefix.\n`,
       )
     }
     if (collections.some(({ id }) => isBucketed(id))) context.writeError(`warning: ${OUTBOX_OMITTED}\n`)

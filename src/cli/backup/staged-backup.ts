@@ -151,8 +151,8 @@ async function collectionSources(
   const collection = collectionNamed(collections, database, name)
   if (collection === null) {
     throw storageError('backupNotFound', {
-      message: `at that time there was no collection ${name} in database ${database}`,
-      hint: 'holdfast backup history lists the times at which collections were dropped.',
+      message: `at that time there was no table ${name} in database ${database}`,
+      hint: 'holdfast backup history lists the times at which tables were dropped.',
     })
   }
   const prefixes = shardsOf({ collectionId: collection.id, shardCount: collection.shardCount }).map(

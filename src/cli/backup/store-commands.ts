@@ -58,7 +58,7 @@ export async function describeBackup(
       const { manifest } = await readManifest(source.store, checkName(name))
       // The manifest is still worth showing without the key, or with a corrupt chunk.
       const collections = await listCollections(source, name).catch((error: unknown) => {
-        context.writeError(`warning: cannot list the collections: ${toStorageError(error).message}\n`)
+        context.writeError(`warning: cannot list the tables: ${toStorageError(error).message}\n`)
         return null
       })
       if (flags.json === true) context.write(`${JSON.stringify({ ...manifest, collections }, null, 2)}\n`)
@@ -96,8 +96,8 @@ function renderCollections(collections: readonly SavedCollection[]): string {
     partitions,
   ])
   return rows.length === 0
-    ? 'no collections\n'
-    : renderColumns(['DATABASE', 'COLLECTION', 'SHARDS', 'PARTITIONS'], rows)
+    ? 'no tables\n'
+    : renderColumns(['DATABASE', 'TABLE', 'SHARDS', 'PARTITIONS'], rows)
 }
 
 /**

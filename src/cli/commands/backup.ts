@@ -41,7 +41,7 @@ export function addBackupCommand(
     .description(
       'Restores into an empty data directory, or one left by an interrupted restore. holdfast start then bootstraps a ' +
         'new cluster from it, which other nodes join with empty directories.\n' +
-        'With --prefix, writes the keys into a running cluster instead. With --collection, restores one collection into a running cluster.',
+        'With --prefix, writes the keys into a running cluster instead. With --table, restores one table into a running cluster.',
     )
 
     .option('--name <NAME>', 'restore this backup alone (default: the newest, and the archive after it)')
@@ -58,8 +58,8 @@ export function addBackupCommand(
       '--prefix <TEXT>',
       'restore into a running cluster, adding this prefix to every key; if empty, restore only absent keys',
     )
-    .option('--collection <NAME>', 'restore this collection, or DATABASE.NAME, into a running cluster')
-    .option('--database <NAME>', 'database of that collection in the backup')
+    .option('--table, --collection <NAME>', 'restore this table, or DATABASE.NAME, into a running cluster')
+    .option('--database <NAME>', 'database of that table in the backup')
   withRestoreTarget(restore)
   withConfigFlag(backup.command('promote').summary('finish a restore that runs with --follow'))
     .description(

@@ -48,7 +48,7 @@ export function addClusterCommand(
   addMemberCommands(add, run)
   add(
     'can-stop',
-    'Exit with 0 if every group keeps a quorum of caught-up voters with loaded collections without the node, else with 1.',
+    'Exit with 0 if every group keeps a quorum of caught-up voters with loaded tables without the node, else with 1.',
   )
     .argument('<node>', 'node ID')
     .option('--wait', 'wait until the node can be stopped')

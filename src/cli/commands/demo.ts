@@ -27,7 +27,7 @@ export function addDemoCommand(
     .option('--nodes <N>', 'number of nodes', '3')
     .option('--data-dir <PATH>', 'parent of the data directories', './holdfast-demo')
     .option('--restart', 'restart a node when it exits')
-    .option('--sample-data', 'load sample keys and a collection of products')
+    .option('--sample-data', 'load sample keys and a table of products')
     .option('--random-ports', 'leave the default ports free')
     .action(async (flags: DemoFlags) => finish(await demo(flags, context)))
 }

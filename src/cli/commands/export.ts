@@ -13,11 +13,11 @@ export function addExportCommand(
   finish: (code: number) => void,
 ): void {
   const parent = program.command('export').summary('export data to files')
-  const collection = withOfflineFlag(withNodeFlags(parent.command('collection <NAME>')))
-  withFilterFlag(collection, 'export only the rows that match')
-    .summary('export a collection as Parquet, JSON Lines, CSV or Arrow')
+  const table = withOfflineFlag(withNodeFlags(parent.command('table <NAME>').alias('collection')))
+  withFilterFlag(table, 'export only the rows that match')
+    .summary('export a table as Parquet, JSON Lines, CSV or Arrow')
     .description(
-      'Exports a collection in primary key order, with a manifest from which holdfast import recreates it. ' +
+      'Exports a table in primary key order, with a manifest from which holdfast import recreates it. ' +
         'Rows written during the export may or may not be included.',
     )
     .requiredOption(
@@ -28,7 +28,7 @@ export function addExportCommand(
       '--spreadsheet',
       'for CSV: add a byte order mark, and an apostrophe before text that could run as a formula',
     )
-    .option('--database <NAME>', 'database of the collection', 'default')
+    .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
     .action(async (name: string, flags: ExportFlags) => {
       const { exportCollection } = await import('../export/export-collection.ts')

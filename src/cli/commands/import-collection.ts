@@ -15,15 +15,15 @@ const DRY_RUN_HELP =
 
 export function addFileImport(parent: Command, context: CommandContext, finish: Finish): void {
   const command = withTargetFlags(parent.command('files <PATH...>', { isDefault: true }))
-    .summary('import Parquet, Arrow, JSON, CSV or NumPy files into a collection (the default)')
+    .summary('import Parquet, Arrow, JSON, CSV or NumPy files into a table (the default)')
     .description(
-      'Imports files, directories of files or an export into a collection, and creates the collection if it does not exist. ' +
+      'Imports files, directories of files or an export into a table, and creates the table if it does not exist. ' +
         'Run the same command again to resume.',
     )
     .option('--partition <NAME>', 'partition that receives the rows')
     .option('--max-bad-rows <COUNT>', 'report and skip this many bad rows before failing', parseCount, 0)
   withFileFlags(command)
-    .optionsGroup('Options for a new collection:')
+    .optionsGroup('Options for a new table:')
     .option('--primary-key <FIELD>', 'primary key field (default: the column id or pk, else generated keys)')
     .addOption(
       new Option('--auto-id', 'generate primary keys even if there is a column id or pk').conflicts(
@@ -57,11 +57,11 @@ export function addMilvusImport(parent: Command, context: CommandContext, finish
   withTargetFlags(parent.command('milvus'))
     .summary('copy a collection from a running Milvus')
     .description(
-      'Copies the schema, partitions, indexes and rows of a loaded collection into a new collection. ' +
+      'Copies the schema, partitions, indexes and rows of a loaded collection into a new table. ' +
         'Run the same command again to resume.',
     )
     .requiredOption('--from <URL>', 'address of the source (credentials: MILVUS_TOKEN)')
-    .option('--source-collection <NAME>', 'collection on the source (default: the value of --collection)')
+    .option('--source-collection <NAME>', 'collection on the source (default: the value of --table)')
     .option('--source-database <NAME>', 'database on the source', 'default')
     .action(async (flags: MilvusImportFlags) => {
       const { importFromMilvus } = await import('../import/milvus-source.ts')
@@ -124,12 +124,12 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
 
 function withTargetFlags(command: Command): Command {
   return withOfflineFlag(withNodeFlags(command))
-    .requiredOption('--collection <NAME>', 'collection that receives the rows')
-    .option('--database <NAME>', 'database of the collection', 'default')
+    .requiredOption('--table, --collection <NAME>', 'table that receives the rows')
+    .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
     .option('--dry-run', DRY_RUN_HELP)
     .option('--restart', 'start from the first row instead of resuming')
-    .option('--no-load', 'do not load a new collection')
+    .option('--no-load', 'do not load a new table')
 }
 
 function withFileFlags(command: Command): Command {

@@ -54,7 +54,7 @@ export async function saveSupportBundle(
     }
     return `${JSON.stringify(bundle, (_key, value: unknown) => (typeof value === 'string' ? redactText(value) : value), 2)}\n`
   })
-  context.write(`wrote ${path}; it has no secrets or stored data, but names hosts, paths and collections\n`)
+  context.write(`wrote ${path}; it has no secrets or stored data, but names hosts, paths and tables\n`)
 }
 
 async function collectNode(

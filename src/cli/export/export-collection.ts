@@ -100,7 +100,7 @@ export async function exportCollection(
     return EXIT_OK
   } catch (thrown) {
     reporter.clear()
-    reportError(context, `cannot export collection ${collection}`, thrown)
+    reportError(context, `cannot export table ${collection}`, thrown)
     return EXIT_FAILED
   } finally {
     connection?.close()

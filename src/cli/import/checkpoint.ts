@@ -74,7 +74,7 @@ export async function readCheckpoint(path: string): Promise<Checkpoint | null> {
   if (checkpoint?.format === FORMAT) return checkpoint
   throw storageError('invalidConfiguration', {
     message: `cannot read the checkpoint ${path}: ${reason}`,
-    hint: 'Delete the file to start again. Rows with generated keys in an existing collection are then imported twice.',
+    hint: 'Delete the file to start again. Rows with generated keys in an existing table are then imported twice.',
   })
 }
 

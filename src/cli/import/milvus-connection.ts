@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
+import { LIBRARY_WORDING_HEADER } from '../../collections/request/library-wording.ts'
 import type { Address } from '../../env/network.ts'
 import type { Status } from '../../milvus/status.ts'
 import { milvusTokenOf, type NodeTarget } from '../ask-node.ts'
@@ -30,6 +31,8 @@ export type ConnectionOptions = {
   readonly token: string | null
   readonly database: string
   readonly tls?: TlsSettings | undefined
+  /** Sent with every call. */
+  readonly headers?: Readonly<Record<string, string>>
 }
 
 export class MilvusRefusal extends StorageError {
@@ -87,7 +90,7 @@ export class MilvusConnection {
   }
 
   #client(service: keyof typeof SERVICES): GrpcClient {
-    const { address, token, database, tls } = this.#options
+    const { address, token, database, tls, headers } = this.#options
     const { file, name } = SERVICES[service]
     const authorization = token === null ? {} : { authorization: Buffer.from(token).toString('base64') }
     const client =
@@ -96,7 +99,7 @@ export class MilvusConnection {
         address,
         file: fileURLToPath(new URL(`../../../protocols/${file}`, import.meta.url)),
         name,
-        metadata: { dbname: database, ...authorization },
+        metadata: { dbname: database, ...authorization, ...headers },
         tls,
       })
     this.#clients.set(service, client)
@@ -105,7 +108,8 @@ export class MilvusConnection {
 }
 
 export function connectMilvus({ address, tls, ...login }: NodeTarget, database: string): MilvusConnection {
-  return new MilvusConnection({ address, tls, token: milvusTokenOf(login), database })
+  const headers = { [LIBRARY_WORDING_HEADER]: 'true' }
+  return new MilvusConnection({ address, tls, token: milvusTokenOf(login), database, headers })
 }
 
 export function isTemporary(error: unknown): boolean {

@@ -114,7 +114,7 @@ async function openCollection(
   if ((shardByOf(definition) ?? 'id') !== 'id')
     throw invalidInput(
       `${collection_name} is a sharded table`,
-      'Export it with holdfast export collection, and import the files.',
+      'Export it with holdfast export table, and import the files.',
     )
   const partitions = definition.partitions ?? ['']
   const scan = { connection, collection_name, partitions, fields: writableFields(definition.schema) }

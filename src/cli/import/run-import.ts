@@ -138,7 +138,7 @@ async function openIfPresent(flags: OpenNodeFlags, context: CommandContext): Pro
   } catch (error) {
     if (!(error instanceof StorageError) || !['connectionFailed', 'connectionRefused'].includes(error.name))
       throw error
-    context.writeError(`assuming a new collection: ${error.message}\n`)
+    context.writeError(`assuming a new table: ${error.message}\n`)
     return null
   }
 }
@@ -161,7 +161,7 @@ async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection |
     reporter.progress(rowsText(rows), progress)
   }
   const skipped = badRows > 0 ? ` and skip ${badRows} bad` : ''
-  return `would write ${rowsText(rows)} to ${existing === null ? 'a new' : 'the existing'} collection${skipped}; nothing was written`
+  return `would write ${rowsText(rows)} to ${existing === null ? 'a new' : 'the existing'} table${skipped}; nothing was written`
 }
 
 /** Prints the schema of a new collection. */
@@ -186,15 +186,15 @@ async function define(
 
 function collectionExists(): StorageError {
   return storageError('invalidConfiguration', {
-    message: 'the collection already exists',
-    hint: 'Drop it, or choose another name with --collection.',
+    message: 'the table already exists',
+    hint: 'Drop it, or choose another name with --table.',
   })
 }
 
 /** Converts a `RequestError`, which the schema codec throws for an invalid name or field, to an invalid input error. */
 export function asInputError(thrown: unknown): unknown {
   return thrown instanceof RequestError
-    ? invalidInput(thrown.message, 'Correct the name or the schema.')
+    ? invalidInput(thrown.libraryMessage, 'Correct the name or the schema.')
     : thrown
 }
 

@@ -201,7 +201,7 @@ async function load(
     await loadCollection(connection, collection_name, (share) => progress('loading', share))
   } catch (error) {
     if (!(error instanceof MilvusRefusal)) throw error
-    warn(`the collection has all its rows but is not loaded: ${error.message}`)
+    warn(`the table has all its rows but is not loaded: ${error.message}`)
     await connection.retry('ReleaseCollection', { collection_name })
   }
 }

@@ -28,7 +28,7 @@ export function showTime(atMs: number): string {
 export function renderSnapshots(snapshots: readonly SnapshotInfo[]): string {
   if (snapshots.length === 0) return 'no snapshots'
   return renderColumns(
-    ['ID', 'DATABASE', 'COLLECTION', 'NAME', 'STATE', 'CREATED', 'SIZE', 'PINS', 'NOTE'],
+    ['ID', 'DATABASE', 'TABLE', 'NAME', 'STATE', 'CREATED', 'SIZE', 'PINS', 'NOTE'],
     snapshots.map((one) => [
       one.id,
       one.database,
@@ -89,14 +89,14 @@ export function renderRestored(
 ): string {
   const { id, source, database, collection, replacedSnapshot } = job
   const took = `in ${showSeconds(job.elapsedMs)} (job ${id})`
-  if (replacedSnapshot === undefined) return `restored ${source} as collection ${qualified(job)} ${took}`
+  if (replacedSnapshot === undefined) return `restored ${source} as table ${qualified(job)} ${took}`
   const flags = [
     ...(database === DEFAULT_DATABASE ? [] : ['--database', database]),
     '--replace',
     ...(given.allowSchemaChange ? ['--allow-schema-change'] : []),
   ]
   return [
-    `replaced collection ${qualified(job)} with ${source} ${took}`,
+    `replaced table ${qualified(job)} with ${source} ${took}`,
     `its previous rows are kept as snapshot ${replacedSnapshot} until you drop it; bring them back with:`,
     `  holdfast snapshot restore ${collection} ${replacedSnapshot}${repeatNodeFlags(given)} ${flags.join(' ')}`,
   ].join('\n')
@@ -127,8 +127,6 @@ function noteOf({ state, inheritedFrom, problem, expiresMs, pins }: SnapshotInfo
   if (state === 'MISSING') notes.push('its objects are not in the store; copy them back, or drop it')
   else if (inheritedFrom !== null) notes.push(`cluster ${inheritedFrom} owns its objects and can delete them`)
   if (expiresMs !== null)
-    notes.unshift(
-      `collection dropped; kept ${pins.length > 0 ? 'while pinned' : `until ${showTime(expiresMs)}`}`,
-    )
+    notes.unshift(`table dropped; kept ${pins.length > 0 ? 'while pinned' : `until ${showTime(expiresMs)}`}`)
   return notes.join('; ')
 }

@@ -95,7 +95,7 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
       { dropped },
       dropped
         ? `dropped snapshot ${args[1]}`
-        : `collection ${args[0]} has no snapshot ${args[1]}; nothing to drop`,
+        : `table ${args[0]} has no snapshot ${args[1]}; nothing to drop`,
     )
   },
   async pin(session, args, { database = DEFAULT_DATABASE, ttl = '0s' }) {
@@ -114,10 +114,7 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
   },
   async restore(session, args, { database = DEFAULT_DATABASE, from, to = args[0], toDatabase = database }) {
     if (to === undefined || args.length !== (from === undefined ? 2 : 0))
-      throw usageError(
-        'restore',
-        'give either a collection and a snapshot name, or --from URL with --to NAME',
-      )
+      throw usageError('restore', 'give either a table and a snapshot name, or --from URL with --to NAME')
     if (from === undefined) await session.restore('restore', database, ...args, toDatabase, to)
     else await session.restore('restoreurl', storeUrl(from, session.context), toDatabase, to)
   },

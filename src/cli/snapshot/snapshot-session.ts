@@ -5,6 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
+import { inLibraryTerms } from '../../collections/request/library-wording.ts'
 import type { SnapshotSubcommand } from '../../redis/server-facts.ts'
 import { type RestoreMode } from '../../server/collections/snapshots/snapshot-api.ts'
 import type { RestoreInfo } from '../../server/collections/snapshots/snapshot-info.ts'
@@ -85,7 +86,7 @@ export class SnapshotSession {
           'Upgrade the cluster, or restore under another name with --to.',
         )
       if (message.includes('restore under another name'))
-        throw refusal(message, 'Name a new collection with --to, or restore in place with --replace.')
+        throw refusal(message, 'Name a new table with --to, or restore in place with --replace.')
       throw error
     })
     await this.followRestore(id)
@@ -107,8 +108,8 @@ export class SnapshotSession {
     if (job.state === 'Failed') {
       if (this.#flags.json === true) this.print(job, '')
       throw storageError('restoreFailed', {
-        message: `job ${id}: ${job.reason}`,
-        hint: 'The job did not create or change the target collection.',
+        message: `job ${id}: ${inLibraryTerms(job.reason)}`,
+        hint: 'The job did not create or change the target table.',
       })
     }
     if (job.warning !== undefined) this.context.writeError(`warning: ${job.warning}\n`)

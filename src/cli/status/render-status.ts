@@ -69,7 +69,7 @@ function renderData({ groups, groupsElsewhere, collections }: NodeStatus): strin
   const total = counts.reduce((sum, count) => sum + count, 0)
   const keys =
     Number.isNaN(total) || groupsElsewhere.length > 0 ? 'key count unavailable' : counted(total, 'key')
-  return `data: ${keys}, ${counted(collections.total, 'collection')} (${collections.loaded} loaded)\n`
+  return `data: ${keys}, ${counted(collections.total, 'table')} (${collections.loaded} loaded)\n`
 }
 
 export function counted(count: number, noun: string): string {

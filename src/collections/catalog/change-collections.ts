@@ -5,6 +5,7 @@
 
 import { serialOf } from '../../base/buckets.ts'
 import { unreachable } from '../../base/unreachable.ts'
+import { aliasNotFound, databaseNotFound, tableExists, tableNotFound } from '../request/messages.ts'
 import {
   DataType,
   declaredFieldCount,
@@ -96,8 +97,8 @@ type CollectionChange = Exclude<
 
 export function notFound(collections: Collections, database: string, collection: string): Refusal {
   return databaseNamed(collections, database) === null
-    ? refuse('databaseNotFound', `database not found[database=${database}]`)
-    : refuse('collectionNotFound', `collection not found[database=${database}][collection=${collection}]`)
+    ? refuse('databaseNotFound', databaseNotFound(database).message)
+    : refuse('collectionNotFound', tableNotFound(database, collection, 'change').message)
 }
 
 function changeCollection(
@@ -175,7 +176,7 @@ function changeDatabase(
   const { database: name } = change
   const known = databaseNamed(collections, name)
   if (change.kind === 'alterDatabase') {
-    if (known === null) return refuse('databaseNotFound', `database not found[database=${name}]`)
+    if (known === null) return refuse('databaseNotFound', databaseNotFound(name).message)
     const altered = { ...known, properties: withProperties(known.properties, change.set, change.remove) }
     const databases = collections.databases.map((one) => (one === known ? altered : one))
     return { collections: { ...collections, databases } }
@@ -202,7 +203,7 @@ function createCollection(
   if (known !== null) {
     return known.request === request
       ? { collections }
-      : refuse('collectionExists', `collection already exists: ${name}; drop it first, or use another name`)
+      : refuse('collectionExists', tableExists(name, 'create').message)
   }
   const refusal = refuseAnotherCollection(collections) ?? refuseLife(change.properties)
   if (refusal !== null) return refusal
@@ -274,7 +275,7 @@ function renameCollection(
   if (isStrict && from !== collection.name)
     return refuse('invalid', `${from} is an alias; rename the collection by its name, ${collection.name}`)
   if (taken !== null && (isStrict || taken !== collection))
-    return refuse('collectionExists', `collection already exists: ${to}; choose another name`)
+    return refuse('collectionExists', tableExists(to, 'rename').message)
   if (
     toDatabase !== collection.database &&
     collections.aliases.some((alias) => alias.collection === collection.id)
@@ -357,7 +358,7 @@ function putAlias(
     return refuse('aliasIsCollection', `${name} is the name of a collection; choose another alias`)
   const known = collections.aliases.find(hasName)
   if (known === undefined && kind === 'alterAlias')
-    return refuse('aliasNotFound', `alias not found[alias=${name}]`)
+    return refuse('aliasNotFound', aliasNotFound(name).message)
   if (known !== undefined && kind === 'createAlias' && known.collection !== id)
     return refuse('aliasExists', `alias ${name} belongs to another collection; use AlterAlias to move it`)
   const aliases = collections.aliases.filter((one) => one !== known)

@@ -1,4 +1,6 @@
 /** Changes to the indexes that clients declare on a collection. Each field, or each path of a JSON field, has at most one. */
+
+import { indexNotFound } from '../request/messages.ts'
 import { fieldNamed, isVector } from '../schema.ts'
 import { type CollectionsChange, type Outcome, put, refuse, withProperties } from './change.ts'
 import { type Collection, type Collections, fieldWithId, type Index, type Properties } from './collections.ts'
@@ -18,7 +20,7 @@ export function changeIndex(collections: Collections, collection: Collection, ch
     // The index may have been dropped by an earlier attempt of the same request.
     return change.kind === 'dropIndex'
       ? { collections }
-      : refuse('indexNotFound', `index not found[collection=${collection.name}][index=${change.index}]`)
+      : refuse('indexNotFound', indexNotFound(collection.name, change.index).message)
   }
   const field = fieldWithId(collection, known.field)
   if (change.kind === 'dropIndex') {

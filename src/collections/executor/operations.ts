@@ -1,5 +1,6 @@
 /** Runs one operation on a draft. An operation that throws has written nothing. */
 
+import { valueTooLong } from '../request/messages.ts'
 import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
@@ -190,6 +191,10 @@ function mergeArrays(
   if (items.length <= maxCapacity) return items
   throw new RequestError(
     'parameterInvalid',
-    `field '${name}', row ${position}: the array would have ${items.length} items, more than max_capacity ${maxCapacity}`,
+    valueTooLong(
+      `field '${name}', row ${position}: the array would have ${items.length} items`,
+      'max_capacity',
+      maxCapacity,
+    ),
   )
 }

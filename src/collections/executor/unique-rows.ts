@@ -6,6 +6,7 @@
  */
 
 import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
+import { tableNotLoaded } from '../request/messages.ts'
 import { RequestError } from '../request/request-error.ts'
 import { DataType, type Field, type ScalarValue } from '../schema.ts'
 import type { Watch } from '../shard/watches.ts'
@@ -200,7 +201,7 @@ export function everyRow(
   if (!isLoaded)
     throw new RequestError(
       'collectionNotLoaded',
-      `collection not loaded[collection=${name}]; load it, so that its rows can be checked for duplicates`,
+      tableNotLoaded(name, 'load it, so that its rows can be checked for duplicates'),
     )
   return { expression, values, partitions: hasDroppedPartitions ? partitions : null }
 }

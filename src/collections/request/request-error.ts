@@ -4,6 +4,7 @@
  * Failure model: a `RequestError` is reported to the client. Any other exception is a bug, and is reported
  * without details.
  */
+import { WordedError, type Wording } from './library-wording.ts'
 
 /** `code` is Milvus' error code, and `legacy` its older `error_code`. */
 const FAILURES = {
@@ -84,12 +85,12 @@ type Failure = {
 export type FailureKind = keyof typeof FAILURES
 
 /** A request that can't be served; the message says how to fix it. */
-export class RequestError extends Error {
+export class RequestError extends WordedError {
   /** Keeps its released spelling. */
   override readonly name = 'MilvusError'
   readonly kind: FailureKind
 
-  constructor(kind: FailureKind, message: string) {
+  constructor(kind: FailureKind, message: Wording | string) {
     super(message)
     this.kind = kind
   }
@@ -116,6 +117,6 @@ export class RequestError extends Error {
 }
 
 /** The user lacks a privilege. As in Milvus, this fails the call itself: gRPC status PERMISSION_DENIED, or HTTP 403. */
-export class PermissionDenied extends Error {
+export class PermissionDenied extends WordedError {
   override readonly name = 'PermissionDenied'
 }

@@ -1,5 +1,6 @@
 /** The rules for the rows of a write, whatever their input format: required fields, defaults, nulls and size limits. */
 import type { Column, Rows } from '../column.ts'
+import { valuesMissing } from '../request/messages.ts'
 import { RequestError } from '../request/request-error.ts'
 import { rowsBytes } from '../rows-codec.ts'
 import { acceptsNull, type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
@@ -91,7 +92,7 @@ export function takesDefault(field: Field, { autoId, isPartial }: WriteRules): b
   if (field.bm25 !== undefined || (field.isAutoId && autoId !== 'required')) return false
   if (isPartial && !field.isPrimaryKey) return false
   if (!isOptional(field))
-    throw invalidField(field, `(${typeName(field.type)}) has no values; give it one in every row`)
+    throw new RequestError('parameterInvalid', valuesMissing(field.name, typeName(field.type)))
   return !isDenseVector(field.type)
 }
 

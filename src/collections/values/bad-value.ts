@@ -1,9 +1,10 @@
 /** The error for a value that is invalid for its field. The caller adds the value's location to the message. */
 import { isTypedArray } from 'node:util/types'
+import { WordedError } from '../request/library-wording.ts'
 
 const SHOWN_CHARS_MAX = 40
 
-export class BadValue extends Error {
+export class BadValue extends WordedError {
   override readonly name = 'BadValue'
 }
 

@@ -4,6 +4,7 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
+import { valueTooLong } from '../request/messages.ts'
 import { DataType, type Field } from '../schema.ts'
 import { typeName } from '../type-names.ts'
 import { BadValue, expected } from './bad-value.ts'
@@ -73,7 +74,7 @@ function toFloat(type: DataType, value: unknown): number {
 function toArray(field: Field, value: unknown): Scalar[] {
   if (!Array.isArray(value) && !isTypedArray(value)) throw expected('an array', value)
   if (value.length > field.maxCapacity)
-    throw new BadValue(`the array has ${value.length} items, more than max_capacity ${field.maxCapacity}`)
+    throw new BadValue(valueTooLong(`the array has ${value.length} items`, 'max_capacity', field.maxCapacity))
   return Array.from(value as ArrayLike<unknown>, (item) =>
     toScalar(field, item, field.elementType as DataType),
   )
@@ -106,6 +107,6 @@ function toText({ maxLength }: Field, value: unknown): Uint8Array {
   const bytes = isText ? Buffer.from(String(value)) : value
   if (!(bytes instanceof Uint8Array) || (!isText && !isUtf8(bytes))) throw expected('a string', value)
   if (maxLength > 0 && bytes.length > maxLength)
-    throw new BadValue(`the string has ${bytes.length} bytes, more than max_length ${maxLength}`)
+    throw new BadValue(valueTooLong(`the string has ${bytes.length} bytes`, 'max_length', maxLength))
   return bytes
 }

@@ -1,11 +1,13 @@
 /** Validates UTF-8 values against their field and builds their column. An error names the field and the row. */
 import { Buffer, isUtf8 } from 'node:buffer'
 import type { Column } from '../column.ts'
+import { valueTooLong } from '../request/messages.ts'
+import { RequestError } from '../request/request-error.ts'
 import { DataType } from '../schema.ts'
 import { joinBytes } from './joined-bytes.ts'
 import { checkJson } from './json-values.ts'
 import { parseTimestamp } from './timestamps.ts'
-import { isMissing, refuse, type ValueSource } from './value-source.ts'
+import { isMissing, placeOf, refuse, type ValueSource } from './value-source.ts'
 import { wellKnownTextProblem } from './well-known-text.ts'
 
 export function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Column {
@@ -31,7 +33,14 @@ export function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): 
   for (let index = 0; index < count; index++) {
     const text = texts[index] as Uint8Array
     if (maxLength > 0 && text.length > maxLength)
-      refuse(source, index, count, `a string has ${text.length} bytes, more than max_length ${maxLength}`)
+      throw new RequestError(
+        'parameterInvalid',
+        valueTooLong(
+          `${placeOf(source, index, count)}: a string has ${text.length} bytes`,
+          'max_length',
+          maxLength,
+        ),
+      )
     if (type === DataType.json && !isMissing(source, index, count))
       checkJson(source.field, text, (what) => refuse(source, index, count, what), source.schema.fields)
     if (type === DataType.geometry && !isMissing(source, index, count)) {

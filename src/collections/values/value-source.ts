@@ -19,8 +19,12 @@ export function makeSource(schema: Schema, field: Field, valid: Uint8Array): Val
   return { schema, field, valid, place: (index, count) => `row ${rowOf(valid, index, count)}` }
 }
 
-export function refuse({ field, place }: ValueSource, index: number, count: number, what: string): never {
-  throw new RequestError('parameterInvalid', `field '${field.name}', ${place(index, count)}: ${what}`)
+export function refuse(source: ValueSource, index: number, count: number, what: string): never {
+  throw new RequestError('parameterInvalid', `${placeOf(source, index, count)}: ${what}`)
+}
+
+export function placeOf({ field, place }: ValueSource, index: number, count: number): string {
+  return `field '${field.name}', ${place(index, count)}`
 }
 
 export function wrongType({ field }: ValueSource, key: string): never {

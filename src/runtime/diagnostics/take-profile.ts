@@ -20,8 +20,8 @@ export async function takeProfile(
   const inspector = thread === 'main' ? inspectThisThread() : await inspectWorker('collections-worker')
   if (inspector === null)
     throw storageError('requestRefused', {
-      message: 'the search thread is not running, because this node has loaded no collection',
-      hint: 'Load a collection, or profile the main thread.',
+      message: 'the search thread is not running, because this node has loaded no table',
+      hint: 'Load a table, or profile the main thread.',
     })
   const { domain, start, stop } = METHODS[kind]
   try {

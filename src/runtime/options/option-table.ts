@@ -345,7 +345,7 @@ export const OPTIONS = {
       'The default is a quarter of the memory of the host or container, at most 512MiB. ' +
       'The cache grows on demand to 40% of the budget, and writes not yet flushed to the storage engine use' +
       ' up to 10%. The process needs another 250 to 400 MiB, most under heavy writes, for code, RocksDB and' +
-      ' its table indexes, the WAL tail and uncollected garbage. Loaded collections use the remaining memory.',
+      ' its SST indexes, the WAL tail and uncollected garbage. Loaded tables use the remaining memory.',
     section: 'Limits',
   }),
   ...RECOVERY_OPTIONS,
@@ -477,7 +477,7 @@ export const OPTIONS = {
   'snapshot-store': option({
     kind: storeKind,
     default: null,
-    summary: 'Object store for collection snapshots; without it, a single node uses its data directory',
+    summary: 'Object store for table snapshots; without it, a single node uses its data directory',
     detail:
       'A cluster of several nodes needs one store that all of them reach. It may be the same as `backup-to`. `backup-key` also encrypts snapshots.',
     section: 'Backups',
@@ -485,13 +485,13 @@ export const OPTIONS = {
   'snapshot-keep-dropped': option({
     kind: durationKind(0, 3_650 * 24 * HOUR_MS),
     default: SNAPSHOT_DEFAULTS.keepDroppedMs,
-    summary: 'How long the snapshots of a dropped collection stay restorable; pinned ones stay longer',
+    summary: 'How long the snapshots of a dropped table stay restorable; pinned ones stay longer',
     section: 'Backups',
   }),
   'restore-timeout': option({
     kind: durationKind(1_000, 30 * 24 * HOUR_MS),
     default: SNAPSHOT_DEFAULTS.restoreTimeoutMs,
-    summary: 'A collection restore fails after this long without progress',
+    summary: 'A table restore fails after this long without progress',
     section: 'Backups',
   }),
   'log-level': option({

@@ -227,9 +227,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     clearsAt: 0,
     forMs: 60 * SECOND_MS,
     unit: 'delay',
-    summary: 'Exporting or deleting collection snapshots keeps failing',
+    summary: 'Exporting or deleting table snapshots keeps failing',
     meaning:
-      'No snapshot is lost, but one that is not exported cannot be restored and delays the compaction of its collection. The control leader keeps retrying.',
+      'No snapshot is lost, but one that is not exported cannot be restored and delays the compaction of its table. The control leader keeps retrying.',
     action:
       '`holdfast snapshot list` shows why an export fails, and `holdfast snapshot gc` why deletion does.',
   },
@@ -241,7 +241,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 0,
-    summary: 'A collection restore has failed',
+    summary: 'A table restore has failed',
     meaning:
       'Its target was removed. The alert clears after 15 minutes, or when a restore to the same target completes.',
     action: '`holdfast snapshot jobs` shows the reason. Fix it and start the restore again.',
@@ -255,7 +255,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     clearsAt: 120,
     forMs: 0,
     unit: 'duration',
-    summary: 'A collection restore has made no progress for {}',
+    summary: 'A table restore has made no progress for {}',
     meaning: 'The job will fail if it does not complete within `restore-timeout`.',
     action:
       'Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader for every group.',
@@ -418,10 +418,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     clearsAt: 0.8,
     forMs: 0,
     unit: 'percent',
-    summary: 'Loaded collections use more than {} of their memory budget',
+    summary: 'Loaded tables use more than {} of their memory budget',
     meaning: 'At the budget, the node will reject new rows; keys, reads and deletes will continue.',
-    action:
-      'Delete rows, release a collection, keep vectors on disk, or give the container or host more memory.',
+    action: 'Delete rows, release a table, keep vectors on disk, or give the container or host more memory.',
   },
   {
     name: 'HoldfastOpenFilesHigh',

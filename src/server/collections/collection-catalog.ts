@@ -12,10 +12,12 @@ import { toWideJson } from '../../base/json/wide-json.ts'
 import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catalog/catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
 import type { Collection, Collections } from '../../collections/catalog/collections.ts'
+import { WordedError, type Wording } from '../../collections/request/library-wording.ts'
 import type { Group } from '../../replica/group.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
 import { failureError } from '../routing/operation.ts'
 import { CatalogCopy, type CollectionCounts } from './catalog-copy.ts'
+import { wordRefusal } from './refusal-wording.ts'
 
 const COMMAND_BYTES = 4_096
 /** The maximum size of one change as JSON. */
@@ -31,11 +33,11 @@ const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set([
   'rebuild',
 ])
 
-export class ChangeRefused extends Error {
+export class ChangeRefused extends WordedError {
   override readonly name = 'ChangeRefused'
   readonly kind: RefusalKind
 
-  constructor(kind: RefusalKind, message: string) {
+  constructor(kind: RefusalKind, message: Wording | string) {
     super(message)
     this.kind = kind
   }
@@ -150,13 +152,13 @@ export class CollectionCatalog {
     return this.#known
   }
 
-  #propose(change: CollectionsChange, collectionId?: number): Promise<ControlReply> {
+  async #propose(change: CollectionsChange, collectionId?: number): Promise<ControlReply> {
     if (toWideJson(change).length > CHANGE_CHARS_MAX)
       throw new ChangeRefused(
         'invalid',
         `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
       )
-    return this.#submit(
+    const reply = await this.#submit(
       {
         kind: 'changeCollections',
         change,
@@ -165,6 +167,12 @@ export class CollectionCatalog {
       },
       true,
     )
+    if (reply.kind !== 'refusedChange') return reply
+    const { refusal, message } = reply
+    const isTemporary = refusal === 'collectionRebuilding' || refusal === 'rebuildAborted'
+    throw isTemporary
+      ? storageError(refusal, { message })
+      : new ChangeRefused(refusal, wordRefusal(change, message))
   }
 
   /** The first of `count` consecutive unused row ids. Cached ids below `minRowId` are discarded. */
@@ -210,11 +218,6 @@ export class CollectionCatalog {
     const known = this.#known.version
     if (reply.kind === 'knownCollections') return known
     if (reply.kind === 'collectionsVersion') return reply.version
-    if (reply.kind === 'refusedChange') {
-      const { refusal, message } = reply
-      const isTemporary = refusal === 'collectionRebuilding' || refusal === 'rebuildAborted'
-      throw isTemporary ? storageError(refusal, { message }) : new ChangeRefused(refusal, message)
-    }
     if (reply.kind === 'collections' && reply.collections.version <= known) return reply.collections.version
     const update = updateIn(reply)
     const { version } = update.header

@@ -90,5 +90,5 @@ export class CrossSlotCalls {
 function describe(use: SlotUse): string {
   return typeof use === 'string'
     ? `the key ${showBytes(use.slice(0, SHOWN_LENGTH_MAX))}`
-    : `the collection ${showText(use.collection.slice(0, SHOWN_LENGTH_MAX))}`
+    : `the table ${showText(use.collection.slice(0, SHOWN_LENGTH_MAX))}`
 }

@@ -3,6 +3,7 @@
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
+import { inLibraryTerms } from '../../collections/request/library-wording.ts'
 import type { FreeSpace } from '../../env/disk.ts'
 import { errorOf } from '../../replica/group-contract.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
@@ -113,5 +114,14 @@ function describe(
   healsByItself: boolean,
   attempts: number,
 ): StorageFault {
-  return { part, code, name, message, hint, healsByItself, attempts }
+  // Milvus clients get some of these errors too, so their texts say "collection".
+  return {
+    part,
+    code,
+    name,
+    message: inLibraryTerms(message),
+    hint: inLibraryTerms(hint),
+    healsByItself,
+    attempts,
+  }
 }

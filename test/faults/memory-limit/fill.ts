@@ -229,7 +229,7 @@ try {
   if (values.shrink) {
     await restart(limitMib / 2)
     await until('the load fails', async () => (await storage()).reason?.includes('is not loaded') === true)
-    checkDoctor(/collection rows is not loaded.*Delete rows by key/)
+    checkDoctor(/table rows is not loaded.*Delete rows by key/)
     await client.db.keys.set('key', 'value')
     await deleteMostRows()
     await insertBatch()

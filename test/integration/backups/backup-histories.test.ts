@@ -146,7 +146,7 @@ test(
         '--to',
         'again',
       )
-      assert.match(late, /is in the future.*replays FLUSHALL.*as collection \S*again/s)
+      assert.match(late, /is in the future.*replays FLUSHALL.*as table \S*again/s)
 
       const standby = await follow('standby')
       standby.kill('SIGKILL')

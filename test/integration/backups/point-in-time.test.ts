@@ -81,12 +81,12 @@ test('a FLUSHALL and a collection drop are undone from an encrypted archive', OP
   const rows = await holdfast(
     t,
     ...restore,
-    undoAt('drop collection default.colors'),
+    undoAt('drop table default.colors'),
     '--collection',
     collection_name,
   )
   const [, staged = '', reached = ''] =
-    /^restored (\S+) as collection \S*colors .*\nreached (\S+Z)/.exec(rows) ?? assert.fail(rows)
+    /^restored (\S+) as table \S*colors .*\nreached (\S+Z)/.exec(rows) ?? assert.fail(rows)
   assert.equal(timeOfName(staged), Date.parse(reached), 'the temporary backup is dated at the restored time')
   await withClients(data, async (redis, milvus) => {
     assert.deepEqual([await redis.dbsize(), await redis.get('old:key:99')], [100, 'a secret value'])
@@ -434,7 +434,7 @@ test('restores from before and during a rebuild have the old schema and values',
   })
   await untilArchived(data)
   const history = await holdfast(t, 'backup', 'history', '--from', store)
-  const undoAt = /rebuild collection default.items +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
+  const undoAt = /rebuild table default.items +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
   await db.backup()
   await db.snapshots.restore({ collection: 'items', snapshot: 'during' }, 'copy')
   assert.deepEqual(await (await db.collections.rebuild('copy', before)).get([1]), [{ id: 1, price: '4' }])

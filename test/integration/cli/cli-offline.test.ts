@@ -51,6 +51,10 @@ test('the reading commands open the directory that an open() program has closed'
   assert.match(await run(['tables', 'delete', 'posts', '1', '--yes'], 1), /no node is running/)
   // A failed command must release the directory for the next one.
   assert.match(await run(['tables', 'query', 'nope'], 1), /collectionNotFound/)
+  assert.match(
+    await run(['export', 'table', 'nope', '--to', at('nope.csv')], 1),
+    /table 'nope' does not exist/,
+  )
   for (const [words, expected] of Object.entries({
     'tables list': /^posts +1 /m,
     'tables describe posts': /^rows: +1$/m,
@@ -113,7 +117,7 @@ test('rows are imported into a closed data directory and exported with a filter'
   const rows = Array.from({ length: 400 }, (_, id) => `${id},word ${id}\n`).join('')
   await writeFile(at('in.csv'), `id,text\n${rows}7,again\n`)
   const words = ['import', at('in.csv'), '--collection', 'notes']
-  assert.match(await run([...words, '--dry-run']), /text_bm25: .*would write 401 rows to a new collection/s)
+  assert.match(await run([...words, '--dry-run']), /text_bm25: .*would write 401 rows to a new table/s)
   assert.match(await run(words, 1), /does not exist\n.*--offline/)
   assert.equal(existsSync(at('data')), false)
   assert.match(
@@ -122,7 +126,7 @@ test('rows are imported into a closed data directory and exported with a filter'
   )
 
   await writeFile(at('in.csv'), 'id,text\n400,new\n1,changed\n')
-  assert.match(await run([...words, '--dry-run']), /would write 2 rows to the existing collection/)
+  assert.match(await run([...words, '--dry-run']), /would write 2 rows to the existing table/)
   assert.match(await run(words), /imported 2 rows: 1 new, 1 replaced/)
 
   const exporting = ['export', 'collection', 'notes', '--to', at('out.jsonl')]

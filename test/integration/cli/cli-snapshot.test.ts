@@ -94,11 +94,14 @@ test('each collection of a backup restores into a running cluster, and none is s
     t,
     (database, name) => `${restore} --database ${database} --collection ${name}`,
   )
-  assert.match(await cli(`${restore} --collection none`, 1), /has no collection none/)
-  assert.match(
-    await cli(`${restore} --prefix old:`),
-    /3 collections not restored: all_types, indexed, auto_id/,
-  )
+  for (const [command, message] of [
+    ['snapshot create nope x', /table 'nope' does not exist/],
+    ['snapshot create nope x --database other', /database 'other' does not exist/],
+    ['snapshot wait 999', /restore job 999 does not exist/],
+  ] as const)
+    assert.match(await cli(command, 1), message)
+  assert.match(await cli(`${restore} --table none`, 1), /has no table none/)
+  assert.match(await cli(`${restore} --prefix old:`), /3 tables not restored: all_types, indexed, auto_id/)
   const newest = globSync('*', { cwd: join(backups, 'backups') })
     .sort()
     .at(-1)
@@ -120,9 +123,9 @@ test('a demo cluster restores a dropped collection from an encrypted snapshot', 
   const { state, url } = JSON.parse(await cli('snapshot create books first --json')) as SnapshotInfo
   assert.equal(state, 'COMMITTED')
   await succeeded(client.dropCollection(BOOKS))
-  assert.match(await cli('snapshot list'), /books +first +COMMITTED .*collection dropped; kept until/)
+  assert.match(await cli('snapshot list'), /books +first +COMMITTED .*table dropped; kept until/)
   const { id } = JSON.parse(await cli('snapshot restore books first --no-wait --json')) as RestoreInfo
-  assert.match(await cli(`snapshot wait ${id}`), /restored first as collection books/)
+  assert.match(await cli(`snapshot wait ${id}`), /restored first as table books/)
   await succeeded(client.loadCollection(BOOKS))
   assert.equal((await client.count(BOOKS)).data, 1)
   assert.match(await cli(`snapshot cancel ${id}`, 1), /has already completed/)

@@ -78,7 +78,7 @@ test(
     for (const [index, [flags, environment]] of ways.entries()) {
       const holdfast = (...words: string[]): Promise<string> => run([...words, ...flags], environment)
       const status = await holdfast('status')
-      assert.match(status, /data: 2 keys, 1 collection \(1 loaded\)/)
+      assert.match(status, /data: 2 keys, 1 table \(1 loaded\)/)
       assert.ok(status.includes(`127.0.0.1:${milvus?.port}`), status)
       assert.match(await run(['doctor', '--json', ...flags], environment, [0, 1]), /"findings"/)
       assert.match(await holdfast('cluster', 'rebalance'), /already balanced/)

@@ -191,10 +191,10 @@ async function showsValues(page: Page): Promise<void> {
 
 async function pagesRows(t: TestContext, page: Page): Promise<void> {
   const rows = region(page, 'Rows')
-  await page.getByRole('link', { name: 'Collections' }).click()
+  await page.getByRole('link', { name: 'Tables' }).click()
   await shows(rows.getByRole('status'), `${ROWS.toLocaleString('en')} rows`)
   await shows(
-    page.getByRole('navigation', { name: 'Collections' }),
+    page.getByRole('navigation', { name: 'Tables' }),
     `articles${ROWS.toLocaleString('en')} rowsnotes1 row`,
   )
   const expected = Array.from({ length: PAGES * PAGE_ITEMS }, (_, id) => String(id))
@@ -300,11 +300,11 @@ async function restricts(t: TestContext, node: RbacNode, origin: string, redisPo
   await shows(region(page, 'Value').locator('pre'), `value of ${keys[0]}`)
   await page.getByLabel('Database').selectOption('1')
   await shows(region(page, 'Keys').getByRole('alert'), /no permissions.*select/i)
-  await page.getByRole('link', { name: 'Collections' }).click()
+  await page.getByRole('link', { name: 'Tables' }).click()
   await shows(region(page, 'Rows').getByRole('row'), MARKUP)
   assert.deepEqual(await page.getByRole('navigation').getByRole('link').allTextContents(), [
     'Keys',
-    'Collections',
+    'Tables',
     'notes',
   ])
   for (const [search, labels] of [

@@ -28,10 +28,7 @@ test('a server inherits the pin, and a rollback or a rebuild repairs a forced sp
     return out + err
   }
   assert.doesNotMatch(await cluster('add-group --wait'), /CROSSSLOT/)
-  assert.match(
-    await cluster('rebalance --wait'),
-    /the collection rows and the key a in one call\nnothing to move/,
-  )
+  assert.match(await cluster('rebalance --wait'), /the table rows and the key a in one call\nnothing to move/)
   const [, split] = /configuration (\d+)/.exec(await cluster('move 15495 2 --force --wait')) ?? []
   await assert.rejects(commit(db), { code: 'crossGroup' })
   await cluster('rollback 1 --wait')

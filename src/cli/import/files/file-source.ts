@@ -156,10 +156,7 @@ async function openInput(
   const { isExport = false, exportedFields, escapesFormulas = false } = file
   const fields = writableFields(target.schema)
   if (options.dateFormat !== undefined && fields.every(({ type }) => type !== DataType.timestamptz))
-    notify(
-      '--date-format',
-      'no field holds dates; in a new collection, choose one with --type FIELD=Timestamptz',
-    )
+    notify('--date-format', 'no field holds dates; in a new table, choose one with --type FIELD=Timestamptz')
   const isFieldName = (column: string): boolean => {
     const name = renameColumn(column, [], options)
     return name === null || findNamed(fields, name) !== undefined

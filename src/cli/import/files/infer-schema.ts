@@ -215,7 +215,7 @@ function withBm25(
   if (column === undefined) {
     if (options.analyzer !== undefined)
       throw invalidInput('--analyzer: no column holds text', columnsHint(columns))
-    notify('the collection', 'can be queried but not searched, because no column holds vectors or text')
+    notify('the table', 'can be queried but not searched, because no column holds vectors or text')
     return fields
   }
   if (!isText(column))

@@ -80,8 +80,7 @@ export function createRowMapper(rules: MappingRules, reader: FileReader): (row: 
     }
     const [extra] = extras
     if (extra === undefined) return row
-    if (dynamicAt < 0)
-      throw new BadValue(`the collection has no field '${extra[0]}'; use --ignore or --rename`)
+    if (dynamicAt < 0) throw new BadValue(`the table has no field '${extra[0]}'; use --ignore or --rename`)
     const given = row[dynamicAt] ?? {}
     const own = given instanceof Buffer ? parseJson(given.toString()) : given
     const fail = (reason: string): BadValue => fieldProblem(fields[dynamicAt] as Field, reason)

@@ -13,6 +13,7 @@ import {
   type Properties,
 } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { aliasNotFound } from '../../../collections/request/messages.ts'
 import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { checkName, makeDynamicField, maxLengthLimit } from '../../../collections/request/schema-rules.ts'
@@ -246,7 +247,7 @@ export const describeAlias: Method<OfDatabase & { readonly alias: string }> = as
   const database = databaseOf(call, request)
   const collection = collectionNamed(collections, database, request.alias)
   if (collection === null || !aliasesOf(collections, collection).some(({ name }) => name === request.alias))
-    throw new RequestError('aliasNotFound', `alias not found[alias=${request.alias}]`)
+    throw new RequestError('aliasNotFound', aliasNotFound(request.alias))
   return { status: OK, db_name: database, alias: request.alias, collection: collection.name }
 }
 

@@ -4,6 +4,7 @@ import { indexNamed } from '../../../collections/catalog/change-indexes.ts'
 import type { Collection, Index, Properties } from '../../../collections/catalog/collections.ts'
 import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
 import { jsonPathOf } from '../../../collections/catalog/json-index-path.ts'
+import { indexNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { dynamicFieldOf, type Field, fieldNamed } from '../../../collections/schema.ts'
 import { checkIndexParameters } from '../../../milvus/index-parameters.ts'
@@ -168,10 +169,7 @@ function indexesOf(
       (name === '' || index.name === name) && (field === '' || fieldNameOf(collection, index) === field),
   )
   if (found.length === 0)
-    throw new RequestError(
-      'indexNotFound',
-      `index not found[collection=${collection.name}][index=${name || field}]`,
-    )
+    throw new RequestError('indexNotFound', indexNotFound(collection.name, name || field))
   return found
 }
 

@@ -14,6 +14,7 @@ import type { HealthReport } from '../../../base/health-report.ts'
 import type { MemoryLeases } from '../../../base/memory-lease.ts'
 import type { RefusalKind } from '../../../collections/catalog/change.ts'
 import { countFilterValues } from '../../../collections/filter/limits.ts'
+import { LIBRARY_WORDING_HEADER } from '../../../collections/request/library-wording.ts'
 import {
   type FailureKind,
   PermissionDenied,
@@ -114,7 +115,8 @@ export function createMilvusService(
         })
       } catch (error) {
         if (context.signal?.aborted === true && error === context.signal.reason) throw error
-        if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
+        if (!ROW_WRITES.has(name) || isExpected(error))
+          return answerTo(metadata(LIBRARY_WORDING_HEADER) === undefined ? error : inLibraryWords(error))
         logger.error('a write failed unexpectedly', { method: name, error })
         return unknownOutcome('an internal error occurred, which the node has logged')
       }
@@ -177,6 +179,12 @@ function unknownOutcome(reason: string): object {
   return answerTo(
     storageError('outcomeUnknown', { message: `the write may or may not have been applied: ${reason}.` }),
   )
+}
+
+function inLibraryWords(error: unknown): unknown {
+  if (error instanceof RequestError) return new RequestError(error.kind, error.libraryMessage)
+  if (error instanceof ChangeRefused) return new ChangeRefused(error.kind, error.libraryMessage)
+  return error instanceof PermissionDenied ? new PermissionDenied(error.libraryMessage) : error
 }
 
 function answerTo(error: unknown): object {

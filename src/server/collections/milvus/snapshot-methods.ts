@@ -5,6 +5,7 @@
 
 import { collectionNamed } from '../../../collections/catalog/collections.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { restoreJobNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Call, callerRights, nameOf, type OfCollection } from '../service/call.ts'
 import {
@@ -87,8 +88,7 @@ export const restoreSnapshot: Method<
 
 export const getRestoreSnapshotState: Method<{ readonly job_id: string }> = async (call, request) => {
   const job = await call.snapshots.job(Number(request.job_id))
-  if (!(await visibleJobs(call))(job))
-    throw new RequestError('snapshotNotFound', `restore job not found[job=${job.id}]`)
+  if (!(await visibleJobs(call))(job)) throw new RequestError('snapshotNotFound', restoreJobNotFound(job.id))
   return { status: OK, info: encodeJob(job) }
 }
 

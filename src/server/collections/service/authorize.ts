@@ -11,6 +11,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CollectionsChange } from '../../../collections/catalog/change.ts'
 import { type Collections, collectionNamed } from '../../../collections/catalog/collections.ts'
+import { adminRequired, privilegeRequired } from '../../../collections/request/messages.ts'
 import { PermissionDenied } from '../../../collections/request/request-error.ts'
 import { levelOf } from '../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../milvus/rbac/rights.ts'
@@ -172,17 +173,12 @@ function denial(
   const { access, principal, origin } = call
   const { database, target } = objectOf(call, request)
   access.audit({ user: principal.name, origin, action, target, outcome: 'denied' })
-  if (privilege === 'admin')
-    return new PermissionDenied(
-      `Privilege${action}: permission deny to ${principal.name}; it requires the admin role`,
-    )
+  if (privilege === 'admin') return new PermissionDenied(adminRequired(principal.name, action))
   const missing = privilege === 'login' ? action : privilege
   const scope =
     privilege !== 'login' && levelOf(privilege) === 'Cluster'
       ? '; it must be granted on all databases (*)'
       : ''
   const advice = note === undefined ? scope : `; see ${action} in docs/reference/privileges.md`
-  return new PermissionDenied(
-    `Privilege${missing}: permission deny to ${principal.name} in the \`${database}\` database${advice}`,
-  )
+  return new PermissionDenied(privilegeRequired(principal.name, missing, database, advice))
 }

@@ -15,6 +15,7 @@ import {
   type Partition,
   partitionNamed,
 } from '../../../collections/catalog/collections.ts'
+import { databaseNotFound, tableNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -139,18 +140,13 @@ export function findCollection(
   const { collection_name: name } = request
   requireDatabase(collections, database)
   const found = collectionNamed(collections, database, name)
-  // Clients match on the beginning of this message.
-  if (found === null)
-    throw new RequestError(
-      'collectionNotFound',
-      `can't find collection[database=${database}][collection=${name}]`,
-    )
+  if (found === null) throw new RequestError('collectionNotFound', tableNotFound(database, name, 'lookup'))
   return found
 }
 
 export function requireDatabase(collections: Collections, name: string): Database {
   const found = databaseNamed(collections, name)
-  if (found === null) throw new RequestError('databaseNotFound', `database not found[database=${name}]`)
+  if (found === null) throw new RequestError('databaseNotFound', databaseNotFound(name))
   return found
 }
 

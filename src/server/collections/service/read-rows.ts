@@ -6,6 +6,7 @@ import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
+import { tableNotLoaded } from '../../../collections/request/messages.ts'
 import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
@@ -211,7 +212,10 @@ export function requireLoaded({ name, loaded }: Collection): void {
   if (loaded === null)
     throw new RequestError(
       'collectionNotLoaded',
-      `collection not loaded[collection=${name}]; load it before you search or query it, or delete with a filter other than a list of primary keys`,
+      tableNotLoaded(
+        name,
+        'load it before you search or query it, or delete with a filter other than a list of primary keys',
+      ),
     )
 }
 

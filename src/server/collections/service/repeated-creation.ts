@@ -4,6 +4,7 @@ import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import type { CollectionsChange } from '../../../collections/catalog/change.ts'
 import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
+import { tableDiffers } from '../../../collections/request/messages.ts'
 import type { Field } from '../../../collections/schema.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
@@ -25,10 +26,7 @@ export async function createOrRepeat({ catalog }: Call, creation: Creation): Pro
     if (existing?.name !== name) throw error
     const difference = differenceOf(existing, creation)
     if (difference === null) return
-    throw new ChangeRefused(
-      'collectionExists',
-      `collection already exists: ${name}, with different ${difference}; use it as it is, or choose another name`,
-    )
+    throw new ChangeRefused('collectionExists', tableDiffers(name, difference))
   }
 }
 

@@ -8,6 +8,7 @@ import {
   collectionWithId,
   databaseNamed,
 } from '../../../collections/catalog/collections.ts'
+import { databaseNotFound, snapshotNotFound, tableNotFound } from '../../../collections/request/messages.ts'
 import { isSameName } from '../../../collections/snapshot/change-restores.ts'
 import {
   type CollectionSnapshot,
@@ -56,8 +57,13 @@ export function collectionNotFound(
   collections: Collections,
   { database, collection }: QualifiedName,
 ): ChangeRefused {
-  const { refusal, message } = notFound(collections, database, collection)
-  return new ChangeRefused(refusal, message)
+  const { refusal } = notFound(collections, database, collection)
+  return new ChangeRefused(
+    refusal,
+    refusal === 'databaseNotFound'
+      ? databaseNotFound(database)
+      : tableNotFound(database, collection, 'change'),
+  )
 }
 
 export function objectsMissing({
@@ -126,8 +132,5 @@ export function findSnapshot(catalogs: Catalogs, ref: SnapshotRef): CollectionSn
 export function requireSnapshot(catalogs: Catalogs, ref: SnapshotRef): CollectionSnapshot {
   const found = findSnapshot(catalogs, ref)
   if (found !== null) return found
-  throw new ChangeRefused(
-    'snapshotNotFound',
-    `snapshot not found[collection=${ref.collection}][snapshot=${ref.name}]`,
-  )
+  throw new ChangeRefused('snapshotNotFound', snapshotNotFound(ref.collection, ref.name))
 }

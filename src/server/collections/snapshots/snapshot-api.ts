@@ -11,6 +11,7 @@ import { slotOf } from '../../../base/key-slot.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
+import { restoreJobNotFound } from '../../../collections/request/messages.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
 import { replacedSnapshotName } from '../../../collections/snapshot/change-replacements.ts'
@@ -232,7 +233,7 @@ export class SnapshotApi {
   async job(id: number): Promise<RestoreInfo> {
     const state = await this.#context.catalog.read()
     const job = state.jobs.find((one) => one.id === id)
-    if (job === undefined) throw new ChangeRefused('snapshotNotFound', `restore job not found[job=${id}]`)
+    if (job === undefined) throw new ChangeRefused('snapshotNotFound', restoreJobNotFound(id))
     return this.#jobInfo(state, job)
   }
 

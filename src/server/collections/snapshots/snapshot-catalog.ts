@@ -5,6 +5,7 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP } from '../../../base/ids.ts'
+import { databaseNotFound } from '../../../collections/request/messages.ts'
 import type { Allocation, SnapshotChange } from '../../../collections/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
@@ -91,7 +92,15 @@ export class SnapshotCatalog {
 
   async #stateAfter(command: CollectionSnapshotCommand): Promise<CollectionSnapshotState> {
     const reply = await this.#submit(command)
-    if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
+    if (reply.kind === 'refusedChange') {
+      const { refusal, message } = reply
+      const lacksTarget =
+        refusal === 'databaseNotFound' && 'change' in command && command.change.kind === 'restore'
+      throw new ChangeRefused(
+        refusal,
+        lacksTarget ? databaseNotFound(command.change.target.database) : message,
+      )
+    }
     assert(reply.kind === 'snapshots')
     if (reply.state !== null) this.#learn(reply.state)
     return reply.state ?? this.#known
