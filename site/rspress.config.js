@@ -7,6 +7,20 @@ import { stagePages } from './stage-pages.ts'
 const root = path.join(import.meta.dirname, 'pages')
 const pages = stagePages(path.dirname(import.meta.dirname), root)
 
+/**
+ * Rspress opens a search result by its route, which lacks .html, so a plain web server could not reload that address.
+ * It writes the search index between these two hooks, and its router then needs the routes as they were.
+ */
+const searchLinks = {
+  name: 'search-links',
+  modifySearchIndexData(indexed) {
+    for (const page of indexed) if (!page.routePath.endsWith('/')) page.routePath += '.html'
+  },
+  extendPageData(page) {
+    page.routePath = page.routePath.replace(/\.html$/, '')
+  },
+}
+
 // oxlint-disable-next-line import/no-default-export -- Rspress reads the default export
 export default {
   root,
@@ -20,6 +34,8 @@ export default {
   route: { cleanUrls: false },
   // An example often ends its line with the result, which would be out of sight without wrapping.
   markdown: { defaultWrapCode: true, shiki: { fallbackLanguage: 'text' } },
+  globalStyles: path.join(import.meta.dirname, 'styles.css'),
+  plugins: [searchLinks],
   themeConfig: {
     nav: [{ text: `Changelog (${manifest.version})`, link: '/CHANGELOG' }],
     sidebar: { '/': makeSidebar(pages) },

@@ -86,6 +86,27 @@ test('the sidebar and the search lead to pages, without requests to other hosts'
   assert.deepEqual(violations, [])
 })
 
+test('a search result that the keyboard opens survives a reload', async (t) => {
+  const { page } = await openSite(t, {})
+  await visit(page, '/')
+  await page.locator('.rp-search-button:visible').click()
+  await page.locator('.rp-search-panel__input').fill('addBatch')
+  await page.locator('.rp-suggest-item a').first().waitFor()
+  await page.keyboard.press('Enter')
+  await page.waitForURL(({ pathname }) => pathname !== '/')
+  assert.equal((await page.reload())?.status(), 200)
+})
+
+test('the home page wraps code between words', async (t) => {
+  const { page } = await openSite(t, {})
+  await visit(page, '/')
+  assert.equal(
+    await page.evaluate("getComputedStyle(document.querySelector('pre code')).wordBreak"),
+    'normal',
+  )
+  await savePicture(page, 'home')
+})
+
 test('on a phone, pages with wide tables and code fit the screen, and the menu and search work', async (t) => {
   const { page, violations } = await openSite(t, PHONE)
   for (const path of [
