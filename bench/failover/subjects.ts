@@ -8,9 +8,9 @@ import { fileURLToPath } from 'node:url'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
 import { DrillCluster, type DrillNode, LOOPBACK } from '../../src/cli/drill/drill-cluster.ts'
 import { KeyHost } from '../../src/cli/drill/key-host.ts'
-import { VectorHost } from '../../src/cli/drill/vector-host.ts'
 import { connectGrpc } from '../../src/cli/grpc-client.ts'
 import { startEtcd } from '../stores/etcd-server.ts'
+import { VectorHost } from './vector-host.ts'
 
 export type Operations = { readonly write: () => Promise<unknown>; readonly read: () => Promise<unknown> }
 export type Leader = { kill(): void; restart(): Promise<void> }
@@ -36,9 +36,9 @@ async function startHoldfast(): Promise<Subject> {
     new AbortController().signal,
   )
   await cluster.bootstrap(3, 0)
-  const hosts = cluster.nodes.map(({ id, ports }) => ({
-    keys: new KeyHost(id, { host: LOOPBACK, port: ports.redis }),
-    vectors: new VectorHost(id, { host: LOOPBACK, port: ports.milvus }),
+  const hosts = cluster.nodes.map(({ ports }) => ({
+    keys: new KeyHost({ host: LOOPBACK, port: ports.redis }),
+    vectors: new VectorHost({ host: LOOPBACK, port: ports.milvus }),
   }))
   const { vectors: first } = hosts[0] ?? assert.fail()
   await first.createCollection()

@@ -7,6 +7,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { storageError } from '../../base/errors/errors.ts'
+import type { Address } from '../../env/network.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { findNotReady } from '../../server/http/http-routes.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { type ChildNode, type ChildOptions, holdfastArguments, startChild } from '../demo/child-node.ts'
@@ -189,6 +191,28 @@ export class DrillCluster {
     const response = await fetch(`http://${LOOPBACK}:${ports.http}/status`, { signal })
     if (!response.ok) throw new Error(`/status returned ${response.status}`)
     return (await response.json()) as NodeStatus
+  }
+
+  clientAddress(node: DrillNode): Address {
+    return { host: LOOPBACK, port: node.ports.redis }
+  }
+
+  /** The URL for `connect()` that lists `nodes`. */
+  url(nodes: readonly DrillNode[] = this.nodes): string {
+    return `holdfast://${nodes.map((node) => showAddress(this.clientAddress(node))).join()}`
+  }
+
+  /** Waits until the running nodes, apart from `except`, agree on a group's leader, and returns it. */
+  async leaderOf(gid: number, except?: DrillNode): Promise<DrillNode> {
+    let leader: DrillNode | undefined
+    await this.until(`a leader of group ${gid}`, POLL_MS, async () => {
+      const nodes = this.running.filter((node) => node !== except)
+      const statuses = await Promise.all(nodes.map((node) => this.status(node)))
+      const named = statuses.map(({ groups }) => groups.find((group) => group.gid === gid)?.leader)
+      leader = nodes.find(({ id }) => named.every((name) => name === id))
+      return leader !== undefined
+    })
+    return leader as DrillNode
   }
 
   /** Waits until every node is ready, and the data nodes agree on the leaders and are all voters. */

@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict'
 import type { Address } from '../../env/network.ts'
 import { workerUrl } from '../../env-node/worker-url.ts'
-import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { type ChildNode, type ChildOptions, startChild } from '../demo/child-node.ts'
 import { DrillCluster, type DrillNode, LOOPBACK } from './drill-cluster.ts'
 import type { InjectedFaults } from './fault-injector.ts'
@@ -15,8 +14,6 @@ import { TcpRelay } from './tcp-relay.ts'
 export const DATA_GROUP = 1
 /** The time that a slow disk adds to each sync. */
 export const SLOW_SYNC_MS = 400
-
-const POLL_MS = 50
 
 export type FaultClusterOptions = {
   /** The links that get relays. A relay costs CPU time and latency, so the other links are direct. */
@@ -59,27 +56,9 @@ export class FaultCluster extends DrillCluster {
   }
 
   /** The node's Redis port, or the relay in front of it. */
-  clientAddress(node: DrillNode): Address {
+  override clientAddress(node: DrillNode): Address {
     const link = this.#links.find(({ from, to }) => from === 'clients' && to === node)
-    return link?.relay.address ?? { host: LOOPBACK, port: node.ports.redis }
-  }
-
-  /** The URL for `connect()` that lists `nodes`. */
-  url(nodes: readonly DrillNode[] = this.nodes): string {
-    return `holdfast://${nodes.map((node) => showAddress(this.clientAddress(node))).join()}`
-  }
-
-  /** Waits until the running nodes, apart from `except`, agree on a group's leader, and returns it. */
-  async leaderOf(gid: number, except?: DrillNode): Promise<DrillNode> {
-    let leader: DrillNode | undefined
-    await this.until(`a leader of group ${gid}`, POLL_MS, async () => {
-      const nodes = this.running.filter((node) => node !== except)
-      const statuses = await Promise.all(nodes.map((node) => this.status(node)))
-      const named = statuses.map(({ groups }) => groups.find((group) => group.gid === gid)?.leader)
-      leader = nodes.find(({ id }) => named.every((name) => name === id))
-      return leader !== undefined
-    })
-    return leader as DrillNode
+    return link?.relay.address ?? super.clientAddress(node)
   }
 
   async makeLeader(gid: number, node: DrillNode): Promise<void> {

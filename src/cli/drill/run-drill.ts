@@ -6,8 +6,8 @@ import { watchHost } from './busy-host.ts'
 import { DrillCluster, makeDrillDirectory } from './drill-cluster.ts'
 import { type DrillPlan, type Round, STANDBYS, type Standby } from './drill-plan.ts'
 import { hasPassed, renderReport, type StandbyResult } from './drill-report.ts'
+import { FailoverLoad } from './failover-load.ts'
 import { runRound } from './standbys.ts'
-import { Workload } from './workload.ts'
 
 /** Runs a drill, which returns whether it passed, and chooses the exit code. Ctrl-C aborts `interrupt`. */
 export async function exitCodeOf(
@@ -62,21 +62,17 @@ async function runStandby(
 ): Promise<StandbyResult> {
   print('starting nodes')
   if (standby === 'follow') await cluster.enableArchive()
-  await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 1 : 0)
-  const workload = new Workload(cluster.nodes)
-  try {
-    print(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
-    const preloaded = await workload.preload(plan.keys, plan.vectors)
-    const rounds: Round[] = []
-    while (rounds.length < plan.rounds) {
-      const round = await runRound(standby, { plan, cluster, workload })
-      rounds.push(round)
-      print(
-        `round ${rounds.length} of ${plan.rounds}: ${round.node} failed, key write gap ${Math.round(round.keyGapMs)} ms`,
-      )
-    }
-    return { standby, rounds, preloaded: await workload.audit(preloaded) }
-  } finally {
-    workload.close()
+  await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 2 : 0)
+  const preloaded = new FailoverLoad()
+  print(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
+  await preloaded.preload(cluster.url(), plan.keys, plan.vectors).finally(() => preloaded.close())
+  const rounds: Round[] = []
+  while (rounds.length < plan.rounds) {
+    const round = await runRound(standby, { plan, cluster, load: new FailoverLoad() })
+    rounds.push(round)
+    print(
+      `round ${rounds.length} of ${plan.rounds}: ${round.node} failed, key write gap ${Math.round(round.keyGapMs)} ms`,
+    )
   }
+  return { standby, rounds, preloaded: await preloaded.audit(cluster.url()) }
 }

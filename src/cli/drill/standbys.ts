@@ -9,36 +9,41 @@
  * The drill starts the recovery of a single node as soon as the node has exited, so the warm, cold and follow times exclude
  * failure detection.
  */
-import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { rename } from '../../env-node/files/busy-files.ts'
+import { isWarming } from '../../server/collections/warmth/warmth.ts'
 import type { DrillCluster, DrillNode } from './drill-cluster.ts'
 import type { DrillPlan, Phases, Round, Standby, Traffic } from './drill-plan.ts'
-import type { Workload, Written } from './workload.ts'
+import type { FailoverLoad } from './failover-load.ts'
+import { DATA_GROUP } from './fault-cluster.ts'
 
 const SIGNALS = { kill: 'SIGKILL', stop: 'SIGTERM', freeze: 'SIGSTOP' } as const
 /** Requests that each caller completes before the fault, and again after recovery. */
 const REQUESTS_AROUND = 20
 const POLL_MS = 5
 
-export type Rig = { readonly plan: DrillPlan; readonly cluster: DrillCluster; readonly workload: Workload }
+export type Rig = { readonly plan: DrillPlan; readonly cluster: DrillCluster; readonly load: FailoverLoad }
 
 export async function runRound(standby: Standby, rig: Rig): Promise<Round> {
-  const { cluster, workload } = rig
-  await cluster.until('the collection to load', 50, () => workload.canSearchEverywhere())
-  await cluster.until('the client to readmit all hosts', 50, () => workload.usesAllHosts)
-  const written: Written = { keys: [], rows: [] }
-  const round = await (standby === 'hot' ? failOver(rig, written) : replace(rig, written, standby))
-  return { ...round, ...(await workload.audit(written)) }
+  const { cluster, load } = rig
+  // A node loads the table in the background, and is a hot standby only after it has finished.
+  await cluster.until('the table to load', 50, async () => {
+    const statuses = await Promise.all(cluster.nodes.map((node) => cluster.status(node)))
+    return statuses
+      .flatMap(({ groups }) => groups)
+      .every(({ local }) => !local?.views || !isWarming(local.views))
+  })
+  const round = await (standby === 'hot' ? failOver(rig) : replace(rig, standby))
+  return { ...round, ...(await load.audit(cluster.url())) }
 }
 
 type Measured = Omit<Round, 'lostWrites' | 'doubledWrites'>
 
-async function failOver(rig: Rig, written: Written): Promise<Measured> {
+async function failOver(rig: Rig): Promise<Measured> {
   const { plan, cluster } = rig
-  const { victim, ledGroups, ...measured } = await underLoad(rig, written, async (begin) => {
+  const { victim, ledGroups, ...measured } = await underLoad(rig, async (begin) => {
     const chosen = await chooseVictim(rig)
     const sinceFault = begin()
     cluster.signal(chosen.victim, SIGNALS[plan.fault])
@@ -53,7 +58,7 @@ async function failOver(rig: Rig, written: Written): Promise<Measured> {
   return { node: victim.id, ledGroups, ...measured, rejoinMs: performance.now() - repairMs }
 }
 
-async function replace(rig: Rig, written: Written, standby: Exclude<Standby, 'hot'>): Promise<Measured> {
+async function replace(rig: Rig, standby: Exclude<Standby, 'hot'>): Promise<Measured> {
   const { cluster } = rig
   const node = cluster.nodes[0] as DrillNode
   const { store } = cluster
@@ -63,7 +68,7 @@ async function replace(rig: Rig, written: Written, standby: Exclude<Standby, 'ho
     await cluster.command(['backup', 'create', '--data-dir', node.directory, '--to', store])
   }
   const ledGroups = (await cluster.status(node)).groups.map(({ gid }) => gid)
-  const measured = await underLoad(rig, written, async (begin): Promise<Phases> => {
+  const measured = await underLoad(rig, async (begin): Promise<Phases> => {
     const sinceFault = begin()
     cluster.signal(node, 'SIGKILL')
     await cluster.exited(node)
@@ -110,12 +115,14 @@ async function startStandby(cluster: DrillCluster, node: DrillNode): Promise<() 
  * milliseconds elapsed since then.
  */
 async function underLoad<Result>(
-  { cluster, workload }: Rig,
-  written: Written,
+  { cluster, load }: Rig,
   fail: (begin: () => () => number) => Promise<Result>,
 ): Promise<Result & Traffic> {
-  const { callers, stop } = workload.start(written)
+  const { callers } = load
+  // A handle that could reach the leader would send no write through a gateway.
+  const gateways = cluster.nodes.filter(({ isGateway }) => isGateway)
   try {
+    await load.start(cluster.url(gateways.length > 0 ? gateways : cluster.nodes))
     await cluster.until('the first requests', POLL_MS, callers.expectRounds(REQUESTS_AROUND))
     const result = await fail(() => {
       const faultMs = performance.now()
@@ -124,27 +131,20 @@ async function underLoad<Result>(
     })
     await cluster.until('requests to succeed again', POLL_MS, callers.expectRounds(REQUESTS_AROUND))
     await cluster.until('the last requests', POLL_MS, callers.drain())
-    return { ...result, ...stop() }
+    return { ...result, ...load.stop() }
   } finally {
-    callers.close()
+    await load.close()
   }
 }
 
 type Chosen = { readonly victim: DrillNode; readonly ledGroups: readonly number[] }
 
 async function chooseVictim({ plan, cluster }: Rig): Promise<Chosen> {
-  if (plan.target === 'gateway') return { victim: cluster.nodes.at(-1) as DrillNode, ledGroups: [] }
-  let chosen = null as Chosen | null
-  await cluster.until('a leader', POLL_MS, async () => {
-    const { groups } = await cluster.status(cluster.nodes[0] as DrillNode)
-    const group = groups.find(({ gid }) => (gid === CONTROL_GROUP) === (plan.target === 'control-leader'))
-    const victim = cluster.nodes.find(({ id }) => id === group?.leader)
-    if (victim === undefined) return false
-    chosen = { victim, ledGroups: groups.filter(({ leader }) => leader === victim.id).map(({ gid }) => gid) }
-    return true
-  })
-  assert(chosen !== null)
-  return chosen
+  if (plan.target === 'gateway')
+    return { victim: cluster.nodes.find(({ isGateway }) => isGateway) as DrillNode, ledGroups: [] }
+  const victim = await cluster.leaderOf(plan.target === 'control-leader' ? CONTROL_GROUP : DATA_GROUP)
+  const { groups } = await cluster.status(victim)
+  return { victim, ledGroups: groups.filter(({ leader }) => leader === victim.id).map(({ gid }) => gid) }
 }
 
 /** Polls one survivor's status, so the times are late by up to one poll. */

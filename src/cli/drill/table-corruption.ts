@@ -32,7 +32,7 @@ export async function flipBytes(path: string): Promise<void> {
 
 /** Runs the SCRUB command, and returns its error, or null if the node's data is intact. */
 export async function scrub(cluster: FaultCluster, node: DrillNode): Promise<string | null> {
-  const host = new KeyHost(node.id, cluster.clientAddress(node))
+  const host = new KeyHost(cluster.clientAddress(node))
   try {
     await host.send(['SCRUB'])
     return null

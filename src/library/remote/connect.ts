@@ -6,11 +6,11 @@ import { createDatabase } from '../handles.ts'
 import { type RemoteSettings, resolveSettings } from './connect-options.ts'
 import { RemoteTransport } from './remote-transport.ts'
 
-/** `world` replaces the system's clock, randomness and network, or observes the failover events. */
+/** `world` replaces the system's clock, randomness and network and the retry policy, or observes the failover events. */
 export async function connectDatabase(
   url: string,
   options: ConnectOptions,
-  world?: Partial<Pick<RemoteSettings, 'env' | 'openSocket' | 'emit'>>,
+  world?: Partial<Pick<RemoteSettings, 'env' | 'openSocket' | 'emit' | 'policy'>>,
 ): Promise<Database> {
   const settings = resolveSettings(url, options)
   const policy = createPolicy(options)

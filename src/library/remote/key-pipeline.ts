@@ -23,6 +23,7 @@ import { Queue } from '../../base/containers/queue.ts'
 import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
+import type { Emit } from '../../client/host-pool.ts'
 import { CHECKS_PER_TIMEOUT, type FailoverPolicy } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
@@ -69,6 +70,8 @@ export type KeyPipelineOptions = {
   readonly shouldLeave: (host: RemoteHost) => boolean
   /** Asks for the nodes' time, which dates new request IDs. */
   readonly syncClock: () => Promise<void>
+  /** Receives the retries. */
+  readonly emit?: Emit | undefined
 }
 
 type Entry = {
@@ -112,6 +115,7 @@ export class KeyPipeline {
   #sentSession: string | undefined
   #readsUntilRecording = 0
   #link: Link | null = null
+  #lastHostName = ''
   #isConnecting = false
   /** Nothing more is sent on this connection, which closes once its calls have ended. */
   #isMoving = false
@@ -354,7 +358,14 @@ export class KeyPipeline {
       this.#giveUp(entry, 'its retry was rejected', failure)
     } else if (verdict === 'unknown' && retry === 'unsafe')
       this.#giveUp(entry, 'it is not safe to retry', failure)
-    else this.#failed.push(entry)
+    else {
+      this.#failed.push(entry)
+      this.#options.emit?.('retry', {
+        host: this.#lastHostName,
+        operation: entry.request.name,
+        error: failure,
+      })
+    }
   }
 
   /** Rejects the call with `outcomeUnknown` if an attempt may have been executed, and with `error` otherwise. */
@@ -400,6 +411,7 @@ export class KeyPipeline {
       if (this.#isMoving && hasBetter(host)) this.#stay()
       this.#isMoving = false
       this.#link = { host, connection }
+      this.#lastHostName = host.name
       this.#connectedTick = this.#ticks
     } catch (error) {
       this.#lastFailure = error as Error

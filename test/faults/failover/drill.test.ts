@@ -20,6 +20,7 @@ test('the drill compares the standby modes; hot and warm standbys lose no writes
   const [hot, warm, cold, follow] = results.map(({ rounds }) => rounds[0])
   assert(hot?.electedMs !== undefined && warm?.startedMs !== undefined && cold?.restoredMs !== undefined)
   assert(hot.ledGroups.includes(1))
+  assert(hot.retries > 0 && warm.retries > 0)
   assert.deepEqual([hot.lostWrites, warm.lostWrites, hot.failed + warm.failed + cold.failed], [0, 0, 0])
   assert(cold.lostWrites >= 40, 'the writes between the backup and the fault')
   assert(cold.keyGapMs > cold.restoredMs)

@@ -1,22 +1,18 @@
-/** The Milvus calls of a drill, on one collection, so that the drill runs without the SDK. */
+/** The Milvus calls of the benchmark, on one collection of one node. The SDK would add its own retries. */
 import { fileURLToPath } from 'node:url'
-import type { Endpoint } from '../../client/host-health.ts'
-import type { Address } from '../../env/network.ts'
-import type { FieldDataMessage } from '../../milvus/messages.ts'
-import { packLongs, packNumbers, unpackLongs } from '../../milvus/packed.ts'
-import type { Status } from '../../milvus/status.ts'
-import { connectGrpc, type GrpcClient } from '../grpc-client.ts'
+import { connectGrpc, type GrpcClient } from '../../src/cli/grpc-client.ts'
+import type { Address } from '../../src/env/network.ts'
+import { packLongs, packNumbers } from '../../src/milvus/packed.ts'
+import type { Status } from '../../src/milvus/status.ts'
 
-const PROTOCOL = new URL('../../../protocols/milvus.proto', import.meta.url)
+const PROTOCOL = new URL('../../protocols/milvus.proto', import.meta.url)
 const DIMENSIONS = 64
 const STRONG = { consistency_level: 'Strong', use_default_consistency: true }
 
-export class VectorHost implements Endpoint {
-  readonly name: string
+export class VectorHost {
   readonly #client: GrpcClient
 
-  constructor(name: string, address: Address) {
-    this.name = name
+  constructor(address: Address) {
     this.#client = connectGrpc({
       address,
       file: fileURLToPath(PROTOCOL),
@@ -55,20 +51,6 @@ export class VectorHost implements Endpoint {
       nq: 1,
       ...STRONG,
     })
-  }
-
-  /** How many of the rows exist. */
-  async count(ids: readonly number[]): Promise<number> {
-    const request = { expr: `id in [${ids.join()}]`, output_fields: ['id'], ...STRONG }
-    const { fields_data } = (await this.#call('Query', request)) as {
-      fields_data: readonly FieldDataMessage[]
-    }
-    const found = fields_data[0]?.scalars?.long_data
-    return found === undefined ? 0 : unpackLongs(found.data).length
-  }
-
-  probe(): Promise<null> {
-    return this.#call('HasCollection', {}).then(() => null)
   }
 
   close(): void {
