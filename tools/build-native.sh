@@ -13,6 +13,11 @@ aarch64-linux-gnu-gcc "${flags[@]}" -Wl,-soname,libatomic.so.1 libatomic.c -o "$
 x86_64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-x64.node"
 aarch64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-arm64.node"
 
+# Fused multiply-adds would round differently from the WebAssembly kernel. The other flags avoid calls into libm and libgcc.
+search=(-O2 -fvisibility=hidden -ffp-contract=off -fno-math-errno -fno-strict-aliasing search/{addon,distances,graph}.c)
+x86_64-linux-gnu-gcc "${flags[@]}" "${search[@]}" -o "$built/search-x64.node"
+aarch64-linux-gnu-gcc "${flags[@]}" "${search[@]}" -mno-outline-atomics -o "$built/search-arm64.node"
+
 # musl ignores a SONAME: it recognises a loaded library only by the file name under which it has searched for it. The shim
 # therefore depends on stubs of the two libraries that RocksDB names. A real libatomic in /usr/lib takes precedence.
 stubs=(libatomic.so.1 ld-linux-x86-64.so.2)

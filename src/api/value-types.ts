@@ -136,7 +136,7 @@ export type Explanation = {
   readonly indexes: readonly string[]
   /** The number of rows that the read tested, sorted or scored. */
   readonly rowsExamined: number
-  /** Present if a search scanned one-bit codes: the number of rows that it then scored exactly. */
+  /** Present if a search scanned one-bit or 8-bit codes: the number of rows that it then scored exactly. */
   readonly rowsRescored?: number
   /** The fields of the filter and the order that have no index, although one could serve them. */
   readonly unindexed: readonly string[]

@@ -24,6 +24,18 @@ export function loadAddon(name) {
   }
 }
 
+export function loadSearchAddon() {
+  if (process.platform !== 'linux') return null
+  try {
+    const addon = packageRequire()(`../../native/search-${process.arch}.node`)
+    return 'search' in addon ? addon : null
+  } catch (error) {
+    // A deployment that lacks the file or cannot load it still searches, and its status names the portable kernel.
+    if (error.code === 'MODULE_NOT_FOUND' || error.code === 'ERR_DLOPEN_FAILED') return null
+    throw error
+  }
+}
+
 export function tuneAllocator() {
   if (process.platform !== 'linux' || trim !== null || usesMusl()) return
   try {

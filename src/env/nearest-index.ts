@@ -92,7 +92,12 @@ export type Candidates = { readonly rows: Uint32Array; readonly scores: Float32A
 
 export const NO_CANDIDATES: Candidates = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
+/** The code that searches vectors: native kernels for an instruction set, or usearch and WebAssembly. */
+export type SearchKernel = 'avx2' | 'neon' | 'portable'
+
 export interface NearestIndexes {
+  /** Native kernels search the indexes, which lowers the cost of a lookup and enables `searchAmong`. */
+  readonly isNative?: boolean
   /**
    * The file is durable when this returns, and absent if it throws. `batches` of a few thousand vectors keep
    * memory use low. A vector with a non-finite component is rejected with `invalidFormat`. `shape` includes
@@ -132,6 +137,11 @@ export interface NearestIndex {
     expansion: number,
     threads: number,
   ): Candidates[]
+  /**
+   * Scans the 8-bit codes of `labels` without the graph. Returns a few of them, which include the `limit` nearest despite rounding
+   * errors. Returns null if the index cannot scan, or its codes cannot tell the nearest from many others.
+   */
+  searchAmong?(query: Float32Array, limit: number, labels: Uint32Array): Uint32Array | null
   /** Releases the file. No search may follow. */
   close(): void
 }

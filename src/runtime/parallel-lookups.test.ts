@@ -14,6 +14,7 @@ import { DataType } from '../collections/schema.ts'
 import { shardId, u64Bytes } from '../collections/shard/shard-records.ts'
 import { finish } from '../collections/task.ts'
 import type { IndexBuilder, VectorBatch } from '../env/nearest-index.ts'
+import { nativeKernels } from '../env-node/vector-index/native-kernels.ts'
 import { Index } from '../env-node/vector-index/usearch-binding.ts'
 import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
 import { SegmentIndexes } from '../server/collections/view-host/vector-indexes/segment-indexes.ts'
@@ -43,8 +44,12 @@ function searchOf(expression: string, queryCount = 1, checkCancelled = (): void 
   return { shard: SHARD, request, sinceSeconds: 0, checkCancelled }
 }
 
-async function createIndexedHost(directory: string, isQuantized: boolean): Promise<ViewHost> {
-  const nearest = createUsearchIndexes()
+async function createIndexedHost(
+  directory: string,
+  isQuantized: boolean,
+  isNative: boolean,
+): Promise<ViewHost> {
+  const nearest = createUsearchIndexes(isNative ? nativeKernels() : null)
   const builder: IndexBuilder = {
     build: async (path, shape, next, base) => {
       const batches: VectorBatch[] = []
@@ -94,10 +99,14 @@ async function createIndexedHost(directory: string, isQuantized: boolean): Promi
   return host
 }
 
-for (const isQuantized of [false, true])
-  test(`queued searches share index calls and get their own hits (quantised: ${isQuantized})`, async (t) => {
+for (const [isQuantized, isNative] of [
+  [false, false],
+  [true, false],
+  [true, nativeKernels() !== null],
+] as const)
+  test(`queued searches share index calls and get their own hits (quantised: ${isQuantized}, native: ${isNative})`, async (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'holdfast-lookups-'))
-    const host = await createIndexedHost(directory, isQuantized)
+    const host = await createIndexedHost(directory, isQuantized, isNative)
     t.after(() => {
       host.close(SHARD)
       rmSync(directory, { recursive: true })
@@ -114,7 +123,9 @@ for (const isQuantized of [false, true])
       serial.map(({ kind }) => kind),
       ['hits', 'hits', 'refused', 'hits', 'hits'],
     )
-    const calls = t.mock.method(Index.prototype, 'search')
+    const portable = t.mock.method(Index.prototype, 'search')
+    const native = isNative ? t.mock.method(nativeKernels() ?? assert.fail(), 'search') : null
+    const calls = native ?? portable
     const threads = Math.min(2, availableParallelism())
     const cancelled = searchOf('', 1, () => assert.fail('cancelled'))
     const [none, ...prepared] = host.prepare([cancelled, ...reads], threads, assert.ifError)
@@ -123,14 +134,20 @@ for (const isQuantized of [false, true])
       reads.map(({ request }, at) => host.ask(SHARD, request, 0, undefined, prepared[at])),
       serial,
     )
-    const shapes = calls.mock.calls.map(({ arguments: [matrix, , used] }) => [
+    const shapes = portable.mock.calls.map(({ arguments: [matrix, , used] }) => [
       matrix.length / DIMENSION,
       used,
     ])
-    assert.deepEqual(shapes, [
-      [4, threads],
-      [2, threads],
-    ])
+    if (native !== null)
+      assert.deepEqual(
+        native.mock.calls.map(({ arguments: [, , counts] }) => counts.length),
+        [4, 2],
+      )
+    else
+      assert.deepEqual(shapes, [
+        [4, threads],
+        [2, threads],
+      ])
 
     const long = searchOf('', 12 * threads)
     const expected = host.ask(SHARD, long.request, 0)

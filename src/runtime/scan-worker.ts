@@ -1,7 +1,8 @@
 /** A thread of the scan pool (scan-threads.ts). It never returns to its event loop; its owner terminates it. */
 import assert from 'node:assert/strict'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
-import { createKernel, type Kernel } from '../collections/distance/region.ts'
+import { createKernel, type Kernel, setNativePass } from '../collections/distance/region.ts'
+import { nativeKernels } from '../env-node/vector-index/native-kernels.ts'
 import { ScanQueue } from './scan-queue.ts'
 
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
@@ -12,6 +13,8 @@ const kernels: Kernel[] = []
 function kernelOf(region: number): Kernel {
   while (kernels.length <= region) {
     const { message } = receiveMessageOnPort(port) ?? assert.fail('a call names an unknown region')
+    // Load the addon within a call, while the owner waits. A thread that is terminated inside the exit gate never leaves it.
+    setNativePass(nativeKernels())
     kernels.push(createKernel(message as WebAssembly.Memory))
   }
   return kernels[region] as Kernel

@@ -18,6 +18,7 @@ import { tuneAllocator } from '../env-node/load-addon.js'
 import type { DirectoryFence } from '../env-node/locks/directory-fence.ts'
 import { clearHolder } from '../env-node/locks/directory-lock.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/network/http-server.ts'
+import { searchKernel } from '../env-node/vector-index/native-kernels.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
 import { findNotReady, makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
@@ -152,6 +153,7 @@ async function start(
     ...hostOptions(host, listeners),
     ...diagnostics.nodeOptions,
     eventLoopDelayMs: () => loop.read().p99Ms,
+    searchKernel,
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))

@@ -20,6 +20,7 @@ import type { Keepalive } from '../env/keepalive.ts'
 import type { Logger } from '../env/logger.ts'
 import type { LuaRuntime } from '../env/lua.ts'
 import type { ProcessMemory } from '../env/memory.ts'
+import type { SearchKernel } from '../env/nearest-index.ts'
 import type { Address, Connection, Network } from '../env/network.ts'
 import type { PasswordHasher } from '../env/password-hasher.ts'
 import type { Random } from '../env/random.ts'
@@ -111,6 +112,8 @@ export type NodeOptions = {
   readonly processMetrics?: () => readonly Metric[]
   /** See `NodeStatus.eventLoopDelayMs`. Absent: there is no delay. */
   readonly eventLoopDelayMs?: () => number
+  /** Absent: the kernel is portable. */
+  readonly searchKernel?: () => SearchKernel
   /** The webhook URL for alerts. Absent or null: none. */
   readonly alertWebhook?: string | null
   /** Profiles the process or reports on it; the result is plain data. Absent in the simulator. */

@@ -332,6 +332,7 @@ export class NodeParts implements RunningNode {
       uptimeMs: this.#node.world.clock.monotonicMs() - this.#node.startedMs,
       logsDebug: this.#node.options.logsDebug?.() === true,
       eventLoopDelayMs: this.#node.options.eventLoopDelayMs?.() ?? 0,
+      searchKernel: this.#node.options.searchKernel?.() ?? 'portable',
       state: this.#state,
       unreadyReplicas: this.#readiness.unreadyReplicas(),
       catalog: this.#node.cluster.catalog,

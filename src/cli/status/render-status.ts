@@ -20,7 +20,7 @@ export function renderStatus(status: NodeStatus): string {
     groupsElsewhere.length === 0 ? '' : `groups ${groupsElsewhere.join(', ')}: no replica is responding\n`
   return (
     `cluster ${clusterId ?? '(not joined yet)'}, reported by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
-    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderCopyRate(status)}${renderChanges(status)}\n` +
+    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderCopyRate(status)}${renderKernel(status)}${renderChanges(status)}\n` +
     renderAlerts(status) +
     `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'MILVUS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
     renderColumns(
@@ -74,6 +74,10 @@ function renderData({ groups, groupsElsewhere, collections }: NodeStatus): strin
 
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+function renderKernel({ searchKernel }: NodeStatus): string {
+  return searchKernel === undefined ? '' : `search kernel: ${searchKernel}\n`
 }
 
 function renderUpgrade({ upgrade }: NodeStatus): string {

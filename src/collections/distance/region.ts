@@ -85,11 +85,38 @@ export type Kernel = {
   ): void
 }
 
+/** A faster `Kernel.estimate` with the same results. It returns undefined and does nothing if an address lies outside `memory`. */
+type NativePass = {
+  estimate(memory: Uint8Array, ...args: Parameters<Kernel['estimate']>): number | undefined
+}
+
 let kernelModule: WebAssembly.Module | null = null
+let nativePass: NativePass | null = null
+
+/** Applies to the kernels that this thread creates afterwards. */
+export function setNativePass(pass: NativePass | null): void {
+  nativePass = pass
+}
+
+export function hasNativePass(): boolean {
+  return nativePass !== null
+}
 
 export function createKernel(memory: WebAssembly.Memory): Kernel {
   kernelModule ??= new WebAssembly.Module(KERNEL_BYTES)
-  return new WebAssembly.Instance(kernelModule, { arena: { memory } }).exports as Kernel
+  const portable = new WebAssembly.Instance(kernelModule, { arena: { memory } }).exports as Kernel
+  const native = nativePass
+  if (native === null) return portable
+  let bytes = new Uint8Array(memory.buffer)
+  return {
+    ...portable,
+    estimate: (...args) => {
+      if (native.estimate(bytes, ...args) !== undefined) return
+      // The memory has grown beyond the view. On a scan thread even `memory.buffer` can lag, so WebAssembly runs this call.
+      bytes = new Uint8Array(memory.buffer)
+      portable.estimate(...args)
+    },
+  }
 }
 
 export class Region {

@@ -7,7 +7,7 @@ export type ReadPlan = {
   readonly indexes: readonly string[]
   /** The rows that the read tested, sorted or scored, including deleted rows that it skipped. */
   readonly rowsExamined: number
-  /** The rows that one-bit scans scored exactly. Absent if none ran. */
+  /** The rows that one-bit and 8-bit scans scored exactly. Absent if none ran. */
   readonly rowsRescored?: number
   /** The fields and JSON paths of the filter and order that an index could serve, but that have none. */
   readonly unindexed: readonly string[]

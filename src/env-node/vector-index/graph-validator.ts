@@ -1,5 +1,5 @@
 /**
- * Validates the structure of the graph in an index file. Native code follows the graph's sizes and links without bounds checks.
+ * Validates the structure of the graph in an index file. usearch follows the graph's sizes and links without bounds checks.
  * A checksum detects only accidental corruption, and a file may come from another node or from an object store.
  *
  * usearch 2 saves a graph in this layout, little-endian and unaligned. A node's slot is its position in each array.

@@ -12,6 +12,7 @@
  * `isReliable` detect when that would cost recall.
  */
 import { Buffer } from 'node:buffer'
+import { pooledArray } from '../../base/pooled-array.ts'
 import type { IndexMetric, IndexShape } from '../../env/nearest-index.ts'
 
 const CODE_MAX = 127
@@ -36,9 +37,15 @@ const NOISE_SHARE_MAX = 0.02
 const COMPARED_CANDIDATES_MIN = 10
 /** The inner products of a query's candidates must span this many times their rounding error. */
 const PRODUCT_SPAN_MIN = 8
+/** The rounding margin, in standard deviations of one distance. */
+const MARGIN_DEVIATIONS = 5
 
 export type EncodedQuery = {
   readonly codes: Int8Array
+  /** Clipping has moved the query by more than one code step. */
+  readonly isClipped: boolean
+  /** A vector whose usearch distance exceeds `distance` by this margin is almost certainly farther than a vector at `distance`. */
+  roundingMarginAt(distance: number): number
   /** Converts a usearch distance between codes to an approximate score. */
   scoreOf(distance: number): number
   /**
@@ -131,11 +138,18 @@ export class ScalarQuantizer {
   encodeQuery(query: Float32Array): EncodedQuery {
     const metric = this.#metric
     const scale = metric === 'IP' ? scaleFor(largestMagnitude(query)) : this.#scale
-    const codes = new Int8Array(query.length)
+    const codes = pooledArray(Int8Array, query.length)
     const shift = this.#encode(query, factorOf(metric, query), scale, codes, 0)
     const unit = 1 / (scale * this.#scale)
     return {
       codes,
+      isClipped: shift > 1,
+      roundingMarginAt: (distance) => {
+        // The error of a product grows with the lengths of both codes, and that of a squared distance with the distance.
+        const slope =
+          metric === 'IP' ? CODE_MAX * Math.sqrt(codes.length) : 2 * Math.sqrt(distance + codes.length)
+        return MARGIN_DEVIATIONS * ROUNDING_NOISE * slope
+      },
       scoreOf: (distance) => {
         if (metric === 'IP') return (1 - distance) * unit
         return metric === 'COSINE' ? 1 - (distance * unit) / 2 : distance * unit

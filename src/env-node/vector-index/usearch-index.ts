@@ -1,5 +1,6 @@
 /**
- * Vector indexes built with usearch, an HNSW graph in C++. This module works around the limits of its Node binding:
+ * Vector indexes built with usearch, an HNSW graph in C++. usearch also searches them where the host has no native kernels
+ * (native-kernels.ts). This module works around the limits of its Node binding:
  *
  *   - It aborts the process on a corrupt file: index-file.ts and graph-validator.ts check every file first.
  *   - Opening takes dimension, metric and kind from the file: they are compared with the expected values.
@@ -20,21 +21,22 @@ import { storageError } from '../../base/errors/errors.ts'
 import {
   type BuildOptions,
   type BuildReport,
-  type Candidates,
   INDEX_SETTINGS,
   type IndexMetric,
   type IndexSettings,
   type IndexShape,
   type NearestIndex,
   type NearestIndexes,
-  NO_CANDIDATES,
   settingsFor,
   type VectorBatch,
 } from '../../env/nearest-index.ts'
 import { syncFolderBlocking } from '../files/sync-folder.ts'
 import { calibrate, isCalibrationDue } from './calibration.ts'
+import { type Neighbours, type StoredGraph, searchesOf } from './graph-search.ts'
 import { validateGraph } from './graph-validator.ts'
 import { checkIndexFile, type IndexTuning, malformed, runSteps, sealIndexFile } from './index-file.ts'
+import { openNativeGraph } from './native-graph.ts'
+import { type NativeKernels, nativeKernels } from './native-kernels.ts'
 import { ProductSpace } from './product-space.ts'
 import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
 import { SelfSearch } from './self-search.ts'
@@ -53,8 +55,14 @@ const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKi
 const EMPTY = 'empty.usearch'
 const ROW_ID_BYTES = 8
 
-export function createUsearchIndexes(): NearestIndexes {
-  return { build, open: (file, shape) => runSteps(openInSteps(file, shape)), openInSteps }
+/** With null `kernels`, usearch searches the opened indexes. */
+export function createUsearchIndexes(kernels: NativeKernels | null = nativeKernels()): NearestIndexes {
+  return {
+    isNative: kernels !== null,
+    build,
+    open: (file, shape) => runSteps(openInSteps(file, shape, kernels)),
+    openInSteps: (file, shape) => openInSteps(file, shape, kernels),
+  }
 }
 
 function build(
@@ -75,7 +83,7 @@ function build(
     }
     const sizeBytes = sealIndexFile(temporary, shape, sections, tuning)
     // Measuring the file instead of the graph in memory also proves that the file opens.
-    const index = openGraph(temporary, runSteps(readStored(temporary, shape)))
+    const index = openGraph(temporary, runSteps(readStored(temporary, shape)), nativeKernels())
     const { recall, isBlurred } = sample.measure(index, quantizer, space)
     index.close()
     // A build that adds no rows only calibrates a graph that already serves searches.
@@ -144,7 +152,7 @@ function writeGraph(
     index.save(file)
     const tuning = { settings, calibratedExpansion: null }
     const stored = { shape: { ...encoding.shape, count }, space, quantizer, rowIds, tuning }
-    const graph = graphOf(index, file, stored)
+    const graph = indexOf(usearchGraph(index, file), stored)
     const inherited =
       extended === null || isCalibrationDue(extended.shape.count, count)
         ? null
@@ -197,14 +205,22 @@ function* readStored(file: string, given: IndexShape): Generator<void, Stored, v
   return { shape, space, quantizer, rowIds: new Uint32Array(rowIds.buffer), tuning }
 }
 
-function* openInSteps(file: string, shape: IndexShape): Generator<void, NearestIndex, void> {
+function* openInSteps(
+  file: string,
+  shape: IndexShape,
+  kernels: NativeKernels | null,
+): Generator<void, NearestIndex, void> {
   const stored = yield* readStored(file, shape)
-  const graph = openGraph(file, stored)
+  const graph = openGraph(file, stored, kernels)
   return stored.space?.wrap(graph) ?? graph
 }
 
-function openGraph(file: string, stored: Stored): Required<NearestIndex> {
-  const { shape, quantizer } = stored
+/** `stored` comes from `readStored`, so the file is validated. */
+function openGraph(file: string, stored: Stored, kernels: NativeKernels | null): Required<NearestIndex> {
+  return indexOf((kernels && openNativeGraph(kernels, file, stored.shape)) ?? viewGraph(file, stored), stored)
+}
+
+function viewGraph(file: string, { shape, quantizer }: Stored): StoredGraph {
   const index = makeIndex(shape, INDEX_SETTINGS, quantizer !== null)
   try {
     index.view(file)
@@ -217,97 +233,37 @@ function openGraph(file: string, stored: Stored): Required<NearestIndex> {
   }
   assert.equal(index.size(), shape.count)
   if (shape.count > 0) assert.equal(index.dimensions(), shape.dimension)
-  return graphOf(index, file, stored)
+  return usearchGraph(index, file)
 }
 
 /** Searches the entries as they are stored. */
-function graphOf(
-  index: Index,
-  file: string,
-  { shape, quantizer, rowIds, tuning }: Stored,
-): Required<NearestIndex> {
-  let isOpen = true
+function indexOf(graph: StoredGraph, { shape, quantizer, rowIds, tuning }: Stored): Required<NearestIndex> {
+  return { ...tuning, rowIds, hasCodes: quantizer !== null, ...searchesOf(graph, shape, quantizer) }
+}
+
+function usearchGraph(index: Index, file: string): StoredGraph {
   return {
-    ...tuning,
-    rowIds,
-    hasCodes: quantizer !== null,
     connectivity: index.connectivity(),
-    search: (query, limit, expansion) => {
-      assert(isOpen, 'the index is closed')
-      return search(index, shape, quantizer, query, limit, expansion)
+    walk: (queries, wanted, threads) => {
+      const [first = assert.fail('a search needs a query')] = queries
+      const length = queries.length * first.length
+      const matrix = first instanceof Int8Array ? asCodes(new Int8Array(length)) : new Float32Array(length)
+      for (const [at, query] of queries.entries()) matrix.set(query, at * first.length)
+      // usearch starts and joins its threads within the call. They share the mapping of the file.
+      const found = index.search(matrix, wanted, threads)
+      if (queries.length === 1) return [neighboursOf(found)]
+      return queries.map((_, at) => neighboursOf((found as unknown as BatchMatches).get(at)))
     },
-    searchEach: (queries, limit, expansion, threads) => {
-      assert(isOpen, 'the index is closed')
-      if (queries.length < 2 || shape.count === 0)
-        return queries.map((query) => search(index, shape, quantizer, query, limit, expansion))
-      const wanted = Math.min(shape.count, Math.max(limit, expansion))
-      return searchEach(index, shape, quantizer, queries, { limit, wanted, threads })
-    },
-    close: () => {
-      isOpen = false
-      unload(index, path.dirname(file))
-    },
+    close: () => unload(index, path.dirname(file)),
   }
 }
 
-function search(
-  index: Index,
-  { metric, dimension, count }: IndexShape,
-  quantizer: ScalarQuantizer | null,
-  query: Float32Array,
-  limit: number,
-  expansion: number,
-): Candidates {
-  assert.equal(query.length, dimension)
-  assert(limit > 0 && expansion > 0)
-  if (count === 0) return NO_CANDIDATES
-  const encoded = quantizer?.encodeQuery(query) ?? null
-  const wanted = Math.min(count, Math.max(limit, expansion))
-  const matches = index.search(encoded === null ? query : asCodes(encoded.codes), wanted, 1)
-  return candidatesOf(matches, metric, encoded, limit)
-}
-
-/** usearch starts and joins its threads within the call. They share the mapping of the file. */
-function searchEach(
-  index: Index,
-  { metric, dimension }: IndexShape,
-  quantizer: ScalarQuantizer | null,
-  queries: readonly Float32Array[],
-  { limit, wanted, threads }: { readonly limit: number; readonly wanted: number; readonly threads: number },
-): Candidates[] {
-  const length = queries.length * dimension
-  const matrix = quantizer === null ? new Float32Array(length) : asCodes(new Int8Array(length))
-  const encodings = queries.map((query, at) => {
-    assert.equal(query.length, dimension)
-    const encoded = quantizer?.encodeQuery(query) ?? null
-    matrix.set(encoded?.codes ?? query, at * dimension)
-    return encoded
-  })
-  const batch = index.search(matrix, wanted, Math.min(threads, queries.length)) as unknown as BatchMatches
-  return encodings.map((encoded, at) => candidatesOf(batch.get(at), metric, encoded, limit))
-}
-
-function candidatesOf(
-  { keys, distances }: Matches,
-  metric: IndexMetric,
-  encoded: ReturnType<ScalarQuantizer['encodeQuery']> | null,
-  limit: number,
-): Candidates {
-  if (encoded?.isReliable(distances) === false) return NO_CANDIDATES
-  const found = Math.min(limit, keys.length)
-  // Keys have 64 bits, and the row is the lower half. Read it through a 32-bit view, because creating a bigint per key would
+function neighboursOf({ keys, distances }: Matches): Neighbours {
+  // Keys have 64 bits, and the label is the lower half. Compact them in a 32-bit view, because creating a bigint per key would
   // dominate the cost.
-  const halves = new Uint32Array(keys.buffer, keys.byteOffset, found * 2)
-  const rows = new Uint32Array(found)
-  const scores = distances.slice(0, found)
-  const isSimilarity = metric === 'IP' || metric === 'COSINE'
-  for (let index = 0; index < found; index++) {
-    rows[index] = halves[index * 2] as number
-    const distance = scores[index] as number
-    if (encoded !== null) scores[index] = encoded.scoreOf(distance)
-    else if (isSimilarity) scores[index] = 1 - distance
-  }
-  return { rows, scores }
+  const halves = new Uint32Array(keys.buffer, keys.byteOffset, 2 * keys.length)
+  for (let at = 0; at < keys.length; at++) halves[at] = halves[2 * at] as number
+  return { labels: halves.subarray(0, keys.length), distances }
 }
 
 function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings, hasCodes = false): Index {

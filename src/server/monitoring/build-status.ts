@@ -1,10 +1,12 @@
 /** Builds a node's status report on itself and its cluster (node-status.ts). */
+
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
 import { type SlotMove, splitMoves } from '../../cluster/catalog.ts'
 import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
+import type { SearchKernel } from '../../env/nearest-index.ts'
 import type { Address } from '../../env/network.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { groupEngineName } from '../../replica/open-group.ts'
@@ -44,6 +46,7 @@ export type StatusSources = StorageSources & {
   readonly uptimeMs: number
   readonly logsDebug: boolean
   readonly eventLoopDelayMs: number
+  readonly searchKernel: SearchKernel
   readonly state: NodeState
   readonly unreadyReplicas: readonly UnreadyReplica[]
   readonly catalog: Catalog | null
@@ -78,6 +81,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     uptimeMs,
     logsDebug: sources.logsDebug,
     eventLoopDelayMs: sources.eventLoopDelayMs,
+    searchKernel: sources.searchKernel,
     nodes: (catalog?.nodes ?? []).map((node) => summary(node, sources)),
     foreignPeers: sources.transport.foreignPeers,
     groups: [...groups.values()]

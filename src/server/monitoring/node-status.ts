@@ -3,12 +3,14 @@
  * and `holdfast status`. It is a point-in-time view from one node, which may be partitioned; its data on
  * other nodes is as old as their last message.
  */
+
 import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { ReportedMove } from '../../cluster/catalog.ts'
 import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
+import type { SearchKernel } from '../../env/nearest-index.ts'
 import type { Address } from '../../env/network.ts'
 import type { StaleCause } from '../../replica/recovery/log-conflicts.ts'
 import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
@@ -52,6 +54,8 @@ export type NodeState = 'starting' | 'serving' | 'draining' | 'degraded' | 'need
 
 export type NodeStatus = {
   readonly version: string
+  /** Absent before release 0.10. */
+  readonly searchKernel?: SearchKernel
   readonly clusterId: string | null
   /** The reporting node, which is also listed in `nodes`. */
   readonly nodeId: NodeId

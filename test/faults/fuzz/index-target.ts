@@ -79,9 +79,13 @@ function searchAndClose(random: SimRandom, index: NearestIndex, sample: Sample):
   try {
     const queries = several(random, 2, 4, () => vectorsOf(random, sample, 1))
     const [limit, expansion] = [random.pick([1, 10, 500]), random.pick([1, 20, 500])]
+    const labels = Uint32Array.from({ length: index.rowIds.length / 2 }, (_, label) => label)
     const found = [
       ...queries.map((query) => index.search(query, limit, expansion)),
       ...(index.searchEach?.(queries, limit, expansion, 2) ?? []),
+      ...queries.map((query) => ({
+        rows: index.searchAmong?.(query, limit, labels)?.subarray(0, limit) ?? new Uint32Array(),
+      })),
     ]
     for (const { rows } of found) {
       assert(rows.length <= limit)

@@ -169,7 +169,7 @@ test('a library from native/ is loaded only where the host needs it', async (t) 
   await openDuring(t, { dataDir: ':memory:' })
   const { sharedObjects } = process.report.getReport() as { sharedObjects: string[] }
   const loaded = sharedObjects.flatMap(
-    (path) => /\/native\/(?!allocator)([^/]+\.node)$/.exec(path)?.[1] ?? [],
+    (path) => /\/native\/(?!allocator|search)([^/]+\.node)$/.exec(path)?.[1] ?? [],
   )
   assert.equal(loaded.join(), process.env['EXPECTED_LIBRARY'] ?? '')
 })

@@ -7,13 +7,16 @@
  */
 import assert from 'node:assert/strict'
 import { crc32OfRange } from '../../../base/checksum.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { clearBit, intersect, rowsOfBits, setBits } from '../../bitmap.ts'
 import { hasValue } from '../../column.ts'
+import { collectAllowed, toWords } from '../../distance/allowed-rows.ts'
 import { consecutiveRows } from '../../gather-rows.ts'
 import { type Field, vectorBytes } from '../../schema.ts'
 import type { Task } from '../../task.ts'
 import { NO_ROW } from '../key-index.ts'
 import type { Segment } from '../segment.ts'
+import type { ScannedRows } from './search-segment.ts'
 
 export const ROW_ID_WORDS = 2
 /** The labels, rows and vector bytes that one step of `matchLabels` hashes. */
@@ -83,6 +86,38 @@ export function labelsOf(
     covered = Math.max(covered, row + 1)
   }
   return { ids, rows, mappedCount, covered, skipped: rowsOfBits(unlabelled, covered) }
+}
+
+/** The label of each covered row, or `NO_ROW`. Only 8-bit scans need it. */
+const labelsByRow = new WeakMap<IndexLabels, Uint32Array>()
+
+function invert(labels: IndexLabels): Uint32Array {
+  const { rows, covered } = labels
+  const inverse = new Uint32Array(covered).fill(NO_ROW)
+  for (let label = 0; label < rows.length; label++)
+    if (rows[label] !== NO_ROW) inverse[rows[label] as number] = label
+  labelsByRow.set(labels, inverse)
+  return inverse
+}
+
+/** The labels of the listed or allowed rows, as a new array. */
+export function labelsAmong(
+  labels: IndexLabels,
+  { listed, allowed, allowedCount }: ScannedRows,
+): Uint32Array {
+  const { covered } = labels
+  const inverse = labelsByRow.get(labels) ?? invert(labels)
+  const found = pooledArray(Uint32Array, allowedCount)
+  let length = allowedCount
+  if (listed !== null) found.set(listed)
+  else if (allowed !== null) length = collectAllowed(toWords(allowed, covered), 0, covered, found)
+  else for (let row = 0; row < length; row++) found[row] = row
+  let count = 0
+  for (let at = 0; at < length && (found[at] as number) < covered; at++) {
+    const label = inverse[found[at] as number] as number
+    if (label !== NO_ROW) found[count++] = label
+  }
+  return found.subarray(0, count)
 }
 
 /** The labels of an index file, before `matchLabels` has found their rows. */

@@ -1,9 +1,10 @@
 /**
- * Estimates the cost of a scan, with and without the one-bit first pass. The unit is that of `Proposer.costOf`: the time in which
+ * Estimates the cost of exact, 8-bit and one-bit scans. The unit is that of `Proposer.costOf`: the time in which
  * an exact scan compares one vector component. docs/internals/design/collections/one-bit-scans.md explains the model.
  */
 
 import type { Metric } from '../../distance/metric.ts'
+import { hasNativePass } from '../../distance/region.ts'
 import { CODE_DIMENSION_MAX, GROUP_ROWS } from '../../distance/sign-quantizer.ts'
 import { type Field, vectorBytes } from '../../schema.ts'
 import type { Segment } from '../segment.ts'
@@ -20,12 +21,24 @@ const CODED_ROWS_MIN = 2_048
 const CODED_COMPONENTS_MIN = 1_000_000
 /** Shorter codes exclude too few rows. */
 const CODE_DIMENSION_MIN = 64
-/** No default `ef` exceeds this plus the limit. A search that does asks for more recall than the first pass gives. */
+/** No default `ef` exceeds this plus the limit. A search that does asks for more recall than a scan of codes gives. */
 const EXPANSION_MAX = 448
 /** The fixed cost of a first pass, and its cost per group of rows: a constant and a part per dimension. */
 const PASS_COST = 150_000
 const GROUP_COST = 100
 const GROUP_DIMENSION_COST = 0.6
+/** The cost of a group in the native kernel, relative to WebAssembly. */
+const NATIVE_GROUP_FACTOR = 0.6
+/** The same for a whole one-bit scan, whose selection and rescoring are not native. */
+const NATIVE_SCAN_FACTOR = 0.8
+/** The fixed cost of an 8-bit scan, and its cost per row: a constant and a part per dimension. */
+const BYTE_SCAN_COST = 60_000
+const BYTE_ROW_COST = 60
+const BYTE_DIMENSION_COST = 0.25
+/** An 8-bit scan rescores about this many rows for each hit. */
+const BYTE_RESCORED_PER_HIT = 3
+/** An 8-bit scan cannot yield, so this bounds how long it delays other reads. */
+const BYTE_SCAN_COST_MAX = 8_000_000
 /** The cost of selecting a candidate and fetching its vector from a random address, beyond that of scanning it. */
 const CANDIDATE_COST = 600
 /** The cost of the cache misses when an exact scan skips rows. */
@@ -50,7 +63,7 @@ export type ScanRequest = {
   readonly expansion: number
   /** The candidates that the field's graphs need for ten hits. Absent or 0 without a graph. */
   readonly calibratedCandidates?: number
-  /** Present if scans may use one-bit codes. */
+  /** Present if scans may use one-bit or 8-bit codes. */
   readonly codeBuilder?: CodeBuilder | undefined
 }
 
@@ -75,6 +88,39 @@ export function scanCost(segment: Segment, rows: number, field: Field): number {
   return scoring + diskShare * (reading + rows * (CHECKSUM_COST + bytes * BYTE_COST))
 }
 
+/** Whether a scan may rank the rows by codes first. docs/guide/search.md promises that all other scans are exact. */
+function mayUseCodes(
+  rows: number,
+  { field: { dimension }, limit, expansion, codeBuilder }: ScanRequest,
+): boolean {
+  if (codeBuilder === undefined || rows < CODED_ROWS_MIN || rows * dimension < CODED_COMPONENTS_MIN)
+    return false
+  return (
+    dimension >= CODE_DIMENSION_MIN && dimension <= CODE_DIMENSION_MAX && expansion <= EXPANSION_MAX + limit
+  )
+}
+
+/** As `scanCost`, with the cache misses of the gaps between the rows. */
+function sparseScanCost(segment: Segment, rows: number, field: Field): number {
+  return scanCost(segment, rows, field) + GAP_COST * rows * (1 - rows / segment.count)
+}
+
+function rescoringCost(segment: Segment, rows: number, field: Field): number {
+  return scanCost(segment, rows, field) + CANDIDATE_COST * rows
+}
+
+/** The cost of scanning the 8-bit codes of `rows` rows in the segment's index. Infinite if an exact scan is preferable. */
+export function byteScanCost(segment: Segment, rows: number, request: ScanRequest): number {
+  const { field, limit } = request
+  const cost =
+    BYTE_SCAN_COST +
+    rows * (BYTE_ROW_COST + BYTE_DIMENSION_COST * field.dimension) +
+    rescoringCost(segment, BYTE_RESCORED_PER_HIT * limit, field)
+  const isUseful =
+    mayUseCodes(rows, request) && cost < Math.min(BYTE_SCAN_COST_MAX, sparseScanCost(segment, rows, field))
+  return isUseful ? cost : Number.POSITIVE_INFINITY
+}
+
 /**
  * Plans a one-bit scan for `rows` evenly spread rows. Returns null unless it costs less than both an exact scan and `otherCost`.
  * If complete codes would, it requests them for later searches.
@@ -82,14 +128,11 @@ export function scanCost(segment: Segment, rows: number, field: Field): number {
 export function planCodeScan(
   segment: Segment,
   rows: number,
-  { field, metric, limit, expansion, codeBuilder }: ScanRequest,
+  request: ScanRequest,
   otherCost: number = Number.POSITIVE_INFINITY,
 ): CodePlan | null {
-  const { dimension } = field
-  if (codeBuilder === undefined || rows < CODED_ROWS_MIN || rows * dimension < CODED_COMPONENTS_MIN)
-    return null
-  if (dimension < CODE_DIMENSION_MIN || dimension > CODE_DIMENSION_MAX || expansion > EXPANSION_MAX + limit)
-    return null
+  const { field, metric, limit, codeBuilder } = request
+  if (codeBuilder === undefined || !mayUseCodes(rows, request)) return null
   const table = segment.vectorsOf(field.id)?.table
   if (table === undefined) return null
   const coded = { segment, table, field, metric }
@@ -97,14 +140,13 @@ export function planCodeScan(
   const probed = calibration ?? { rows, rescored: ASSUMED_RESCORED }
   const growth = Math.sqrt(rows / probed.rows) * Math.max(1, limit / PROBE_HITS) ** 0.75
   const rescored = Math.min(rows, PROBE_FACTOR * probed.rescored * growth)
-  const groupsCost = (table.count / GROUP_ROWS) * (GROUP_COST + GROUP_DIMENSION_COST * dimension)
+  const groupCost =
+    (GROUP_COST + GROUP_DIMENSION_COST * field.dimension) * (hasNativePass() ? NATIVE_GROUP_FACTOR : 1)
+  const groupsCost = (table.count / GROUP_ROWS) * groupCost
   const skippedCost = groupsCost * (1 - rows / table.count) ** GROUP_ROWS
   const passCost = PASS_COST + table.count + groupsCost - skippedCost
-  const completeCost = passCost + scanCost(segment, rescored, field) + CANDIDATE_COST * rescored
-  const costMax = Math.min(
-    otherCost,
-    scanCost(segment, rows, field) + GAP_COST * rows * (1 - rows / table.count),
-  )
+  const completeCost = passCost + rescoringCost(segment, rescored, field)
+  const costMax = Math.min(otherCost, sparseScanCost(segment, rows, field))
   if (completeCost >= costMax) return null
   codeBuilder.update(coded)
   const cost = completeCost + scanCost(segment, rows * (1 - covered / table.count), field)
@@ -112,22 +154,28 @@ export function planCodeScan(
 }
 
 /**
- * Corrects `Proposer.costOf` for a comparison with a one-bit scan. In data that needs many candidates, neighbours share few links, so
+ * Corrects `lookupCost` for a comparison with a scan of codes. In data that needs many candidates, neighbours share few links, so
  * each candidate also costs more comparisons. The weight errs in favour of the scan, whose recall does not depend on the data.
+ * With native kernels it falls as the scan's cost does, so that about the same searches scan on every host.
  */
 export function graphWeight({ field, calibratedCandidates = 0 }: ScanRequest): number {
-  if (field.dimension < DENSE_GRAPH_DIMENSION_MIN) return GRAPH_WEIGHT_MIN
-  const weight = (calibratedCandidates / NEUTRAL_CANDIDATES) ** 2
-  return Math.max(GRAPH_WEIGHT_MIN, Math.min(GRAPH_WEIGHT_MAX, weight))
+  const weight =
+    field.dimension < DENSE_GRAPH_DIMENSION_MIN ? 0 : (calibratedCandidates / NEUTRAL_CANDIDATES) ** 2
+  return (
+    Math.max(GRAPH_WEIGHT_MIN, Math.min(GRAPH_WEIGHT_MAX, weight)) *
+    (hasNativePass() ? NATIVE_SCAN_FACTOR : 1)
+  )
 }
 
-/** Whether either kind of scan costs less than index lookups of `indexCost`. */
+/** Whether any kind of scan costs less than index lookups of `indexCost`. `byteCost` is that of the 8-bit scan. */
 export function isScanCheaper(
   segment: Segment,
   rows: number,
   request: ScanRequest,
   indexCost: number,
+  byteCost: number,
 ): boolean {
   if (scanCost(segment, rows, request.field) < indexCost) return true
-  return planCodeScan(segment, rows, request, indexCost * graphWeight(request)) !== null
+  const weightedCost = indexCost * graphWeight(request)
+  return byteCost < weightedCost || planCodeScan(segment, rows, request, weightedCost) !== null
 }

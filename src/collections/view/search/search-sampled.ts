@@ -19,6 +19,8 @@ import type { Segment, SegmentSnapshot } from '../segment.ts'
 import type { ShardRead } from '../shard-read.ts'
 import { graphWeight, planCodeScan, scanCost } from './scan-costs.ts'
 import {
+  byteCostOf,
+  lookupCost,
   mergeTwo,
   type Proposal,
   type Proposer,
@@ -38,7 +40,7 @@ const UNINDEXED_SHARE_MAX = 1 / 16
 /** The cost of evaluating a filter on one row, for each field that it reads, in the unit of scan-costs.ts. */
 const NUMBER_COST = 5
 const FIELD_COSTS: ReadonlyMap<DataType, number> = new Map([
-  [DataType.varChar, 25],
+  [DataType.varChar, 10],
   [DataType.text, 25],
   [DataType.array, 25],
   [DataType.json, 75],
@@ -91,7 +93,7 @@ export function planSampledSearch(
   if (share === 0) return null
   const sampled = { table, count, request, compareRows, allowedOf }
   const size = Math.ceil(proposalSize(request, share))
-  const indexCost = proposer?.costOf(size, field.dimension) ?? Number.POSITIVE_INFINITY
+  const indexCost = proposer === null ? Number.POSITIVE_INFINITY : lookupCost(proposer, request, size)
   const weightedCost = indexCost * graphWeight(request)
   const evaluated = filter && segment.currentPlanOf(filter)
   const rowCost = filterCostPerRow(read, evaluated)
@@ -99,16 +101,23 @@ export function planSampledSearch(
   const testedMax = (count * rowCost) / (rowCost + CANDIDATE_COST)
   // Candidates are tested without a yield, which reading their long values would need.
   const isInMemory = evaluated?.filter.fields.every((id) => segment.longBytesOf(id) === 0) ?? true
+  const byteCost = byteCostOf({ segment, number, allowedCount: share * count }, request, proposer)
   return function* (vector) {
-    const plan = planCodeScan(segment, share * count, request, weightedCost)
-    const fullCost = (plan?.cost ?? scanCost(segment, share * count, field)) + rowCost * count
+    const plan = planCodeScan(
+      segment,
+      share * count,
+      request,
+      Math.min(weightedCost, byteCost + rowCost * count),
+    )
+    const exactCost = scanCost(segment, share * count, field)
+    const fullCost = Math.min(byteCost, plan?.cost ?? exactCost) + rowCost * count
     if (plan !== null && isInMemory && plan.covered >= count * (1 - UNINDEXED_SHARE_MAX)) {
       const tested = plan.rescored / share + Math.max(0, count - plan.covered)
       const cost = plan.cost + plan.skippedCost + tested * (rowCost + CANDIDATE_COST)
       if (TESTED_MARGIN * tested < testedMax && cost < Math.min(weightedCost, fullCost))
         return yield* filterCodeScan(sampled, vector, Math.min(count, plan.covered), testedMax)
     }
-    if (plan === null ? indexCost > fullCost : weightedCost > fullCost) return null
+    if (plan === null && byteCost > exactCost ? indexCost > fullCost : weightedCost > fullCost) return null
     const proposal = proposer?.propose(number, field, request.metric, vector, size)
     return proposal ? filterProposal(sampled, vector, proposal) : null
   }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../../sim/world/random.ts'
 import { makeColumn, makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { setNativePass } from '../../distance/region.ts'
 import { VectorArena } from '../../distance/vector-arena.ts'
 import { compileFilter } from '../../filter/parse-filter.ts'
 import type { Filter } from '../../filter/plan.ts'
@@ -207,7 +208,7 @@ test('a repeated filter sees later inserts and deletions', () => {
   assert.equal(finish(view.count(choice)), ROWS / 2 + 999)
 })
 
-test('a one-bit scan replaces a costly graph, and covers the rows that a cheap one lacks', () => {
+test('a one-bit scan replaces a costly graph, and covers the rows that a cheap one lacks', (t) => {
   const [count, dimension] = [5_000, 256]
   const field = makeField(101, 'vector', DataType.floatVector, { dimension })
   const view = new ShardView({ fields: [KEY, field] }, new VectorArena())
@@ -229,7 +230,7 @@ test('a one-bit scan replaces a costly graph, and covers the rows that a cheap o
     [field.id, { kind: 'vectors', length: count, width, validity: null, values } as const],
   ])
   view.apply({ sequence: 1, time: 1n, batch: { kind: 'rows', partition: 1, rows: { count, columns } } })
-  const pathsOf = (calibratedCandidates: number, covered: number): string[] => {
+  const pathsOf = (calibratedCandidates: number, covered: number, expansion = 16): string[] => {
     const paths: string[] = []
     const propose: Proposer['propose'] = () => {
       paths.push('graph')
@@ -243,7 +244,7 @@ test('a one-bit scan replaces a costly graph, and covers the rows that a cheap o
       queryCount: 1,
       limit: 10,
     } as const
-    const rest = { filter: null, partitions: null, expansion: 16, bounds: null, fields: [], trace }
+    const rest = { filter: null, partitions: null, expansion, bounds: null, fields: [], trace }
     const request = { ...query, ...rest, calibratedCandidates, codeBuilder: view.codeBuilder }
     const { rows } = finish(view.search(request, { costOf: () => 150_000, propose }))
     assert.deepEqual(
@@ -260,4 +261,8 @@ test('a one-bit scan replaces a costly graph, and covers the rows that a cheap o
   // Text embeddings calibrate to 160 candidates or more.
   assert.deepEqual([pathsOf(160, count), pathsOf(160, count)], [['graph'], ['codes']])
   assert.deepEqual(pathsOf(56, 5), ['graph', 'codes'])
+  // The faster native graph replaces the scan only below the default `ef`.
+  t.after(() => setNativePass(null))
+  setNativePass({ estimate: () => undefined })
+  assert.deepEqual([pathsOf(140, count, 70), pathsOf(140, count, 69)], [['codes'], ['graph']])
 })

@@ -1,9 +1,9 @@
 /**
- * Finds the nearest rows of one segment, by an exact scan, a one-bit scan or an index, whichever is estimated to cost least.
+ * Finds the nearest rows of one segment, by an exact, 8-bit or one-bit scan or by a graph, whichever is estimated to cost least.
  *
- * An index ignores filters. It returns the nearest of all rows as candidates (a proposal), so the candidates that pass the
+ * A graph ignores filters. It returns the nearest of all rows as candidates (a proposal), so the candidates that pass the
  * filter are the nearest allowed rows. A selective filter therefore needs a larger proposal, while it makes the scan
- * cheaper. The estimates depend only on the request and the rows, never on a clock, so the choice is deterministic.
+ * cheaper. The estimates depend only on the request, the rows and the kernel, never on a clock, so the choice is deterministic.
  */
 
 import { hasBit } from '../../bitmap.ts'
@@ -11,6 +11,7 @@ import { scanCodes } from '../../distance/code-scan.ts'
 import type { Bounds, Hits, Metric } from '../../distance/metric.ts'
 import { isLargerCloser } from '../../distance/metric.ts'
 import type { RowOrder } from '../../distance/ranking.ts'
+import { hasNativePass } from '../../distance/region.ts'
 import type { VectorTable } from '../../distance/vector-table.ts'
 import { type Field, vectorBytes } from '../../schema.ts'
 import type { Task } from '../../task.ts'
@@ -18,7 +19,7 @@ import type { Bm25Parameters, TermStatistics } from '../../text/bm25.ts'
 import type { Choice } from '../choice.ts'
 import { bitsOfRows } from '../index-lookup.ts'
 import type { Segment } from '../segment.ts'
-import { isScanCheaper, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
+import { byteScanCost, isScanCheaper, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
 
 export type SearchRequest = Choice &
   ScanRequest & {
@@ -70,7 +71,16 @@ export type Proposer = {
     count: number,
     threads: number,
   ): readonly Proposal[] | null
+  /** Null or absent: the segment has no index whose 8-bit codes can be scanned. */
+  readonly scannerOf?: ((segment: number, field: Field, metric: Metric) => ByteScanner | null) | undefined
 }
+
+/**
+ * Proposes the `limit` nearest of the listed or allowed rows and a few more, by their 8-bit codes. Returns null if the codes cannot
+ * tell them from many others. A scanner is valid only until the search yields.
+ */
+export type ByteScanner = (vector: Uint8Array, limit: number, among: ScannedRows) => Proposal | null
+export type ScannedRows = Pick<SearchedSegment, 'listed' | 'allowed' | 'allowedCount' | 'count'>
 
 /** The arguments of a call of `Proposer.propose`. */
 export type Lookup = {
@@ -100,6 +110,8 @@ const ALLOWED_PER_EXPANSION = 1 / 8
  */
 const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
+/** The cost of a native graph lookup, relative to that of usearch. */
+const NATIVE_LOOKUP_FACTOR = 0.45
 /** The vector bytes that a scan scores per step. */
 const STEP_BYTES = 16 * 1024 * 1024
 /** Each step ranks its rows separately, which is cheap only if they far outnumber the hits. */
@@ -138,10 +150,11 @@ export function* searchSegment(
   const table = segment.vectorsOf(field.id)?.table
   if (table === undefined) return NOTHING
   // A range search can match any number of rows, so it always scans.
-  const isExact = listed !== null || bounds !== null || proposer === null
-  const indexed = isExact ? null : searchIndex(table, searched, vector, request, proposer)
+  const isExact = bounds !== null || proposer === null
+  const walked = isExact || listed !== null ? null : searchIndex(table, searched, vector, request, proposer)
   const end = listed?.length ?? searched.count
-  searched.examine(end - (indexed?.covered ?? 0), indexed === null)
+  searched.examine(end - (walked?.covered ?? 0), walked === null)
+  const indexed = walked ?? (isExact ? null : searchBytes(table, searched, vector, request, proposer))
   const approximate =
     (bounds === null ? yield* searchCodes(table, searched, vector, request, indexed) : null) ?? indexed
   const covered = approximate?.covered ?? 0
@@ -161,6 +174,40 @@ export function* searchSegment(
     hits = hits === NOTHING ? more : mergeTwo(hits, more, metric, limit, compareRows)
   }
   return hits
+}
+
+/** Scans the index's 8-bit codes. Returns null if another scan costs less, or the index declines the query. */
+function searchBytes(
+  table: VectorTable,
+  searched: SearchedSegment,
+  vector: Uint8Array,
+  request: SearchRequest,
+  proposer: Proposer,
+): PrefixHits | null {
+  const { segment, number, count, listed, allowed, allowedCount, compareRows } = searched
+  const { field, metric, limit, trace } = request
+  const cost = byteCostOf(searched, request, proposer)
+  if (cost === Number.POSITIVE_INFINITY || planCodeScan(segment, allowedCount, request, cost) !== null)
+    return null
+  const proposal = proposer.scannerOf?.(number, field, metric)?.(vector, limit, searched) ?? null
+  if (proposal === null) return null
+  const { rows, covered, skipped } = proposal
+  if (trace !== undefined) trace.rowsRescored += rows.length
+  const near = table.nearestAmong(rows, metric, vector, limit, null, compareRows)
+  if (skipped === undefined) return { near, covered }
+  const bits = listed === null ? allowed : bitsOfRows(listed, count)
+  const others = table.nearestAmong(skipped, metric, vector, limit, bits, compareRows)
+  return { near: mergeTwo(near, others, metric, limit, compareRows), covered }
+}
+
+/** As `byteScanCost`, but also infinite if the segment has no codes to scan. */
+export function byteCostOf(
+  { segment, number, allowedCount }: Pick<SearchedSegment, 'segment' | 'number' | 'allowedCount'>,
+  request: SearchRequest,
+  proposer: Proposer | null,
+): number {
+  const scanner = proposer?.scannerOf?.(number, request.field, request.metric) ?? null
+  return scanner === null ? Number.POSITIVE_INFINITY : byteScanCost(segment, allowedCount, request)
 }
 
 /** Extends `indexed` by a one-bit scan of the later rows that have codes. Returns null if an exact scan should cover them. */
@@ -215,8 +262,8 @@ function searchIndex(
   const { number, allowed, compareRows } = searched
   for (let size = firstSize(searched, request), cost = 0; ; ) {
     const count = Math.ceil(size)
-    cost += proposer.costOf(count, field.dimension)
-    if (!isWithinBudget(searched, request, cost)) return null
+    cost += lookupCost(proposer, request, count)
+    if (!isWithinBudget(searched, request, proposer, cost)) return null
     const proposal = proposer.propose(number, field, metric, vector, count)
     if (proposal === null) return null
     const { rows, covered, skipped } = proposal
@@ -263,13 +310,28 @@ function firstSize({ count, allowedCount }: SearchedSegment, request: SearchRequ
   return proposalSize(request, allowedCount / count)
 }
 
+/**
+ * The cost that the planner charges for a graph lookup. Only a search that asks for fewer candidates than the index needs is charged
+ * the lower cost of the native kernels. Any other expects a high recall, which a graph can miss among near-duplicates, so a faster
+ * graph must not replace its scan.
+ */
+export function lookupCost(proposer: Proposer, request: SearchRequest, count: number): number {
+  const isDiscounted = hasNativePass() && proposalSize(request, 1) < (request.calibratedCandidates ?? 0)
+  return proposer.costOf(count, request.field.dimension) * (isDiscounted ? NATIVE_LOOKUP_FACTOR : 1)
+}
+
 /** Whether index lookups of this total cost are cheaper than a scan. A search therefore costs at most about two scans. */
 function isWithinBudget(
-  { segment, allowedCount }: SearchedSegment,
+  searched: SearchedSegment,
   request: SearchRequest,
+  proposer: Proposer,
   cost: number,
 ): boolean {
-  return allowedCount > 0 && !isScanCheaper(segment, allowedCount, request, cost)
+  const { segment, allowedCount } = searched
+  return (
+    allowedCount > 0 &&
+    !isScanCheaper(segment, allowedCount, request, cost, byteCostOf(searched, request, proposer))
+  )
 }
 
 /** The `expansion` of a search that sets none, given the candidates that the index needs for ten hits. */
@@ -296,7 +358,7 @@ export function firstLookups(
 ): Lookup[] {
   const { field, metric, queries, queryCount } = request
   const count = Math.ceil(firstSize(searched, request))
-  if (!isWithinBudget(searched, request, proposer.costOf(count, field.dimension))) return []
+  if (!isWithinBudget(searched, request, proposer, lookupCost(proposer, request, count))) return []
   const width = queries.length / queryCount
   return Array.from({ length: queryCount }, (_, query) => {
     const vector = queries.subarray(query * width, (query + 1) * width)

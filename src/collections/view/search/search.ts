@@ -21,7 +21,14 @@ import type { ShardRead } from '../shard-read.ts'
 import { isScanCheaper } from './scan-costs.ts'
 import { planSampledSearch, type SampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
-import { type Proposer, proposalSize, type SearchedSegment, searchSegment } from './search-segment.ts'
+import {
+  byteCostOf,
+  lookupCost,
+  type Proposer,
+  proposalSize,
+  type SearchedSegment,
+  searchSegment,
+} from './search-segment.ts'
 import { type SparseSearcher, sparseSearcher } from './search-sparse.ts'
 
 /**
@@ -178,8 +185,9 @@ export class ShardSearch {
     const rows = Math.min(count, lookupIn(lookup, number).count)
     if (rows === 0 || this.#proposer === null || request.bounds !== null) return true
     const size = Math.ceil(proposalSize(request, rows / count))
-    const indexCost = this.#proposer.costOf(size, request.field.dimension)
-    return isScanCheaper(segment, rows, request, indexCost)
+    const indexCost = lookupCost(this.#proposer, request, size)
+    const byteCost = byteCostOf({ segment, number, allowedCount: rows }, request, this.#proposer)
+    return isScanCheaper(segment, rows, request, indexCost, byteCost)
   }
 
   #planSampled(number: number, request: SearchRequest): SampledSearch | null {
@@ -203,6 +211,10 @@ function withinSnapshots(proposer: Proposer, snapshots: readonly SegmentSnapshot
       const proposal = segment.isFreed ? null : proposer.propose(number, field, metric, vector, size)
       return proposal !== null && proposal.covered <= count ? proposal : null
     },
+    scannerOf: (number, field, metric) =>
+      (snapshots[number] as SegmentSnapshot).segment.isFreed
+        ? null
+        : (proposer.scannerOf?.(number, field, metric) ?? null),
   }
 }
 

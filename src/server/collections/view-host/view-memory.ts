@@ -7,7 +7,7 @@ import type { ShardView } from '../../../collections/view/shard-view.ts'
 import { indexBuildBytes, indexFileBytes } from '../../../env/index-size.ts'
 import type { Graph } from '../view-messages.ts'
 
-/** Per indexed row: its label and row ID in the view, and the pointers of the open index. */
+/** Per indexed row: its row ID and both mappings of its label in the view, and the offsets or pointers of the open index. */
 const LABEL_BYTES = 48
 
 export type ViewMemory = {

@@ -7,10 +7,11 @@ import {
   type IndexedField,
   type IndexLabels,
   indexableRows,
+  labelsAmong,
   matchLabels,
   renumberLabels,
 } from '../../../../collections/view/search/index-labels.ts'
-import type { Proposal } from '../../../../collections/view/search/search-segment.ts'
+import type { Proposal, ScannedRows } from '../../../../collections/view/search/search-segment.ts'
 import type { Segment } from '../../../../collections/view/segment.ts'
 import type { NearestIndex } from '../../../../env/nearest-index.ts'
 import type { Graph } from '../../view-messages.ts'
@@ -115,6 +116,13 @@ export class OpenIndex {
 
   propose(query: Float32Array, count: number, expansion: number): Proposal {
     return this.#proposalOf(this.#index.search(query, this.widen(count), this.widen(expansion)).rows)
+  }
+
+  /** See `ByteScanner`. Also returns null if the index was extended past the read's snapshot. */
+  proposeAmong(query: Float32Array, limit: number, among: ScannedRows): Proposal | null {
+    if (this.#labels.covered > among.count) return null
+    const found = this.#index.searchAmong?.(query, limit, labelsAmong(this.#labels, among)) ?? null
+    return found && this.#proposalOf(found)
   }
 
   /** Null if the index cannot search in parallel. */

@@ -48,7 +48,7 @@ export function lookUpTogether(
         }
       return group?.proposals?.[at] ?? proposer.propose(segment, field, metric, vector, count)
     }
-    return { costOf: proposer.costOf, propose }
+    return { costOf: proposer.costOf, scannerOf: proposer.scannerOf, propose }
   })
 }
 

@@ -288,6 +288,12 @@ export class SegmentIndexes {
         const queries = vectors.map((vector) => toNumbers(field.type, vector))
         return found?.index.proposeEach(queries, count, found.examined, threads) ?? null
       },
+      scannerOf: (segment, field, metric) => {
+        const index =
+          this.#folder.nearest.isNative === true ? indexOf(tracked, segment, { field, metric }) : null
+        if (index === null || !index.hasCodes || index.check.expansionFactor === null) return null
+        return (vector, limit, among) => index.proposeAmong(toNumbers(field.type, vector), limit, among)
+      },
     }
   }
 

@@ -1,0 +1,143 @@
+/* The distance functions and the one-bit pass. Only this file uses AVX2, and addon.c checks the CPU before any of it runs. */
+#include <math.h>
+#include <string.h>
+
+#include "search.h"
+
+/* How far the one-bit pass prefetches. The CPU's own prefetcher stops at each page. */
+#define PASS_PREFETCH_BYTES 2048
+
+#ifdef __x86_64__
+#include "avx2.h"
+#else
+#include "neon.h"
+#endif
+
+#define LANES (CHUNK_BYTES / sizeof(float))
+/* Each distance function gets a copy of the loop, specialised for its `Kind`. */
+#define SPECIALISED static inline __attribute__((always_inline))
+
+/* The component types and metrics in usearch's header. */
+enum { SCALAR_BIT = 1, SCALAR_F32 = 11, SCALAR_I8 = 23 };
+enum { METRIC_HAMMING = 'b', METRIC_COSINE = 'c', METRIC_L2 = 'e', METRIC_IP = 'i' };
+
+typedef enum { CODE_L2, CODE_IP, FLOAT_L2, FLOAT_IP, FLOAT_COSINE, HAMMING } Kind;
+typedef struct {
+  /* 32 bits hold the total of 66,000 squared differences of bytes, and a vector has about half as many. */
+  Words words;
+  Floats floats, query_squares, vector_squares;
+} Sums;
+
+static inline Words load(const void *from) {
+  Words chunk;
+  memcpy(&chunk, from, sizeof chunk);
+  return chunk;
+}
+
+SPECIALISED void add_chunk(Kind kind, Sums *sums, Words query, Words vector) {
+  Floats left = (Floats)query, right = (Floats)vector;
+  if (kind == CODE_L2) sums->words += byte_squares(query, vector);
+  if (kind == CODE_IP) sums->words += byte_products(query, vector);
+  if (kind == HAMMING) sums->words += bit_counts(query ^ vector);
+  if (kind == FLOAT_L2) sums->floats += (left - right) * (left - right);
+  if (kind == FLOAT_IP || kind == FLOAT_COSINE) sums->floats += left * right;
+  if (kind == FLOAT_COSINE) {
+    sums->query_squares += left * left;
+    sums->vector_squares += right * right;
+  }
+}
+
+SPECIALISED Sums sum_chunks(Kind kind, const uint8_t *query, const uint8_t *vector, const uint8_t *ahead, size_t bytes) {
+  static const uint8_t leading_ones[2 * CHUNK_BYTES] = {[0 ... CHUNK_BYTES - 1] = 0xff};
+  Sums sums = {0};
+  size_t at = 0;
+  for (; at + CACHE_LINE_BYTES <= bytes; at += CACHE_LINE_BYTES) {
+    __builtin_prefetch(ahead + at);
+#pragma GCC unroll 4
+    for (size_t part = 0; part < CACHE_LINE_BYTES; part += CHUNK_BYTES) add_chunk(kind, &sums, load(query + at + part), load(vector + at + part));
+  }
+  __builtin_prefetch(ahead + at);
+  __builtin_prefetch(ahead + bytes - 1);
+  for (; at < bytes; at += CHUNK_BYTES) {
+    /* The mask clears the bytes past the end, and zeros add nothing in any metric. */
+    Words mask = load(leading_ones + (bytes - at < CHUNK_BYTES ? CHUNK_BYTES - (bytes - at) : 0));
+    add_chunk(kind, &sums, load(query + at) & mask, load(vector + at) & mask);
+  }
+  return sums;
+}
+
+/* The cosine distance in double precision, for zero vectors and for squares that overflow or underflow a float. */
+static float wide_cosine(const uint8_t *query, const uint8_t *vector, size_t bytes) {
+  double product = 0, query_squares = 0, vector_squares = 0;
+  for (size_t at = 0; at < bytes; at += sizeof(float)) {
+    double left = ((Floats)load(query + at))[0], right = ((Floats)load(vector + at))[0];
+    product += left * right;
+    query_squares += left * left;
+    vector_squares += right * right;
+  }
+  if (query_squares == 0 || vector_squares == 0) return query_squares != vector_squares;
+  return 1 - product / sqrt(query_squares * vector_squares);
+}
+
+SPECIALISED float distance(Kind kind, const uint8_t *query, const uint8_t *vector, const uint8_t *ahead, size_t bytes) {
+  Sums sums = sum_chunks(kind, query, vector, ahead, bytes);
+  if (kind == CODE_L2 || kind == HAMMING) return word_total(sums.words);
+  if (kind == CODE_IP) return 1 - (float)(int32_t)word_total(sums.words);
+  if (kind == FLOAT_L2) return float_total(sums.floats);
+  if (kind == FLOAT_IP) return 1 - float_total(sums.floats);
+  float query_squares = float_total(sums.query_squares), vector_squares = float_total(sums.vector_squares);
+  if (!isnormal(query_squares) || !isnormal(vector_squares)) return wide_cosine(query, vector, bytes);
+  return 1 - float_total(sums.floats) / sqrt((double)query_squares * vector_squares);
+}
+
+#define DEFINE_DISTANCE(name, kind) \
+  static float name(const uint8_t *query, const uint8_t *vector, const uint8_t *ahead, size_t bytes) { return distance(kind, query, vector, ahead, bytes); }
+DEFINE_DISTANCE(code_l2, CODE_L2)
+DEFINE_DISTANCE(code_ip, CODE_IP)
+DEFINE_DISTANCE(float_l2, FLOAT_L2)
+DEFINE_DISTANCE(float_ip, FLOAT_IP)
+DEFINE_DISTANCE(float_cosine, FLOAT_COSINE)
+DEFINE_DISTANCE(hamming, HAMMING)
+
+Distance *distance_for(uint8_t scalar, uint8_t metric) {
+  if (scalar == SCALAR_I8 && metric == METRIC_L2) return code_l2;
+  if (scalar == SCALAR_I8 && metric == METRIC_IP) return code_ip;
+  if (scalar == SCALAR_F32 && metric == METRIC_L2) return float_l2;
+  if (scalar == SCALAR_F32 && metric == METRIC_IP) return float_ip;
+  if (scalar == SCALAR_F32 && metric == METRIC_COSINE) return float_cosine;
+  return scalar == SCALAR_BIT && metric == METRIC_HAMMING ? hamming : NULL;
+}
+
+static inline Floats select_lanes(Words mask, Floats chosen, Floats other) { return (Floats)((mask & (Words)chosen) | (~mask & (Words)other)); }
+
+void estimate_bounds(OneBitPass pass) {
+  static const uint32_t row_bits[GROUP_ROWS] = {1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, 32768};
+  const Floats infinity = (Floats){0} + INFINITY;
+  /* Each 32 bytes of codes have four tables of 16 bytes. `sum_entries` expects the two for the low nibbles first. */
+  _Alignas(CHUNK_BYTES) uint8_t tables[2 * GROUP_CODE_BYTES_MAX];
+  for (size_t at = 0; at < 2 * pass.code_bytes; at += 64)
+    for (size_t table = 0; table < 4; table++) memcpy(tables + at + 16 * table, pass.tables + at + 32 * (table % 2) + 16 * (table / 2), 16);
+
+  for (size_t group = 0; group < pass.count; group++) {
+    const uint8_t *codes = pass.groups + group * (pass.code_bytes + GROUP_FACTOR_BYTES), *factors = codes + pass.code_bytes;
+    uint32_t mask = pass.masks[2 * group] | pass.masks[2 * group + 1] << 8;
+    float minimum = INFINITY;
+    if (mask != 0) {
+      Floats sums[GROUP_ROWS / LANES], bounds[GROUP_ROWS / LANES];
+      sum_entries(codes, pass.code_bytes, tables, sums);
+      for (size_t at = 0; at < GROUP_FACTOR_BYTES; at += CACHE_LINE_BYTES) __builtin_prefetch(factors + at + PASS_PREFETCH_BYTES);
+#pragma GCC unroll 4
+      for (size_t part = 0; part < GROUP_ROWS / LANES; part++) {
+        const uint8_t *own = factors + part * CHUNK_BYTES;
+        Floats term = (Floats)load(own), scale = (Floats)load(own + sizeof bounds), deviation = (Floats)load(own + 2 * sizeof bounds);
+        Floats bound = (pass.constant + term * pass.weight) - (scale * (pass.offset + pass.step * sums[part]) + deviation * pass.margin);
+        /* A row whose bound overflows is always rescored, and an excluded row never. */
+        bound = select_lanes((Words)(bound < infinity), bound, -infinity);
+        bounds[part] = select_lanes((Words)((load(row_bits + part * LANES) & mask) == 0), infinity, bound);
+        memcpy(pass.bounds + group * sizeof bounds + part * CHUNK_BYTES, &bounds[part], CHUNK_BYTES);
+      }
+      minimum = group_minimum(bounds);
+    }
+    memcpy(pass.minima + group * sizeof minimum, &minimum, sizeof minimum);
+  }
+}

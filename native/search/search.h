@@ -1,0 +1,68 @@
+/* The search kernels. docs/internals/design/collections/search-kernels.md describes them and their fallbacks. */
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* A distance function reads up to this many bytes past the end of both vectors, and ignores them. */
+#define OVERREAD_BYTES 32
+#define CACHE_LINE_BYTES 64
+
+/* Returns usearch's distance between two vectors of `bytes` each, and meanwhile prefetches the vector `ahead`. */
+typedef float Distance(const uint8_t *query, const uint8_t *vector, const uint8_t *ahead, size_t bytes);
+
+/* Takes the component type and the metric from usearch's header. Returns null if no kernel supports them. */
+Distance *distance_for(uint8_t scalar, uint8_t metric);
+
+/* A group of one-bit codes (sign-quantizer.ts) has the codes of 16 rows, followed by three floats for each row. */
+#define GROUP_ROWS 16
+#define GROUP_FACTOR_BYTES (3 * GROUP_ROWS * sizeof(float))
+#define GROUP_CODE_BYTES_MAX 8192
+
+/* The arguments of `estimate` in kernel.wat. `code_bytes` is a multiple of 32. */
+typedef struct {
+  const uint8_t *groups, *masks, *tables;
+  uint8_t *minima, *bounds;
+  size_t count, code_bytes;
+  float constant, weight, step, offset, margin;
+} OneBitPass;
+
+/* Writes the same bounds as `estimate` in kernel.wat. */
+void estimate_bounds(OneBitPass pass);
+
+/* A mapped index file. A slot is the position of a vector in the file. Searches only read this structure. */
+typedef struct {
+  const uint8_t *file, *vectors, *nodes;
+  size_t file_bytes, vector_bytes;
+  Distance *distance;
+  uint32_t count, links, base_links, entry;
+  /* For each slot and for the end: the number of neighbour lists above level 0 that earlier nodes have. */
+  uint32_t *upper_lists;
+  /* The slot of each label. Null unless the labels are the numbers below `count`. */
+  uint32_t *slots;
+} Graph;
+
+/* native-kernels.ts has the same numbers. */
+typedef enum { OK = 0, UNSUPPORTED = 1, MALFORMED = 2, NO_MEMORY = 3 } Status;
+
+/* `graph` must be zeroed. Call `close_graph` after a failure too. */
+Status open_graph(Graph *graph, int descriptor, size_t file_bytes);
+/* Idempotent. */
+void close_graph(Graph *graph);
+
+/* A search for the `wanted` nearest vectors of each query. */
+typedef struct {
+  const Graph *graph;
+  const uint8_t *queries;
+  size_t query_count, wanted;
+  /* The labels to scan, or null to walk the graph. */
+  const uint32_t *among;
+  size_t among_count;
+  /* For each query: the number of results, and `wanted` places for their labels and ascending distances. */
+  uint32_t *counts, *labels;
+  float *distances;
+  /* The number of queries that threads have claimed. */
+  size_t claimed;
+} Batch;
+
+/* Returns when all threads have ended. A query gets no results if it meets an invalid link or label, or memory runs out. */
+void search_batch(Batch *batch, uint32_t threads);

@@ -1,0 +1,73 @@
+/** Opens a validated index file with the native kernels. Beside the mapping, an open graph holds 8 bytes for each vector. */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { closeSync, fstatSync, openSync } from 'node:fs'
+import { basename } from 'node:path'
+import { storageError } from '../../base/errors/errors.ts'
+import { pooledArray } from '../../base/pooled-array.ts'
+import type { IndexShape } from '../../env/nearest-index.ts'
+import type { GraphQuery, Neighbours, StoredGraph } from './graph-search.ts'
+import { malformed } from './index-file.ts'
+import { type NativeKernels, Status } from './native-kernels.ts'
+
+/** A batch gets one thread for this many wanted candidates. For fewer, starting the thread takes longer than the work that it saves. */
+const THREAD_CANDIDATES = 256
+
+/** Returns null if the kernels do not support the graph: it is empty, or stores 16-bit floats. */
+export function openNativeGraph(kernels: NativeKernels, file: string, shape: IndexShape): StoredGraph | null {
+  const opened = mapFile(kernels, file)
+  if (opened === Status.unsupported) return null
+  if (opened === Status.noMemory)
+    throw storageError('memoryExhausted', {
+      message: `cannot map vector index ${basename(file)} into memory`,
+    })
+  if (typeof opened !== 'object') throw malformed(file, 'the graph has changed since its validation')
+  const { handle, count, connectivity } = opened
+  assert.equal(count, shape.count)
+  const bytesOf = shape.metric === 'HAMMING' ? packBits : viewBytes
+  const search = (
+    queries: readonly GraphQuery[],
+    wanted: number,
+    threads: number,
+    ...among: [] | [Uint32Array]
+  ): Neighbours[] => {
+    const matrix =
+      queries.length === 1 ? bytesOf(queries[0] as GraphQuery) : Buffer.concat(queries.map(bytesOf))
+    const counts = pooledArray(Uint32Array, queries.length)
+    const labels = pooledArray(Uint32Array, queries.length * wanted)
+    const distances = pooledArray(Float32Array, labels.length)
+    assert.equal(kernels.search(handle, matrix, counts, labels, distances, threads, ...among), Status.ok)
+    return queries.map((_, at) => {
+      const [from, to] = [at * wanted, at * wanted + (counts[at] as number)]
+      return { labels: labels.subarray(from, to), distances: distances.subarray(from, to) }
+    })
+  }
+  return {
+    connectivity,
+    walk: (queries, wanted, threads) =>
+      search(queries, wanted, Math.min(threads, Math.ceil((queries.length * wanted) / THREAD_CANDIDATES))),
+    scan: (query, wanted, labels) => search([query], wanted, 1, labels)[0] as Neighbours,
+    close: () => kernels.close(handle),
+  }
+}
+
+function mapFile(kernels: NativeKernels, file: string): ReturnType<NativeKernels['open']> {
+  const descriptor = openSync(file, 'r')
+  try {
+    return kernels.open(descriptor, fstatSync(descriptor).size)
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+function viewBytes({ buffer, byteOffset, byteLength }: GraphQuery): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength)
+}
+
+/** Stores a bit for each positive component, the highest bit first, as usearch does. */
+function packBits(query: GraphQuery): Uint8Array {
+  const bytes = pooledArray(Uint8Array, Math.ceil(query.length / 8))
+  for (let at = 0; at < query.length; at++)
+    bytes[at >>> 3] = (bytes[at >>> 3] as number) | (Number((query[at] as number) > 0) << (7 - (at & 7)))
+  return bytes
+}

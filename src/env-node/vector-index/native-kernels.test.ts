@@ -1,0 +1,320 @@
+/** Compares each native kernel with its fallback. test/faults/platforms/kernels.sh repeats this with sanitizers and on other CPUs. */
+import assert from 'node:assert/strict'
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, describe, it, type TestContext } from 'node:test'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createKernel, type Kernel, Region, setNativePass } from '../../collections/distance/region.ts'
+import { INDEX_METRICS, type IndexMetric, type IndexShape } from '../../env/nearest-index.ts'
+import { searchesOf } from './graph-search.ts'
+import { openNativeGraph } from './native-graph.ts'
+import { type NativeKernels, nativeKernels, Status, searchKernel } from './native-kernels.ts'
+import { product } from './product-space.ts'
+import { ScalarQuantizer } from './scalar-quantizer.ts'
+import { Index, MetricKind, ScalarKind } from './usearch-binding.ts'
+import { createUsearchIndexes } from './usearch-index.ts'
+
+const SEED = Number(process.env['SEED'] ?? 1)
+const COUNT = 150
+/** Around the widths of a register and of a cache line. */
+const DIMENSIONS = [1, 3, 7, 15, 16, 17, 31, 33, 63, 64, 65, 100, 257]
+const KINDS = [
+  ['L2', MetricKind.L2sq, ScalarKind.I8],
+  ['IP', MetricKind.IP, ScalarKind.I8],
+  ['L2', MetricKind.L2sq, ScalarKind.F32],
+  ['IP', MetricKind.IP, ScalarKind.F32],
+  ['COSINE', MetricKind.Cos, ScalarKind.F32],
+  ['HAMMING', MetricKind.Hamming, ScalarKind.B1],
+] as const
+
+const kernels = nativeKernels() as NativeKernels
+const random = createSimRandom(SEED)
+const folder = mkdtempSync(join(tmpdir(), 'holdfast-kernels-'))
+let fileCount = 0
+after(() => rmSync(folder, { recursive: true }))
+
+const nextFile = (): string => join(folder, String(fileCount++))
+const below = (end: number): number => Math.floor(random.next() * end)
+const floats = (length: number): Float32Array => new Float32Array(length).map(() => random.next() - 0.5)
+const codes = (length: number): Int8Array => new Int8Array(length).map(() => below(255) - 127)
+const range = (length: number): Uint32Array => new Uint32Array(length).map((_, at) => at)
+/** See `asCodes` in usearch-index.ts. */
+const unconverted = (values: Float32Array | Int8Array) =>
+  Object.assign(values.slice(), { constructor: Float32Array })
+
+/** Builds a graph with usearch alone, and opens it with the kernels. The labels run against the slots. */
+function buildGraph(
+  t: TestContext,
+  [metric, kind, quantization]: (typeof KINDS)[number],
+  dimension: number,
+  vectors: Float32Array | Int8Array,
+) {
+  const [file, count] = [nextFile(), vectors.length / dimension]
+  const index = new Index({
+    dimensions: dimension,
+    metric: kind,
+    quantization,
+    connectivity: 4,
+    expansion_add: 16,
+    expansion_search: 1,
+    multi: false,
+  })
+  index.add(BigUint64Array.from(range(count).reverse(), BigInt), unconverted(vectors), 1)
+  index.save(file)
+  const graph = openNativeGraph(kernels, file, { metric, dimension, count }) ?? assert.fail('unsupported')
+  t.after(() => graph.close())
+  return { file, index, graph }
+}
+
+function isClose(actual: number | undefined, expected: number | undefined): boolean {
+  return (
+    Math.abs((actual as number) - (expected as number)) <= 1e-5 * Math.max(1, Math.abs(expected as number))
+  )
+}
+
+function exactDistance(metric: IndexMetric, query: Float32Array, vector: Float32Array): number {
+  if (metric === 'L2') return product(vector, vector) - 2 * product(query, vector)
+  return -product(query, vector) / (metric === 'IP' ? 1 : Math.sqrt(product(vector, vector)))
+}
+
+function openCodes(t: TestContext, shape: IndexShape, vectors: Float32Array) {
+  const quantizer = ScalarQuantizer.train(shape, vectors)
+  const { graph } = buildGraph(
+    t,
+    KINDS[shape.metric === 'IP' ? 1 : 0],
+    shape.dimension,
+    quantizer.encodeRows(vectors),
+  )
+  return searchesOf(graph, shape, quantizer)
+}
+
+it('the kernel suits the CPU, and an index answers with it as it does with usearch', () => {
+  const hasAvx2 = (): boolean => /\bavx2\b/.test(readFileSync('/proc/cpuinfo', 'latin1'))
+  const native = (): string => (process.arch === 'arm64' ? 'neon' : hasAvx2() ? 'avx2' : 'portable')
+  assert.equal(
+    searchKernel(),
+    process.env['EXPECTED_KERNEL'] ?? (process.platform === 'linux' ? native() : 'portable'),
+  )
+  for (const metric of INDEX_METRICS) {
+    const [file, shape] = [nextFile(), { metric, dimension: 24, count: 20 }]
+    const vectors = floats(24 * 20).map((value) => (metric === 'HAMMING' ? Number(value > 0) : value))
+    createUsearchIndexes().build(file, shape, [{ rows: range(20), vectors }], { isQuantized: true })
+    const [own, portable] = [kernels, null].map((used) => {
+      const index = createUsearchIndexes(used).open(file, shape)
+      const found = index.searchEach?.([vectors.slice(0, 24), vectors.slice(24, 48)], 10, 20, 2)
+      index.close()
+      return found?.flatMap(({ scores }) => [...scores])
+    })
+    assert.equal(own?.length, 20)
+    assert.deepEqual(own, portable, metric)
+  }
+})
+
+describe(`the graph kernels (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
+  for (const kind of KINDS) {
+    const [metric, , scalar] = kind
+    it(`agree with usearch on ${metric} over ${scalar}`, (t) => {
+      const draw = scalar === ScalarKind.I8 ? codes : floats
+      let [walks, equalWalks] = [0, 0]
+      for (const width of DIMENSIONS) {
+        const dimension = metric === 'HAMMING' ? 8 * width : width
+        const { index, graph } = buildGraph(t, kind, dimension, draw(COUNT * dimension))
+        for (const wanted of [1, 5, 20, 50, COUNT]) {
+          const query = draw(dimension)
+          const { keys, distances } = index.search(unconverted(query), wanted, 1)
+          const [walked = assert.fail()] = graph.walk([query], wanted, 1)
+          const scanned = graph.scan?.(query, COUNT, range(COUNT)) ?? assert.fail()
+          const distanceOf = (label: number) => scanned.distances[scanned.labels.indexOf(label)]
+          const context = `${dimension} dimensions, ${wanted} wanted`
+          assert.deepEqual(scanned.distances, scanned.distances.toSorted(), context)
+          assert.deepEqual(Array.from(walked.labels, distanceOf), [...walked.distances], context)
+          assert(
+            keys.every((key, at) => isClose(distanceOf(Number(key)), distances[at])),
+            context,
+          )
+          const isEqual = distances.every((distance, at) => isClose(walked.distances[at], distance))
+          // The walks can differ only in the order in which they expand equally distant nodes.
+          assert(isEqual || new Set(scanned.distances).size < COUNT, context)
+          walks += 1
+          equalWalks += Number(isEqual)
+        }
+      }
+      assert(equalWalks >= 0.85 * walks, `${equalWalks} of ${walks} walks are equal`)
+    })
+  }
+
+  it('do not overflow on the longest codes, or on cosines of huge, tiny and zero vectors', (t) => {
+    const distancesOf = (
+      kind: (typeof KINDS)[number],
+      vectors: Float32Array | Int8Array,
+      query: Float32Array | Int8Array,
+    ) => [...(buildGraph(t, kind, query.length, vectors).graph.walk([query], 1, 1)[0]?.distances ?? [])]
+    const [high, low] = [new Int8Array(32_768).fill(127), new Int8Array(32_768).fill(-127)]
+    assert.deepEqual(distancesOf(KINDS[0], high, low), [32_768 * 254 ** 2])
+    assert.deepEqual(distancesOf(KINDS[1], high, low), [32_768 * 127 ** 2])
+    assert.deepEqual(
+      distancesOf(KINDS[4], Float32Array.of(2 ** 100, 0), Float32Array.of(-(2 ** -100), 0)),
+      [2],
+    )
+    assert.deepEqual(distancesOf(KINDS[4], Float32Array.of(0, 0), Float32Array.of(1, 0)), [1])
+  })
+
+  it('return the same results on several threads', (t) => {
+    const { graph } = buildGraph(t, KINDS[0], 33, codes(COUNT * 33))
+    const queries = Array.from({ length: 100 }, () => codes(33))
+    assert.deepEqual(
+      graph.walk(queries, 100, 4),
+      queries.flatMap((query) => graph.walk([query], 100, 1)),
+    )
+  })
+})
+
+describe(`the 8-bit scan (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
+  for (const metric of ['L2', 'IP', 'COSINE'] as const)
+    it(`returns every nearest row by ${metric}, or declines among too many near-duplicates`, (t) => {
+      const [dimension, count] = [67, 1_800]
+      for (const setSize of [1, 40, 300]) {
+        const centres = floats((count / setSize) * dimension)
+        const vectors = floats(count * dimension).map(
+          (noise, at) => 0.005 * noise + (centres[at % centres.length] as number),
+        )
+        const { searchAmong } = openCodes(t, { metric, dimension, count }, vectors)
+        const labels = range(count).filter(() => random.next() < 0.7)
+        const vectorOf = (label: number) =>
+          vectors.subarray((count - 1 - label) * dimension, (count - label) * dimension)
+        let answered = 0
+        for (let round = 0; round < 10; round++) {
+          const query = vectorOf(below(count)).map((value) => 0.9 * value + 0.05 * (random.next() - 0.5))
+          const found = searchAmong(query, 10, labels)
+          if (found === null) continue
+          answered += 1
+          const ranked = Array.from(labels, (label) => ({
+            label,
+            distance: exactDistance(metric, query, vectorOf(label)),
+          })).sort((left, right) => left.distance - right.distance)
+          assert(found.length < 64 && found.every((label) => labels.includes(label)))
+          assert(ranked.slice(0, 10).every(({ label }) => found.includes(label)))
+        }
+        assert.equal(answered, setSize === 300 ? 0 : 10, `sets of ${setSize}`)
+      }
+    })
+})
+
+describe(`the bounds checks (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
+  const openRaw = (file: string, sizeBytes: number) => {
+    const descriptor = openSync(file, 'r')
+    const opened = kernels.open(descriptor, sizeBytes)
+    closeSync(descriptor)
+    return opened
+  }
+
+  it('refuse or survive a truncated or corrupt graph that has not been validated', (t) => {
+    const intact = readFileSync(buildGraph(t, KINDS[0], 1, codes(40)).file)
+    const [file, outcomes] = [nextFile(), new Set<string>()]
+    for (let round = 0; round < 600; round++) {
+      const bytes = new Uint8Array(intact.subarray(0, round % 10 === 0 ? below(intact.length) : undefined))
+      for (let count = 0; count < 3; count++) bytes[below(bytes.length)] = below(random.pick([40, 256]))
+      writeFileSync(file, bytes)
+      const opened = openRaw(file, bytes.length)
+      const counts = new Uint32Array(1)
+      if (typeof opened === 'object') {
+        kernels.search(opened.handle, Uint8Array.of(round), counts, range(40), floats(40), 1, range(41))
+        assert.equal(counts[0], 0, 'a scan accepted an unknown label')
+        kernels.search(opened.handle, Uint8Array.of(round), counts, range(40), floats(40), 1)
+        kernels.close(opened.handle)
+        outcomes.add(counts.includes(0) ? 'declined' : 'answered')
+      } else outcomes.add('refused')
+    }
+    assert.deepEqual([...outcomes].sort(), ['answered', 'declined', 'refused'])
+  })
+
+  it('refuse arrays of the wrong length, and a closed graph', (t) => {
+    const { file } = buildGraph(t, KINDS[0], 8, codes(80))
+    const opened = openRaw(file, readFileSync(file).length)
+    assert(typeof opened === 'object')
+    const search = (bytes: number, queries: number, labels: number, distances: number) =>
+      kernels.search(
+        opened.handle,
+        new Uint8Array(bytes),
+        range(queries),
+        range(labels),
+        floats(distances),
+        1,
+      )
+    assert.equal(search(16, 2, 4, 4), Status.ok)
+    for (const status of [search(15, 2, 4, 4), search(0, 0, 4, 4), search(16, 2, 1, 1), search(16, 2, 4, 3)])
+      assert.equal(status, undefined)
+    kernels.close(opened.handle)
+    assert.equal(search(16, 2, 4, 4), undefined)
+  })
+
+  it('refuse a one-bit pass outside its memory', () => {
+    const [memory, valid] = [new Uint8Array(1_024), [0, 1, 32, 0, 0, 0, 0, 1, 1, 1, 1, 1]]
+    assert.equal(kernels.estimate(memory, ...valid), Status.ok)
+    for (let at = 0; at < 7; at++)
+      for (const value of [-1, 1_023, 2 ** 32, Number.NaN])
+        assert.equal(kernels.estimate(memory, ...valid.with(at, value)), undefined)
+  })
+})
+
+describe(`the one-bit pass (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
+  it('writes the same bytes as WebAssembly', () => {
+    const { bytes, kernel } = new Region(Number.POSITIVE_INFINITY)
+    const [groups, masks, minima, bounds, tables, first] = [6, 0, 64, 128, 1_024, 32_768]
+    for (const bits of [16, 48, 64, 80, 384, 784, 4_096])
+      for (const isExtreme of [false, true]) {
+        const codeBytes = 2 * bits
+        const factorOf = (value: number) =>
+          isExtreme ? random.pick([value, value, 3e38, -3e38, Number.NaN]) : value
+        bytes.fill(0, 0, tables).set([0, 0, 255, 255, ...codes(2 * groups - 4)], masks)
+        bytes.set(
+          codes(2 * codeBytes).map((code) => (isExtreme ? 63 : code & 63)),
+          tables,
+        )
+        for (let group = 0, at = first; group < groups; group++, at += codeBytes + 192) {
+          bytes.set(codes(codeBytes), at)
+          new Float32Array(bytes.buffer).set(floats(48).map(factorOf), (at + codeBytes) / 4)
+        }
+        const copy = bytes.slice(0, first + groups * (codeBytes + 192))
+        const args: Parameters<Kernel['estimate']> = [
+          first,
+          groups,
+          codeBytes,
+          masks,
+          minima,
+          bounds,
+          tables,
+          random.next(),
+          1 + random.next(),
+          random.next(),
+          -random.next(),
+          random.next(),
+        ]
+        kernel.estimate(...args)
+        assert.equal(kernels.estimate(copy, ...args), Status.ok)
+        assert.deepEqual(copy.slice(0, tables), bytes.slice(0, tables), `${bits} bits`)
+      }
+  })
+
+  it('follows a memory that grows', (t) => {
+    const statuses: unknown[] = []
+    t.after(() => setNativePass(null))
+    setNativePass({
+      estimate: (...args) => {
+        const status = kernels.estimate(...args)
+        statuses.push(status)
+        return status
+      },
+    })
+    const memory = new WebAssembly.Memory({ initial: 64, maximum: 65, shared: true })
+    const [kernel, end] = [createKernel(memory), memory.buffer.byteLength]
+    memory.grow(1)
+    for (const minimum of [end, end + 4]) kernel.estimate(0, 1, 32, 0, minimum, 0, 0, 1, 1, 1, 1, 1)
+    assert.deepEqual(
+      [...new Float32Array(memory.buffer, end, 2)],
+      [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY],
+    )
+    assert.deepEqual(statuses, [undefined, Status.ok])
+  })
+})

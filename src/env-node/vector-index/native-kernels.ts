@@ -1,0 +1,59 @@
+/**
+ * Loads the search kernels of native/search: AVX2 on x64 and NEON on arm64, both for Linux. Other hosts search graphs with
+ * usearch, and run the one-bit pass in WebAssembly. Every call passes the exit gate (exit-gate.ts).
+ *
+ * Failure model: the addon returns undefined for invalid arguments, and accesses no memory outside them and its mapped file.
+ */
+import type { SearchKernel } from '../../env/nearest-index.ts'
+import { nativeCall } from '../exit-gate.ts'
+import { loadSearchAddon } from '../load-addon.js'
+
+/** The numbers of search.h. */
+export const Status = { ok: 0, unsupported: 1, malformed: 2, noMemory: 3 } as const
+
+type Handle = { readonly brand: 'graph' }
+
+export type NativeKernels = {
+  /** Maps an index file, or returns a `Status`. The descriptor may be closed afterwards. */
+  open(
+    descriptor: number,
+    sizeBytes: number,
+  ): { readonly handle: Handle; readonly count: number; readonly connectivity: number } | number | undefined
+  /** Idempotent. */
+  close(handle: Handle): void
+  /**
+   * Walks the graph for each of the concatenated queries, or scans the labels `among`. `counts` receives the number of results
+   * of each query. The queries share `labels` and `distances` in equal parts, whose length is the number of wanted results.
+   */
+  search(
+    handle: Handle,
+    queries: Uint8Array,
+    counts: Uint32Array,
+    labels: Uint32Array,
+    distances: Float32Array,
+    threads: number,
+    ...among: [] | [Uint32Array]
+  ): number | undefined
+  /** Takes the arguments of `estimate` in kernel.wat, whose addresses are offsets in `memory`. */
+  estimate(memory: Uint8Array, ...args: number[]): number | undefined
+}
+
+let loaded: NativeKernels | null | undefined
+
+/** Null if the host has none. */
+export function nativeKernels(): NativeKernels | null {
+  if (loaded !== undefined) return loaded
+  const addon = nativeCall(loadSearchAddon) as NativeKernels | null
+  loaded = addon && {
+    open: (...args) => nativeCall(() => addon.open(...args)),
+    close: (handle) => nativeCall(() => addon.close(handle)),
+    search: (...args) => nativeCall(() => addon.search(...args)),
+    estimate: (...args) => nativeCall(() => addon.estimate(...args)),
+  }
+  return loaded
+}
+
+export function searchKernel(): SearchKernel {
+  if (nativeKernels() === null) return 'portable'
+  return process.arch === 'x64' ? 'avx2' : 'neon'
+}
