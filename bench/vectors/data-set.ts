@@ -13,9 +13,9 @@ import { embedGlosses, TEXT_DIMENSION } from './text-embeddings.ts'
 
 export const LIMIT = 10
 export const QUERIES = 200
-/** A filtered search admits the rows whose `share` is below this, which is 10% of them. */
-export const SHARE_BELOW = 10
-export const FILTER = `share < ${SHARE_BELOW}`
+/** The percentage of the rows that the searches of each scope admit: those whose `share` is below it. */
+export const PERCENTS = { all: 100, half: 50, filtered: 10, selective: 1 } as const
+export type Scope = keyof typeof PERCENTS
 
 const FILTER_CONSTANTS = 999_999
 const BATCH_ROWS = 1_000
@@ -129,12 +129,21 @@ export function shareOf(row: number): number {
   return Math.floor(((Math.imul(row, SCATTER) >>> 0) / 2 ** 32) * 100)
 }
 
-/** The same condition as `FILTER` with a new constant on each call, so that Holdfast cannot reuse the matching rows. */
-export function uncachedFilters(): () => string {
+export function scopesOf({ hasFilter, isFilterOnly }: DataSet): readonly Scope[] {
+  if (isFilterOnly === true) return ['all', 'filtered']
+  return hasFilter ? (Object.keys(PERCENTS) as Scope[]) : ['all']
+}
+
+export function filterOf(scope: Scope): string {
+  return `share < ${PERCENTS[scope]}`
+}
+
+/** As `filterOf`, with a new constant on each call, so that Holdfast cannot reuse the matching rows. */
+export function uncachedFilters(): typeof filterOf {
   let count = 0
-  return () => {
+  return (scope) => {
     count = (count % FILTER_CONSTANTS) + 1
-    return `share < ${SHARE_BELOW - 1 + count / (FILTER_CONSTANTS + 1)}`
+    return `share < ${PERCENTS[scope] - 1 + count / (FILTER_CONSTANTS + 1)}`
   }
 }
 
@@ -142,13 +151,13 @@ export function uncachedFilters(): () => string {
 function correlateWithFilter({ stored, queries }: Vectors): Vectors {
   const rows = Array.from({ length: stored.length / PICTURE_DIMENSION }, (_, row) => row)
   const brightness = rows.map((row) => picture(stored, row).reduce((sum, pixel) => sum + pixel, 0))
-  const admittedCount = rows.filter((row) => shareOf(row) < SHARE_BELOW).length
+  const admittedCount = rows.filter((row) => shareOf(row) < PERCENTS.filtered).length
   const brightestFirst = rows.toSorted((a, b) => (brightness[b] as number) - (brightness[a] as number))
   const bright = new Set(brightestFirst.slice(0, admittedCount))
   const [admitted, excluded] = [rows.filter((row) => bright.has(row)), rows.filter((row) => !bright.has(row))]
   const reordered = new Float32Array(stored.length)
   for (const row of rows) {
-    const source = (shareOf(row) < SHARE_BELOW ? admitted : excluded).pop() ?? assert.fail()
+    const source = (shareOf(row) < PERCENTS.filtered ? admitted : excluded).pop() ?? assert.fail()
     reordered.set(picture(stored, source), row * PICTURE_DIMENSION)
   }
   return { stored: reordered, queries }

@@ -2,7 +2,7 @@
 
 import { type Summary, summarize } from '../reports/rounds.ts'
 import type { RunRecord } from '../results.ts'
-import type { DataSetName } from './data-set.ts'
+import type { DataSetName, Scope } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
 import type { StoreName } from './stores.ts'
 
@@ -30,11 +30,10 @@ export type SearchFigures = {
   readonly rounds: { readonly one: SearchCost; readonly eight: SearchCost }[]
 }
 
-export type StoreFigures = {
-  readonly build: BuildFigures
+export type StoreFigures = Partial<Record<Scope, SearchFigures>> & {
+  /** Null if the run reused an earlier build. */
+  readonly build: BuildFigures | null
   memoryMib: number
-  readonly all: SearchFigures
-  readonly filtered?: SearchFigures
 }
 
 export type StoreOutcome = StoreFigures | { readonly failure: 'timeout' | 'error' }
@@ -47,7 +46,6 @@ export type VectorRun = RunRecord & {
 
 export type VectorResults = Readonly<Record<DataSetName, readonly VectorRun[]>>
 
-export type Scope = 'all' | 'filtered'
 export type Measure = 'rateOne' | 'rateEight' | 'cpuUs' | 'buildSeconds' | 'memoryMib'
 
 /** The highest target that every sweep reaches. */
@@ -61,6 +59,13 @@ export function commonTarget(sweeps: readonly (readonly SweepPoint[])[]): number
 /** The newest run that has all of these stores. */
 export function runWith(runs: readonly VectorRun[], ...stores: readonly StoreName[]): VectorRun | undefined {
   return runs.findLast((run) => stores.every((store) => store in run.stores))
+}
+
+/** A run that reuses earlier builds has no build or restart times. */
+export function runsMeasuring(runs: readonly VectorRun[], measure: Measure): readonly VectorRun[] {
+  const isReused = ({ stores }: VectorRun) =>
+    Object.values(stores).some((one) => 'build' in one && one.build === null)
+  return measure === 'buildSeconds' ? runs.filter((run) => !isReused(run)) : runs
 }
 
 export function figuresOf(run: VectorRun | undefined, store: StoreName): StoreFigures | undefined {
@@ -96,7 +101,7 @@ export function medianOf(
   scope: Scope,
   measure: Measure,
 ): number | null {
-  const values = samples(figuresOf(runWith(runs, store), store), scope, measure)
+  const values = samples(figuresOf(runWith(runsMeasuring(runs, measure), store), store), scope, measure)
   return values.length === 0 ? null : summarize(values).median
 }
 
@@ -108,7 +113,7 @@ export function ratioOf(
   scope: Scope,
   measure: Measure,
 ): Summary | null {
-  const run = runWith(runs, store, peer)
+  const run = runWith(runsMeasuring(runs, measure), store, peer)
   const ours = samples(figuresOf(run, store), scope, measure)
   const theirs = samples(figuresOf(run, peer), scope, measure)
   const ratios = ours.slice(0, theirs.length).map((value, round) => value / (theirs[round] as number))
@@ -117,7 +122,8 @@ export function ratioOf(
 
 function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measure): readonly number[] {
   if (figures === undefined) return []
-  if (measure === 'buildSeconds') return scope === 'all' ? [figures.build.seconds] : []
+  if (measure === 'buildSeconds')
+    return scope === 'all' && figures.build !== null ? [figures.build.seconds] : []
   if (measure === 'memoryMib') return scope === 'all' ? [figures.memoryMib] : []
   return (figures[scope]?.rounds ?? []).map(
     ({ one, eight }) => ({ rateOne: one.perSecond, rateEight: eight.perSecond, cpuUs: one.cpuUs })[measure],

@@ -26,7 +26,7 @@ const SAMPLE_ROWS = 2_500
 const [name = 'text', ...points] = process.argv.slice(2)
 const data = DATA_SETS[choose('data set', name, DATA_SET_NAMES)[0] ?? assert.fail()]
 await prepareVectors(data)
-const [queries, truth, batches] = [readQueries(data), readTruth(data, false), [...readBatches(data)]]
+const [queries, truth, batches] = [readQueries(data), readTruth(data, 'all'), [...readBatches(data)]]
 const nearest = createUsearchIndexes()
 
 function cpuUs(): number {

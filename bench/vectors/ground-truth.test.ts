@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type Batch, SHARE_BELOW, shareOf } from './data-set.ts'
+import { type Batch, shareOf } from './data-set.ts'
 import { findTruth, recallOf } from './ground-truth.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at)
@@ -15,24 +15,24 @@ describe('ground truth', () => {
   const batches = [diagonal(0, 100), diagonal(100, 300)]
 
   it('spans batches and keeps a tie with the tenth row', () => {
-    const truth = findTruth(batches, [Float32Array.of(100, 100)], false)
+    const truth = findTruth(batches, [Float32Array.of(100, 100)], 'all')
     assert.deepEqual(
       truth[0]?.toSorted((left, right) => left - right),
       range(95, 106),
     )
-    assert.equal(recallOf(truth, [range(95, 105)], false), 1)
-    assert.equal(recallOf(truth, [range(96, 106)], false), 1)
-    assert.equal(recallOf(truth, [range(103, 110)], false), 0.3)
-    assert.throws(() => recallOf(truth, [[100, 100]], false), /distinct/)
+    assert.equal(recallOf(truth, [range(95, 105)], 'all'), 1)
+    assert.equal(recallOf(truth, [range(96, 106)], 'all'), 1)
+    assert.equal(recallOf(truth, [range(103, 110)], 'all'), 0.3)
+    assert.throws(() => recallOf(truth, [[100, 100]], 'all'), /distinct/)
   })
 
   it('applies the filter, and rejects an answer that ignores it', () => {
-    const truth = findTruth(batches, [Float32Array.of(0, 0)], true)
+    const truth = findTruth(batches, [Float32Array.of(0, 0)], 'filtered')
     assert.deepEqual(truth, [
       range(0, 300)
-        .filter((row) => shareOf(row) < SHARE_BELOW)
+        .filter((row) => shareOf(row) < 10)
         .slice(0, 10),
     ])
-    assert.throws(() => recallOf(truth, [range(0, 10)], true), /filter/)
+    assert.throws(() => recallOf(truth, [range(0, 10)], 'filtered'), /filter/)
   })
 })

@@ -6,9 +6,10 @@ import {
   cachePath,
   type DataSet,
   LIMIT,
+  PERCENTS,
   readBatches,
   readQueries,
-  SHARE_BELOW,
+  type Scope,
   shareOf,
   writeCache,
 } from './data-set.ts'
@@ -18,35 +19,25 @@ export type Truth = readonly (readonly number[])[]
 
 type Neighbour = { readonly row: number; readonly distance: number }
 
-export function readTruth(data: DataSet, isFiltered: boolean): Truth {
-  const path = cachePath(`${data.source}-${data.rows}${isFiltered ? '-filtered' : ''}.json`)
+export function readTruth(data: DataSet, scope: Scope): Truth {
+  const path = cachePath(`${data.source}-${data.rows}${scope === 'all' ? '' : `-${scope}`}.json`)
   if (!existsSync(path))
-    writeCache(path, JSON.stringify(findTruth(readBatches(data), readQueries(data), isFiltered)))
+    writeCache(path, JSON.stringify(findTruth(readBatches(data), readQueries(data), scope)))
   return JSON.parse(readFileSync(path, 'utf8')) as Truth
 }
 
-export function findTruth(
-  batches: Iterable<Batch>,
-  queries: readonly Float32Array[],
-  isFiltered: boolean,
-): Truth {
+export function findTruth(batches: Iterable<Batch>, queries: readonly Float32Array[], scope: Scope): Truth {
   const nearest = queries.map((): Neighbour[] => [])
   for (const batch of batches)
-    for (const [at, query] of queries.entries())
-      addNearest(nearest[at] as Neighbour[], query, batch, isFiltered)
+    for (const [at, query] of queries.entries()) addNearest(nearest[at] as Neighbour[], query, batch, scope)
   return nearest.map((neighbours) => neighbours.map(({ row }) => row))
 }
 
-function addNearest(
-  nearest: Neighbour[],
-  query: Float32Array,
-  { from, vectors }: Batch,
-  isFiltered: boolean,
-): void {
+function addNearest(nearest: Neighbour[], query: Float32Array, { from, vectors }: Batch, scope: Scope): void {
   const cutoff = (): number => nearest[LIMIT - 1]?.distance ?? Number.POSITIVE_INFINITY
   let bound = cutoff()
   for (let at = 0; at < vectors.length; at++) {
-    if (isFiltered && shareOf(from + at) >= SHARE_BELOW) continue
+    if (shareOf(from + at) >= PERCENTS[scope]) continue
     const distance = boundedDistance(query, vectors[at] as Float32Array, bound)
     if (distance > bound) continue
     nearest.push({ row: from + at, distance })
@@ -67,7 +58,7 @@ function boundedDistance(left: Float32Array, right: Float32Array, bound: number)
 }
 
 /** Throws if an answer has too many rows, a duplicate, or a row that the filter excludes. */
-export function recallOf(truth: Truth, answers: Truth, isFiltered: boolean): number {
+export function recallOf(truth: Truth, answers: Truth, scope: Scope): number {
   assert.equal(answers.length, truth.length)
   let found = 0
   for (const [at, rows] of answers.entries()) {
@@ -75,7 +66,10 @@ export function recallOf(truth: Truth, answers: Truth, isFiltered: boolean): num
       rows.length <= LIMIT && new Set(rows).size === rows.length,
       `expected up to ${LIMIT} distinct rows`,
     )
-    assert(!isFiltered || rows.every((row) => shareOf(row) < SHARE_BELOW), 'a row does not match the filter')
+    assert(
+      rows.every((row) => shareOf(row) < PERCENTS[scope]),
+      'a row does not match the filter',
+    )
     found += rows.filter((row) => truth[at]?.includes(row)).length
   }
   return found / (answers.length * LIMIT)

@@ -18,13 +18,15 @@ import {
   prepareVectors,
   QUERIES,
   rawMib,
+  type Scope,
+  scopesOf,
 } from './data-set.ts'
 import {
   type BuildFigures,
   commonTarget,
   figuresOf,
-  type Scope,
   type SearchFigures,
+  type StoreFigures,
   type SweepPoint,
   type VectorRun,
 } from './figures.ts'
@@ -51,6 +53,7 @@ const { values, positionals } = parseArgs({
     timeout: { type: 'string', default: '900' },
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
+    reuse: { type: 'boolean', default: false },
     profile: { type: 'string' },
     results: { type: 'string' },
   },
@@ -66,12 +69,17 @@ type Sweep = Required<Pick<SearchFigures, 'sweep' | 'defaults'>>
 
 type Swept = {
   readonly store: RunningStore
-  readonly build: BuildFigures
+  readonly build: BuildFigures | null
   readonly sweeps: Partial<Record<Scope, Sweep>>
 }
 
 async function compare(name: DataSetName, data: DataSet): Promise<void> {
-  const run: VectorRun = { ...startRun(only), rows: data.rows, timeoutSeconds, stores: {} }
+  const run: VectorRun = {
+    ...startRun(values.reuse ? only : [...only, 'builds']),
+    rows: data.rows,
+    timeoutSeconds,
+    stores: {},
+  }
   const stores = only.map((store) => new RunningStore(store, data, values.profile))
   try {
     const swept: Swept[] = []
@@ -87,13 +95,9 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
       }
     }
     for (const { store, build } of swept) {
-      const filtered = data.hasFilter ? { filtered: planRounds(swept, store, 'filtered') } : {}
-      run.stores[store.name] = {
-        build,
-        memoryMib: store.memoryMib(),
-        all: planRounds(swept, store, 'all'),
-        ...filtered,
-      }
+      const figures: StoreFigures = { build, memoryMib: store.memoryMib() }
+      for (const scope of scopesOf(data)) figures[scope] = planRounds(swept, store, scope)
+      run.stores[store.name] = figures
     }
     for (let round = 1; round <= rounds; round++) {
       const order = [...swept.slice(round % swept.length), ...swept.slice(0, round % swept.length)]
@@ -109,13 +113,17 @@ async function buildOrJoin(
   store: RunningStore,
   data: DataSet,
   earlier: readonly Swept[],
-): Promise<BuildFigures> {
+): Promise<BuildFigures | null> {
   const { guestOf }: Store = STORES[store.name]
   if (guestOf !== undefined) {
     const host =
       earlier.find((one) => one.store.name === guestOf) ?? assert.fail(`${store.name} must follow ${guestOf}`)
     await store.join(host.store)
     return host.build
+  }
+  if (values.reuse) {
+    await store.reuse(timeoutSeconds * 1_000)
+    return null
   }
   say(`${store.name}: loading ${data.rows} rows of ${data.title}`)
   const build = await store.build(timeoutSeconds * 1_000)
@@ -134,13 +142,12 @@ async function buildAndSweep(store: RunningStore, data: DataSet, earlier: readon
 }
 
 async function sweep(store: RunningStore, data: DataSet, scope: Scope): Promise<Sweep> {
-  const isFiltered = scope === 'filtered'
-  const truth = readTruth(data, isFiltered)
+  const truth = readTruth(data, scope)
   // Warms up the caches and the JIT compilers of client and store.
-  const warmUpMs = (isFiltered ? 1 : 4) * measureMs
+  const warmUpMs = (scope === 'all' ? 4 : 1) * measureMs
   await store.search({
     effort: EFFORTS[0],
-    isFiltered,
+    scope,
     clients: CLIENTS_MAX,
     measureMs: warmUpMs,
     searchesMin: 1,
@@ -148,12 +155,12 @@ async function sweep(store: RunningStore, data: DataSet, scope: Scope): Promise<
   const measure = async (effort: number | null): Promise<Sweep['defaults']> => {
     const { cost, answers } = await store.search({
       effort,
-      isFiltered,
+      scope,
       clients: 1,
       measureMs: measureMs / 2,
       searchesMin: QUERIES,
     })
-    const recall = recallOf(truth, answers, isFiltered)
+    const recall = recallOf(truth, answers, scope)
     say(`${store.name}, ${scope}, ef ${effort ?? 'default'}: recall ${recall.toFixed(4)}, ${describe(cost)}`)
     return { recall, ...cost }
   }
@@ -177,17 +184,13 @@ async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): 
   const figures = figuresOf(run, store.name) ?? assert.fail()
   const { sweep: points, target, rounds: measured } = figures[scope] ?? assert.fail()
   const { effort } = points.find(({ recall }) => recall >= target) ?? assert.fail()
-  const searches = { effort, isFiltered: scope === 'filtered', measureMs, searchesMin: 1 }
+  const searches = { effort, scope, measureMs, searchesMin: 1 }
   const oneMs = ['library', 'zvec'].includes(store.name) ? headlineMs : measureMs
   const one = (await store.search({ ...searches, measureMs: oneMs, clients: 1 })).cost
   const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
   measured.push({ one, eight })
   figures.memoryMib = store.memoryMib()
   say(`${store.name}, ${scope}, recall ≥ ${target}: ${describe(one)}; eight clients: ${describe(eight)}`)
-}
-
-function scopesOf({ hasFilter }: DataSet): readonly Scope[] {
-  return hasFilter ? ['all', 'filtered'] : ['all']
 }
 
 function describe({ perSecond, cpuUs, clientCpuUs }: SearchCost): string {
@@ -206,6 +209,10 @@ for (const name of choose('data set', positionals.join(',') || DATA_SET_NAMES.jo
   }
   say(`preparing ${data.title}`)
   await prepareVectors(data)
-  for (const scope of scopesOf(data)) readTruth(data, scope === 'filtered')
+  for (const storeName of values.reuse ? only : []) {
+    const store = new RunningStore(storeName, data, undefined)
+    await store.buildOnce(timeoutSeconds * 1_000).finally(() => store.destroy())
+  }
+  for (const scope of scopesOf(data)) readTruth(data, scope)
   if (!values.prepare) await compare(name, data)
 }

@@ -8,9 +8,11 @@ const COLOURS: Readonly<Record<StoreName, string>> = {
   holdfast: '#d55e00',
   connect: '#e69f00',
   released: '#56b4e9',
+  'released-connect': '#999999',
   pgvector: '#0072b2',
   'milvus-lite': '#009e73',
   library: '#d55e00',
+  'released-library': '#56b4e9',
   zvec: '#000000',
   lancedb: '#cc79a7',
 }
@@ -53,7 +55,9 @@ export function renderPlot(results: VectorResults): string {
   ].join('\n')
 }
 
-function linesOf({ runs, scope }: Column): readonly Line[] {
+/** Rates are comparable only on one host, so a panel omits the runs of other environments. */
+function linesOf({ runs: all, scope }: Column): readonly Line[] {
+  const runs = all.filter(({ environment }) => environment === all.at(-1)?.environment)
   return STORE_NAMES.map((store) => {
     const sweep = figuresOf(runWith(runs, store), store)?.[scope]?.sweep ?? []
     return { store, points: sweep.filter(({ recall }) => recall >= RECALL_MIN) }
@@ -97,7 +101,7 @@ function legend(title: string, stores: readonly StoreName[], y: number): readonl
   return [
     `<text x="${PANEL.left}" y="${y}" dy="4" font-weight="bold">${title}</text>`,
     ...stores.map((store, at) => {
-      const x = 160 + at * 185
+      const x = 140 + at * 160
       return `${line(store, [
         [x, y],
         [x + 32, y],

@@ -1,6 +1,14 @@
 /** The vector tables of the performance page: Holdfast's figures, and under each its ratio to every peer. */
 import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
-import { DATA_SET_NAMES, DATA_SETS, type DataSet, rawMib } from './data-set.ts'
+import {
+  DATA_SET_NAMES,
+  DATA_SETS,
+  type DataSet,
+  PERCENTS,
+  rawMib,
+  type Scope,
+  scopesOf,
+} from './data-set.ts'
 import {
   defaultsOf,
   failureOf,
@@ -8,8 +16,8 @@ import {
   type Measure,
   medianOf,
   ratioOf,
+  runsMeasuring,
   runWith,
-  type Scope,
   targetOf,
   type VectorResults,
   type VectorRun,
@@ -43,7 +51,14 @@ export function columnsOf(results: VectorResults): readonly Column[] {
     const data: DataSet = { ...DATA_SETS[name], rows: run.rows }
     const all = { title: data.title, data, scope: 'all', runs } as const
     if (data.isFilterOnly === true) return [{ ...all, scope: 'filtered' }]
-    return data.hasFilter ? [all, { ...all, title: `${data.title}, 10% filter`, scope: 'filtered' }] : [all]
+    return scopesOf(data)
+      .filter(
+        (scope) =>
+          scope === 'all' || runs.some(({ stores }) => Object.values(stores).some((one) => scope in one)),
+      )
+      .map((scope) =>
+        scope === 'all' ? all : { ...all, title: `${data.title}, ${PERCENTS[scope]}% filter`, scope },
+      )
   })
 }
 
@@ -52,21 +67,28 @@ export function renderConnectSearches(results: VectorResults): string {
   return render(
     results,
     'Holdfast `connect()`',
-    comparisonRows(results, 'connect', ['pgvector'], SEARCH_MEASURES),
+    comparisonRows(results, 'connect', ['pgvector', 'released-connect'], SEARCH_MEASURES),
   )
 }
 
 export function renderServers(results: VectorResults): string {
   const restart = ({ runs, scope }: Column): number | null =>
-    scope === 'all' ? (figuresOf(runWith(runs, 'holdfast'), 'holdfast')?.build.restartSeconds ?? null) : null
+    scope === 'all'
+      ? (figuresOf(runWith(runsMeasuring(runs, 'buildSeconds'), 'holdfast'), 'holdfast')?.build
+          ?.restartSeconds ?? null)
+      : null
   return render(results, 'Holdfast gRPC', [
-    ...comparisonRows(results, 'holdfast', ['pgvector', 'milvus-lite']),
+    ...comparisonRows(results, 'holdfast', ['pgvector', 'milvus-lite', 'released']),
     ['Restart to a complete index, s', (column) => short(restart(column))],
   ])
 }
 
 export function renderLibraries(results: VectorResults): string {
-  return render(results, 'Holdfast `open()`', comparisonRows(results, 'library', ['zvec', 'lancedb']))
+  return render(
+    results,
+    'Holdfast `open()`',
+    comparisonRows(results, 'library', ['zvec', 'lancedb', 'released-library']),
+  )
 }
 
 function render(results: VectorResults, heading: string, rows: readonly Row[]): string {
@@ -77,6 +99,7 @@ function render(results: VectorResults, heading: string, rows: readonly Row[]): 
   )
 }
 
+/** The last release is compared only by its search rates. */
 function comparisonRows(
   results: VectorResults,
   store: StoreName,
@@ -93,9 +116,14 @@ function comparisonRows(
     ['Recall target', ({ runs, scope }) => short(targetOf(runWith(runs, store), store, scope))],
     ...measures.flatMap((measure) => [
       ownRow(MEASURES[measure].title, store, measure),
-      ...measured.map(
-        (peer): Row => [`&emsp;÷ ${STORES[peer].title}`, (column) => ratioCell(column, store, peer, measure)],
-      ),
+      ...measured
+        .filter((peer) => measure.startsWith('rate') || !peer.startsWith('released'))
+        .map(
+          (peer): Row => [
+            `&emsp;÷ ${STORES[peer].title}`,
+            (column) => ratioCell(column, store, peer, measure),
+          ],
+        ),
     ]),
   ]
 }

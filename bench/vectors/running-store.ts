@@ -1,16 +1,17 @@
 /** One store during a run: its directory, its server if it has one, and the process that searches it. */
 import assert from 'node:assert/strict'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { DataSet } from './data-set.ts'
+import { cachePath, type DataSet } from './data-set.ts'
 import type { BuildFigures } from './figures.ts'
 import { type Server, startServer } from './servers.ts'
 import type { Place } from './store.ts'
 import { StoreClient } from './store-client.ts'
 import { cpuUsOf, memoryMibOf, type Searches, type StoreAnswers, type Subject } from './store-task.ts'
-import { STORES, type StoreName } from './stores.ts'
+import { STORES, type Store, type StoreName } from './stores.ts'
 
 /** A store is idle when it uses less than a tenth of a core for this long. */
 const IDLE_MS = 500
@@ -42,6 +43,36 @@ export class RunningStore {
     const restartSeconds = (performance.now() - stoppedMs) / 1_000
     const busySeconds = backgroundSeconds + (await this.#untilIdle())
     return { ...cost, backgroundSeconds: busySeconds, restartSeconds }
+  }
+
+  /** Returns a cached directory with the indexed rows. The first call builds it. */
+  async buildOnce(timeoutMs: number): Promise<string> {
+    const { copyOf, guestOf }: Store = STORES[this.name]
+    const owner = guestOf ?? copyOf
+    if (owner !== undefined) {
+      const store = new RunningStore(owner, this.#data, undefined)
+      return store.buildOnce(timeoutMs).finally(() => store.destroy())
+    }
+    const { source, rows } = this.#data
+    const cached = cachePath(`${source}-${rows}-${STORES[this.name].title.match(/[\w.]+/g)?.join('-')}`)
+    if (existsSync(cached)) return cached
+    console.error(`building ${cached}`)
+    const builder = await this.#start()
+    await builder.run({ kind: 'build', ...this.#task() }, timeoutMs)
+    if (this.#server !== null) await this.#untilIdle()
+    await this.#stop()
+    renameSync(this.#directory, cached)
+    mkdirSync(this.#directory)
+    return cached
+  }
+
+  /** Starts on a copy of the cached directory. */
+  async reuse(timeoutMs: number): Promise<void> {
+    // Unlike `cpSync`, this keeps the owner, which PostgreSQL checks.
+    execFileSync('cp', ['-a', `${await this.buildOnce(timeoutMs)}/.`, this.#directory])
+    const searcher = await this.#start()
+    await searcher.run({ kind: 'open', ...this.#task() })
+    await this.#untilIdle()
   }
 
   /** Uses the running server of another store, which must outlive this one. */

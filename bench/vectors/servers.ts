@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { settingsFor } from '../../src/env/nearest-index.ts'
 import { canConnect, freePort } from '../../test/compatibility/differential/redis-server.ts'
-import { entryPointOf, RELEASE_0_3 } from '../../tools/previous-release.ts'
+import { entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { BenchNode } from './bench-node.ts'
 import { type DataSet, rawMib } from './data-set.ts'
 import type { Store } from './stores.ts'
@@ -51,7 +51,11 @@ export async function startServer(
 ): Promise<Server> {
   if (kind === 'postgres') return startPostgres(directory, postgresMemory(data))
   if (kind === 'milvus-lite') return startMilvusLite(directory)
-  const node = new BenchNode(directory, profiles, kind === 'released' ? entryPointOf(RELEASE_0_3) : undefined)
+  const node = new BenchNode(
+    directory,
+    profiles,
+    kind === 'released' ? entryPointOf(LATEST_RELEASE) : undefined,
+  )
   const address = await node.start()
   return { address, redisAddress: node.redisAddress, pid: node.pid, stop: () => node.stop() }
 }

@@ -49,10 +49,10 @@ async function run(task: StoreTask): Promise<StoreAnswers[StoreTask['kind']]> {
 /** A closed loop over the queries, in order. */
 async function search(
   store: Opened,
-  { effort, isFiltered, clients, measureMs, searchesMin }: Searches,
+  { effort, scope, clients, measureMs, searchesMin }: Searches,
 ): Promise<StoreAnswers['search']> {
   const { configure, queries } = store
-  const searchOne = await configure(effort, isFiltered)
+  const searchOne = await configure(effort, scope)
   const answers: number[][] = []
   const latenciesMs: number[] = []
   const [beganUs, beganMs] = [cpuUsOf(store), performance.now()]

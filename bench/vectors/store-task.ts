@@ -5,6 +5,7 @@ import {
   processTreeMib,
   residentMib,
 } from '../probes/process-usage.ts'
+import type { Scope } from './data-set.ts'
 import type { Place } from './store.ts'
 import { STORES, type StoreName } from './stores.ts'
 
@@ -13,7 +14,7 @@ export type Subject = { readonly store: StoreName; readonly pid: number }
 
 export type Searches = {
   readonly effort: number | null
-  readonly isFiltered: boolean
+  readonly scope: Scope
   readonly clients: number
   /** Searches continue until this time has passed and `searchesMin` of them have started. */
   readonly measureMs: number

@@ -1,6 +1,6 @@
 /** What the benchmark needs from a store. Each driver follows its store's documentation. */
 import { createRequire } from 'node:module'
-import type { DataSet } from './data-set.ts'
+import type { DataSet, Scope } from './data-set.ts'
 
 export type Place = {
   readonly data: DataSet
@@ -18,7 +18,7 @@ export const CLIENTS_MAX = 8
 export type Search = (vector: Float32Array, client: number) => Promise<ArrayLike<number>>
 
 /** Sets the effort (`ef`, the size of the candidate list) and the filter of the searches that follow. Null is the store's default. */
-export type Configure = (effort: number | null, isFiltered: boolean) => Search | Promise<Search>
+export type Configure = (effort: number | null, scope: Scope) => Search | Promise<Search>
 
 /** Times `work`, which inserts every row and ends when all of them are indexed. */
 export type Timed = (work: () => Promise<void>) => Promise<void>

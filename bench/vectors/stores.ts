@@ -1,4 +1,5 @@
 /** The stores that are compared. Drivers load lazily, so that one library's memory does not include another's code. */
+import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import type { StoreDriver } from './store.ts'
 
 export type Store = {
@@ -6,26 +7,38 @@ export type Store = {
   /** Null for a library, which runs in the process that searches it. */
   readonly server: 'holdfast' | 'released' | 'postgres' | 'milvus-lite' | null
   /** Searches the server that this store has built, through another protocol. */
-  readonly guestOf?: 'holdfast'
+  readonly guestOf?: 'holdfast' | 'released'
+  /** With `--reuse`, it opens a copy of this store's directory, so that both search the same graph. */
+  readonly copyOf?: 'released' | 'released-library'
   readonly driver: () => Promise<StoreDriver>
 }
+
+const libraryDrivers = async (version: 'current' | 'released') =>
+  (await import('./stores/library.ts')).driversOf(version)
 
 export const STORES = {
   holdfast: {
     title: 'Holdfast gRPC',
     server: 'holdfast',
+    copyOf: 'released',
     driver: async () => (await import('./stores/milvus.ts')).holdfast,
   },
   connect: {
     title: 'Holdfast connect()',
     server: 'holdfast',
     guestOf: 'holdfast',
-    driver: async () => (await import('./stores/library.ts')).remote,
+    driver: async () => (await libraryDrivers('current')).remote,
   },
   released: {
-    title: 'Holdfast 0.3.0 gRPC',
+    title: `${LATEST_RELEASE.name} gRPC`,
     server: 'released',
     driver: async () => (await import('./stores/milvus.ts')).holdfast,
+  },
+  'released-connect': {
+    title: `${LATEST_RELEASE.name} connect()`,
+    server: 'released',
+    guestOf: 'released',
+    driver: async () => (await libraryDrivers('released')).remote,
   },
   pgvector: {
     title: 'pgvector',
@@ -40,7 +53,13 @@ export const STORES = {
   library: {
     title: 'Holdfast open()',
     server: null,
-    driver: async () => (await import('./stores/library.ts')).library,
+    copyOf: 'released-library',
+    driver: async () => (await libraryDrivers('current')).library,
+  },
+  'released-library': {
+    title: `${LATEST_RELEASE.name} open()`,
+    server: null,
+    driver: async () => (await libraryDrivers('released')).library,
   },
   zvec: { title: 'zvec', server: null, driver: async () => (await import('./stores/zvec.ts')).zvec },
   lancedb: {

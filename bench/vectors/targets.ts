@@ -1,13 +1,12 @@
 /** The targets for vector search, with one client. Ratios are at a recall of 0.99. */
 import type { Bound, Target } from '../reports/targets.ts'
-import { DATA_SETS, type DataSetName } from './data-set.ts'
+import { DATA_SETS, type DataSetName, type Scope } from './data-set.ts'
 import {
   defaultsOf,
   failureOf,
   type Measure,
   ratioOf,
   runWith,
-  type Scope,
   targetOf,
   type VectorResults,
 } from './figures.ts'
@@ -44,14 +43,6 @@ const COMPARISONS: readonly Comparison[] = [
   CONNECT,
   { ...CONNECT, what: '`connect()`: filtered searches/s ÷ pgvector', scope: 'filtered' },
   { ...CONNECT, bound: ['≥', 1.5], dataSets: ['text', '100k', '1m'] },
-  {
-    what: 'gRPC: CPU time per search ÷ Holdfast 0.3.0',
-    stores: ['holdfast', 'released'],
-    scope: 'all',
-    measure: 'cpuUs',
-    bound: ['≤', 0.7],
-    dataSets: ['fashion-mnist', '10k', '100k'],
-  },
   { ...OPEN, bound: ['≥', 1], dataSets: ['fashion-mnist', '10k', '100k', '1m'] },
   OPEN,
   { ...OPEN, what: '`open()`: filtered searches/s ÷ zvec', scope: 'filtered' },

@@ -1,7 +1,7 @@
 /** LanceDB: HNSW with Holdfast's graph parameters and scalar quantisation in one partition, exact rescoring, and a B-tree for the filter. Rows arrive as Arrow tables. */
 import assert from 'node:assert/strict'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
-import { type Batch, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { type Batch, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { requirePeer, type StoreDriver } from '../store.ts'
 
 type Query = {
@@ -63,11 +63,11 @@ export const lancedb: StoreDriver = {
   },
   open: async ({ directory }) => {
     const table = await (await connect(directory)).openTable('items')
-    return (ef, isFiltered) => async (vector) => {
+    return (ef, scope) => async (vector) => {
       const query = table.vectorSearch(vector).column('vector').distanceType('l2')
       // Rescoring more than `LIMIT` candidates recovers the recall that quantisation loses; `ef` must cover them.
       if (ef !== null) query.ef(ef).refineFactor(ef < 2 * LIMIT ? 1 : 2)
-      if (isFiltered) query.where(FILTER)
+      if (scope !== 'all') query.where(filterOf(scope))
       const found = await query.select(['id', '_distance']).limit(LIMIT).toArrow()
       return found.getChild('id')?.toArray() ?? assert.fail('LanceDB returned no id column')
     }

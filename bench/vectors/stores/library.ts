@@ -1,10 +1,21 @@
 /** Holdfast's own API, embedded and remote. The embedded collection is one that `create` makes without a schema. */
 import assert from 'node:assert/strict'
-import { connect, type Database, open } from '../../../src/index.ts'
+import type * as Holdfast from '../../../src/index.ts'
+import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { type DataSet, LIMIT, readBatches, shareOf, uncachedFilters } from '../data-set.ts'
 import { type Configure, type StoreDriver, writeConcurrently } from '../store.ts'
 
-export const library: StoreDriver = {
+export async function driversOf(
+  version: 'current' | 'released',
+): Promise<Record<'library' | 'remote', StoreDriver>> {
+  const api =
+    version === 'current'
+      ? await import('../../../src/index.ts')
+      : ((await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof Holdfast)
+  return { library: library(api), remote: remote(api) }
+}
+
+const library = ({ open }: typeof Holdfast): StoreDriver => ({
   build: async ({ data, directory }, timed) => {
     // Only the Milvus port reports the progress of indexing.
     const { untilIndexed } = await import('./milvus.ts')
@@ -20,24 +31,24 @@ export const library: StoreDriver = {
     await db.close()
   },
   open: async ({ data, directory }) => searchesOf(await open({ dataDir: directory }), data),
-}
+})
 
 /** All clients share one connection, as the tasks of an application do. */
-export const remote: StoreDriver = {
+const remote = ({ connect }: typeof Holdfast): StoreDriver => ({
   build: () => assert.fail('connect() searches the collection that the gRPC driver has built'),
   open: async ({ data, redisAddress }) => searchesOf(await connect(`holdfast://${redisAddress}`), data),
-}
+})
 
-async function searchesOf(db: Database, { rows }: DataSet): Promise<Configure> {
+async function searchesOf(db: Holdfast.Database, { rows }: DataSet): Promise<Configure> {
   const items = db.collections.get('items')
   assert.equal(await items.count(), rows)
   const nextFilter = uncachedFilters()
-  return (ef, isFiltered) => async (vector) => {
+  return (ef, scope) => async (vector) => {
     const options = {
       limit: LIMIT,
       fields: [],
       ...(ef === null ? {} : { ef }),
-      ...(isFiltered ? { filter: nextFilter() } : {}),
+      ...(scope !== 'all' ? { filter: nextFilter(scope) } : {}),
     }
     return (await items.search(vector, options)).map(({ id }) => Number(id))
   }

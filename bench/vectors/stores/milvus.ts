@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { succeeded } from '../../../test/integration/milvus-client.ts'
-import { type DataSet, FILTER, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
+import { type DataSet, filterOf, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
 import { type Configure, type Place, type StoreDriver, writeConcurrently } from '../store.ts'
 import { connectPlainly, encode, insertRequest, send } from './milvus-messages.ts'
 
@@ -58,7 +58,7 @@ export const milvusLite: StoreDriver = {
       await succeeded(client.loadCollectionSync({ collection_name }))
     })
   },
-  open: (place) => open(place, () => FILTER),
+  open: (place) => open(place, filterOf),
 }
 
 export async function untilIndexed(
@@ -75,10 +75,10 @@ export async function untilIndexed(
   await client.closeConnection()
 }
 
-async function open({ address }: Place, nextFilter: () => string): Promise<Configure> {
+async function open({ address }: Place, nextFilter: typeof filterOf): Promise<Configure> {
   const client = await connect(address)
   await succeeded(client.loadCollectionSync({ collection_name }))
-  return (ef, isFiltered) => {
+  return (ef, scope) => {
     const options = {
       collection_name,
       limit: LIMIT,
@@ -86,7 +86,7 @@ async function open({ address }: Place, nextFilter: () => string): Promise<Confi
       output_fields: ['id'],
     }
     return async (vector) => {
-      const filter = isFiltered ? { filter: nextFilter() } : {}
+      const filter = scope !== 'all' ? { filter: nextFilter(scope) } : {}
       const { status, results } = await client.search({ ...options, ...filter, data: Array.from(vector) })
       assert.equal(Number(status.code), 0, status.reason)
       return results.map(({ id }) => Number(id))

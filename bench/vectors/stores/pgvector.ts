@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
-import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { type DataSet, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { encodeVector } from '../postgres-vector.ts'
 import { CLIENTS_MAX, requirePeer, type StoreDriver } from '../store.ts'
 
@@ -54,15 +54,14 @@ export const pgvector: StoreDriver = {
   open: async ({ address }) => {
     const clients = await Promise.all(Array.from({ length: CLIENTS_MAX }, () => connect(address)))
     await clients[0]?.query("SELECT pg_prewarm('items'), pg_prewarm('items_hnsw')")
-    return async (ef, isFiltered) => {
+    return async (ef, scope) => {
       // A cached plan would not reflect the cost of the new ef_search.
-      const settings = `SET hnsw.ef_search = ${ef ?? 'DEFAULT'}; SET hnsw.iterative_scan = ${isFiltered ? 'relaxed_order' : 'off'}; DISCARD PLANS`
+      const settings = `SET hnsw.ef_search = ${ef ?? 'DEFAULT'}; SET hnsw.iterative_scan = ${scope !== 'all' ? 'relaxed_order' : 'off'}; DISCARD PLANS`
       for (const client of clients) await client.query(settings)
-      const name = isFiltered ? 'filtered' : 'unfiltered'
-      const text = `SELECT id FROM items ${isFiltered ? `WHERE ${FILTER}` : ''} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
+      const text = `SELECT id FROM items ${scope !== 'all' ? `WHERE ${filterOf(scope)}` : ''} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
       return async (vector, at) => {
         const client = clients[at] ?? assert.fail(`no client ${at}`)
-        const { rows } = await client.query({ name, text, values: [encodeVector(vector)] })
+        const { rows } = await client.query({ name: scope, text, values: [encodeVector(vector)] })
         return rows.map(({ id }) => id)
       }
     }

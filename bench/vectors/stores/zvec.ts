@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
-import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { type DataSet, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
 import { requirePeer, type StoreDriver } from '../store.ts'
 
 type Collection = {
@@ -44,13 +44,13 @@ export const zvec: StoreDriver = {
   },
   open: ({ directory }) => {
     const collection = library.ZVecOpen(join(directory, 'items'))
-    return (ef, isFiltered) => {
+    return (ef, scope) => {
       const options = {
         fieldName: 'vector',
         topk: LIMIT,
         outputFields: [],
         ...(ef === null ? {} : { params: { indexType: library.ZVecIndexType['HNSW'], ef } }),
-        ...(isFiltered ? { filter: FILTER } : {}),
+        ...(scope !== 'all' ? { filter: filterOf(scope) } : {}),
       }
       return async (vector) => (await collection.query({ ...options, vector })).map(({ id }) => Number(id))
     }
