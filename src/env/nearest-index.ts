@@ -146,7 +146,7 @@ export interface NearestIndex {
   close(): void
 }
 
-/** Builds one index at a time on background threads. */
+/** Builds indexes on background threads. Concurrent builds alternate between batches, and the earlier one has priority for memory. */
 export interface IndexBuilder {
   /**
    * Like `NearestIndexes.build`. Calls `next` after each batch has been added, until it returns null. If `next` throws, the build
@@ -160,8 +160,8 @@ export interface IndexBuilder {
     isQuantized?: boolean,
     settings?: GraphSettings,
   ): Promise<BuildReport>
-  /** An estimate of the memory that the running build has allocated so far. */
+  /** An estimate of the memory that the running builds have allocated so far. */
   allocatedBytes?(): number
-  /** Cancels the build in progress. */
+  /** Cancels the builds in progress. */
   close(): Promise<void>
 }

@@ -24,6 +24,7 @@ export const RequestKind = {
   diskLatency: 25,
   silence: 26,
   balance: 30,
+  rebuildTurn: 31,
   discover: 20,
   processes: 21,
   gateway: 40,

@@ -3,6 +3,8 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
+import { indexFileBytes } from '../../env/index-size.ts'
+import type { IndexBuilder } from '../../env/nearest-index.ts'
 import { createIndexBuilder } from './index-builder.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'holdfast-index-builder-'))
@@ -43,4 +45,30 @@ test('a cancelled calibration leaves its base unchanged', async () => {
   }
   await assert.rejects(createIndexBuilder().build(base.path, base.shape, cancel, base), /the shard is closed/)
   assert.deepEqual(readFileSync(base.path), readFileSync(fixture))
+})
+
+/** Starts a build that adds an empty batch in each turn until `isDone`. */
+function buildUntil(builder: IndexBuilder, name: string, isDone: () => boolean, count = 0) {
+  const next = () => (isDone() ? null : { rows: new Uint32Array(), vectors: new Float32Array() })
+  return builder.build(join(folder, name), { metric: 'L2', dimension: 1, count }, next, null)
+}
+
+test('concurrent builds alternate between batches', async () => {
+  const builder = createIndexBuilder()
+  let turns = ''
+  const take = (name: string) => (): boolean => {
+    turns += name
+    return turns.length - turns.search(/ab|ba|$/) >= 8
+  }
+  await Promise.all(['a', 'b'].map((name) => buildUntil(builder, name, take(name))))
+  assert.match(turns, /^(a+(ba){4}|b+(ab){4})$/)
+})
+
+test('a second build leaves the disk space that the first needs, and close() cancels all builds', async () => {
+  const builder = createIndexBuilder(() => indexFileBytes({ metric: 'L2', dimension: 1, count: 150 }, false))
+  const builds = [100, 90, 10].map((count) =>
+    buildUntil(builder, `rows-${count}`, () => false, count).catch(({ name }: Error) => name),
+  )
+  await builder.close()
+  assert.deepEqual(await Promise.all(builds), ['cancelled', 'diskFull', 'cancelled'])
 })

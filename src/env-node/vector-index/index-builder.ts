@@ -1,5 +1,6 @@
 /**
- * Builds indexes in a worker thread, which inserts each batch on all cores at low priority.
+ * Builds each index in a worker thread, which inserts each batch on all cores at low priority. Concurrent builds take turns batch
+ * by batch, so together they use no more cores than one.
  *
  * The thread requests a batch and sleeps until it arrives, because the build reads its batches from a synchronous iterator.
  * At most one batch of the caller's vectors is therefore duplicated in memory.
@@ -47,65 +48,122 @@ export function createIndexBuilder(
   availableDiskBytes: () => number = () => Number.POSITIVE_INFINITY,
   memory: () => Memory = () => UNLIMITED_MEMORY,
 ): IndexBuilder {
-  let isClosed = false
-  let allocatedBytes = 0
-  let exited: Promise<unknown> = Promise.resolve()
-  const findRefusal = (fileBytes: number): StorageError | null =>
-    isClosed
-      ? storageError('cancelled', { message: 'the index builder is closed' })
-      : checkSpace(fileBytes, availableDiskBytes())
-  let last: Promise<unknown> = Promise.resolve()
-  const run = (order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> =>
-    new Promise((resolve, reject) => {
-      const fileBytes = estimateFileBytes(order)
-      const graphBytes = indexBuildBytes(fileBytes, order.shape.count)
-      let count = order.base?.shape.count ?? 0
-      const refusal = findRefusal(fileBytes) ?? checkMemory(THREAD_BYTES + graphBytes, memory())
-      if (refusal !== null) return reject(refusal)
-      guardExit()
-      const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
-      exited = new Promise((onExit) => builder.once('exit', onExit))
-      const signal = new Int32Array(order.signal)
-      builder.on('message', (message: FromBuilder) => {
-        if (message.kind === 'built') resolve(message.report)
-        else if (message.kind === 'failed') reject(toStorageError(message.error))
-        else {
-          const reason = findRefusal(fileBytes) ?? checkMemory(0, memory())
-          if (reason !== null) {
-            reject(reason)
-            void builder.terminate()
-            return
-          }
-          const reply = readBatch(next)
-          const batch = 'batch' in reply ? reply.batch : null
-          if (batch !== null && batch.isSample !== true) {
-            allocatedBytes = (graphBytes * count) / Math.max(1, order.shape.count)
-            count += batch.rows.length
-          }
-          builder.postMessage(reply, batch === null ? [] : buffersOf(batch))
-          Atomics.add(signal, 0, 1)
-          Atomics.notify(signal, 0)
-        }
-      })
-      builder.on('error', reject)
-      builder.on('exit', () => {
-        allocatedBytes = 0
-        reject(new Error('the index builder thread exited'))
-      })
+  return new ThreadBuilder(availableDiskBytes, memory)
+}
+
+type Build = {
+  readonly fileBytes: number
+  readonly graphBytes: number
+  allocatedBytes: number
+}
+
+class ThreadBuilder implements IndexBuilder {
+  readonly #availableDiskBytes: () => number
+  readonly #memory: () => Memory
+  /** The unfinished builds, oldest first. */
+  readonly #builds = new Set<Build>()
+  /** The builds that asked for a batch, each with the function that sends it. The first is working on its batch. */
+  readonly #queue = new Map<Build, () => void>()
+  readonly #exits = new Set<Promise<unknown>>()
+  #isClosed = false
+
+  constructor(availableDiskBytes: () => number, memory: () => Memory) {
+    this.#availableDiskBytes = availableDiskBytes
+    this.#memory = memory
+  }
+
+  async build(
+    path: string,
+    shape: IndexShape,
+    next: () => VectorBatch | null,
+    base: IndexBase | null,
+    isQuantized = false,
+    settings: GraphSettings = {},
+  ): Promise<BuildReport> {
+    const order = { path, shape, base, isQuantized, settings, signal: new SharedArrayBuffer(4) }
+    const fileBytes = estimateFileBytes(order)
+    const build = { fileBytes, graphBytes: indexBuildBytes(fileBytes, shape.count), allocatedBytes: 0 }
+    const refusal = this.#findRefusal(build, THREAD_BYTES + build.graphBytes)
+    if (refusal !== null) throw refusal
+    this.#builds.add(build)
+    try {
+      return await this.#run(build, order, next)
+    } finally {
+      this.#builds.delete(build)
+      this.#endTurn(build)
+    }
+  }
+
+  allocatedBytes(): number {
+    return this.#builds.values().reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all(this.#exits)
+  }
+
+  #run(build: Build, order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> {
+    const { promise, resolve, reject } = Promise.withResolvers<BuildReport>()
+    guardExit()
+    const thread = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
+    const exit = new Promise((onExit) => thread.once('exit', onExit))
+    this.#exits.add(exit)
+    const signal = new Int32Array(order.signal)
+    let count = order.base?.shape.count ?? 0
+    let failure: StorageError | null = null
+    const sendBatch = (): void => {
+      const refusal = this.#findRefusal(build, 0)
+      if (refusal !== null) {
+        // The next turn begins after the exit, when the memory of this graph is free.
+        void thread.terminate()
+        failure = refusal
+        return
+      }
+      const reply = readBatch(next)
+      const batch = 'batch' in reply ? reply.batch : null
+      if (batch !== null && batch.isSample !== true) {
+        build.allocatedBytes = (build.graphBytes * count) / Math.max(1, order.shape.count)
+        count += batch.rows.length
+      }
+      thread.postMessage(reply, batch === null ? [] : buffersOf(batch))
+      Atomics.add(signal, 0, 1)
+      Atomics.notify(signal, 0)
+    }
+    thread.on('message', (message: FromBuilder) => {
+      if (message.kind === 'built') resolve(message.report)
+      else if (message.kind === 'failed') reject(toStorageError(message.error))
+      else if (this.#builds.has(build)) {
+        this.#endTurn(build)
+        if (this.#queue.set(build, sendBatch).size === 1) sendBatch()
+      }
     })
-  return {
-    build: (path, shape, next, base, isQuantized = false, settings = {}) => {
-      const building = last.then(() =>
-        run({ path, shape, base, isQuantized, settings, signal: new SharedArrayBuffer(4) }, next),
-      )
-      last = building.catch(() => undefined)
-      return building
-    },
-    allocatedBytes: () => allocatedBytes,
-    close: async () => {
-      isClosed = true
-      await exited
-    },
+    thread.on('error', reject)
+    thread.on('exit', () => {
+      this.#exits.delete(exit)
+      reject(failure ?? new Error('the index builder thread exited'))
+    })
+    return promise
+  }
+
+  /** Removes the build from the queue. If it was working, the next one gets its batch. */
+  #endTurn(build: Build): void {
+    const [working] = this.#queue.keys()
+    this.#queue.delete(build)
+    const [sendBatch] = this.#queue.values()
+    if (working === build) sendBatch?.()
+  }
+
+  /** A build must leave the disk space and the memory that older builds still need. */
+  #findRefusal(build: Build, ownMemoryBytes: number): StorageError | null {
+    if (this.#isClosed) return storageError('cancelled', { message: 'the index builder is closed' })
+    let [diskBytes, memoryBytes] = [build.fileBytes, ownMemoryBytes]
+    for (const older of this.#builds) {
+      if (older === build) break
+      diskBytes += older.fileBytes
+      memoryBytes += older.graphBytes - older.allocatedBytes
+    }
+    return checkSpace(diskBytes, this.#availableDiskBytes()) ?? checkMemory(memoryBytes, this.#memory())
   }
 }
 

@@ -28,6 +28,7 @@ import { ShardFeeds } from './feeds/shard-feeds.ts'
 import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
+import { RebuildTurns } from './rebuild-turns.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
 import { StoredCounts } from './stored-counts.ts'
@@ -74,6 +75,7 @@ export class CollectionService {
   readonly #expiry: FieldExpiry
   readonly #storedCounts: StoredCounts
   readonly #readSnapshots: ReadSnapshots
+  readonly #rebuilds: RebuildTurns
   readonly #abandoned: AbandonedIndexes
   #catalogRetry: Timer | null = null
 
@@ -129,6 +131,10 @@ export class CollectionService {
     const { router, feeds, catalog, reader, writer } = this
     this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
     this.#merges = new CompactionScheduler({ ...sources, router, feeds, catalog })
+    this.#rebuilds = new RebuildTurns({
+      ...sources,
+      votersOf: (shard) => feeds.feedOf(shard)?.group.raft.status().membership.voters ?? [],
+    })
     this.warmth = new WarmthProbe({ ...sources, feeds, clusterVersion: this.clusterVersion })
     this.#abandoned = new AbandonedIndexes({
       clock,
@@ -198,6 +204,7 @@ export class CollectionService {
     this.feeds.start()
     this.#dropped.start()
     this.#merges.start()
+    this.#rebuilds.start()
     this.#expiry.start()
     this.outboxSweeper.start()
     this.#abandoned.start()
@@ -210,6 +217,7 @@ export class CollectionService {
     this.feeds.stop()
     this.#dropped.stop()
     this.#merges.stop()
+    this.#rebuilds.stop()
     this.#expiry.stop()
     this.outboxSweeper.stop()
     this.#storedCounts.stop()

@@ -4,6 +4,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
 import { extractBatch } from '../../collections/record-batch.ts'
 import type { ShardSelection, ShardStatus } from './view-host/shard-status.ts'
+import type { RebuildRequest } from './view-host/vector-indexes/rebuild-gate.ts'
 import type { SegmentIndexes } from './view-host/vector-indexes/segment-indexes.ts'
 import { ViewHost } from './view-host/view-host.ts'
 import type { MemoryPressure, ViewMemory } from './view-host/view-memory.ts'
@@ -46,6 +47,8 @@ export interface CollectionViews {
   /** Resolves once every batch applied before the call has been processed, even if the views were lost since. */
   settled(): Promise<void>
   status(selection?: ShardSelection): Promise<readonly ShardStatus[]>
+  /** See `RebuildGate.exchange`. */
+  exchangeRebuild(granted: number | null): Promise<RebuildRequest | null>
   /** Removes the index files of the matching shards. */
   removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void>
   /** Calls `listener` whenever all views are lost and must be reloaded. */
@@ -75,6 +78,7 @@ export function createLocalViews(
       host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
     settled: async () => {},
     status: async (selection) => host.status(selection),
+    exchangeRebuild: async (granted) => indexes?.rebuildGate.exchange(granted) ?? null,
     removeIndexes: async (isAbandoned) => indexes?.removeAbandoned(isAbandoned),
     onLost: () => {},
   }

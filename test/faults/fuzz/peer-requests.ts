@@ -147,6 +147,7 @@ function requestBodies(
     silence: (writer) => writer.varint(1),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
     balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
+    rebuildTurn: varints(1),
     discover: varints(),
     processes: varints(),
     followerAhead: varints(GROUP, 0, 0),

@@ -20,6 +20,8 @@ import { RecallCheck } from './recall-check.ts'
 
 /** An index is rebuilt instead of extended if more than this fraction of its rows are dead. */
 const DEAD_SHARE_MAX = 1 / 3
+/** Beyond this fraction, the rebuild does not wait for other replicas. */
+const URGENT_DEAD_SHARE = 2 / 3
 /** Applies until an index of an earlier release is calibrated. Its sparser graph needs this many on text embeddings. */
 const UNCALIBRATED_CANDIDATES = 384
 
@@ -34,6 +36,7 @@ export class OpenIndex {
   #living = { count: 0, deadCount: -1 }
   /** The number of leading rows that `relabel` has examined. */
   #matchedRows = 0
+  #scannedCount = 0
 
   /** `selfRecall` is null for a file built before the last restart, because recall is not persisted. */
   constructor(
@@ -81,6 +84,20 @@ export class OpenIndex {
     return this.#living.count
   }
 
+  /** The number of the segment's rows that a search must scan. */
+  get unindexedCount(): number {
+    return this.#indexed.segment.count - this.#labels.covered + this.#labels.skipped.length
+  }
+
+  /** The sum of `unindexedCount` over all searches of this index. */
+  get scannedCount(): number {
+    return this.#scannedCount
+  }
+
+  get hasManyDeadRows(): boolean {
+    return this.livingCount < this.file.count * (1 - DEAD_SHARE_MAX)
+  }
+
   /** The candidates that a search for ten hits needs. */
   get candidates(): number {
     return this.#index.calibratedExpansion ?? UNCALIBRATED_CANDIDATES
@@ -91,19 +108,25 @@ export class OpenIndex {
     return this.#index.calibratedExpansion === null
   }
 
-  /**
-   * Whether the index must be rebuilt: its settings have changed, too many of its rows are dead, or it is a legacy inner product
-   * index, which cannot detect the queries that it answers poorly.
-   */
-  isStale({ settings }: Graph): boolean {
+  /** Whether the index must be rebuilt. */
+  isStale(graph: Graph): boolean {
+    return this.hasManyDeadRows || this.#isOutdated(graph)
+  }
+
+  /** Whether a stale index still serves most live rows well, and can be extended until its rebuild. */
+  canAwaitRebuild(graph: Graph): boolean {
+    const livingMin = Math.max(this.unindexedCount, this.file.count * (1 - URGENT_DEAD_SHARE))
+    return this.livingCount >= livingMin && !this.#isOutdated(graph)
+  }
+
+  /** Its settings have changed, or it is a legacy inner product index, which cannot detect the queries that it answers poorly. */
+  #isOutdated({ settings }: Graph): boolean {
     const { file } = this
     // An index of an earlier release ignored the settings. It is kept, so that an upgrade neither rebuilds it nor lowers its recall.
     const built = this.needsCalibration ? settings : this.#index.settings
     if (built?.connectivity !== settings?.connectivity || built?.expansionAdd !== settings?.expansionAdd)
       return true
-    return (
-      this.livingCount < file.count * (1 - DEAD_SHARE_MAX) || (file.metric === 'IP' && !('start' in file))
-    )
+    return file.metric === 'IP' && !('start' in file)
   }
 
   /**
@@ -170,6 +193,8 @@ export class OpenIndex {
   /** Translates labels to row numbers in place, overwriting `labels`. */
   #proposalOf(labels: Uint32Array): Proposal {
     const { rows, covered, skipped } = this.#labels
+    // The searches of the recall check scan nothing.
+    if (this.#check.isDone) this.#scannedCount += this.unindexedCount
     let count = 0
     for (let at = 0; at < labels.length; at++) {
       const row = rows[labels[at] as number] ?? NO_ROW

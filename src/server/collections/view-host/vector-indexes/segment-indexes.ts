@@ -1,5 +1,5 @@
 /**
- * Manages the indexes of the loaded segments: decides when to build one, and serves their candidates to searches.
+ * Manages the indexes of the loaded segments: starts their builds (build-policy.ts, build-turns.ts), and serves their candidates to searches.
  *
  * Rows that arrive after a build are scanned until that costs more than the index search; then they are added to a copy of the index,
  * which replaces it. An index serves until its successor is ready, also across restarts and compaction (collections/view/search/index-labels.ts).
@@ -11,7 +11,6 @@
 import { backoff } from '../../../../base/backoff.ts'
 import type { ByteString } from '../../../../base/bytes.ts'
 import { isCorruption, storageError, toStorageError } from '../../../../base/errors/errors.ts'
-import { countBits } from '../../../../collections/bitmap.ts'
 import type { Metric } from '../../../../collections/distance/metric.ts'
 import { toNumbers } from '../../../../collections/distance/to-numbers.ts'
 import type { Field } from '../../../../collections/schema.ts'
@@ -20,7 +19,6 @@ import { finish, runWhile, type Task } from '../../../../collections/task.ts'
 import {
   type IndexedField,
   type IndexLabels,
-  indexableRows,
   matchLabels,
   rowNumberLabels,
   unmatchedLabels,
@@ -32,6 +30,8 @@ import type { ShardView } from '../../../../collections/view/shard-view.ts'
 import type { Logger } from '../../../../env/logger.ts'
 import type { NearestIndex } from '../../../../env/nearest-index.ts'
 import type { Graph, IndexSource } from '../../view-messages.ts'
+import { type BuildPlan, BuildPolicy, type BuildThresholds } from './build-policy.ts'
+import { BuildTurns, type Lane } from './build-turns.ts'
 import { contentsOf } from './index-contents.ts'
 import {
   formatIndexFile,
@@ -42,6 +42,7 @@ import {
 } from './index-file-name.ts'
 import { type IndexFolder, openIndexFile, shapeOf } from './index-folder.ts'
 import { OpenIndex } from './open-index.ts'
+import { RebuildGate } from './rebuild-gate.ts'
 import { RowPace } from './row-pace.ts'
 import { SourceIndexes } from './source-indexes.ts'
 import { baseOf, graphOf, indexOf, placeOf, type Tracked } from './tracked-indexes.ts'
@@ -50,11 +51,7 @@ import { baseOf, graphOf, indexOf, placeOf, type Tracked } from './tracked-index
  * The thresholds at which an index is worth building and using. Costs are in units of the time to scan one vector component,
  * about 0.4 ns.
  */
-export type IndexThresholds = {
-  /** A segment gets its first index once it holds this many vector components. */
-  readonly restNumbersMin: number
-  /** One build adds about this many rows at most, so that searches use the finished part of a large load and a restart keeps it. */
-  readonly stepRows: number
+export type IndexThresholds = BuildThresholds & {
   readonly searchCostOf: Proposer['costOf']
 }
 
@@ -64,31 +61,20 @@ const THRESHOLDS: IndexThresholds = {
   stepRows: 131_072,
   searchCostOf: (count, dimension) => (count + 16) * (6_000 + 2 * dimension),
 }
-/**
- * An existing index is extended once the unindexed rows reach this fraction of `restNumbersMin`. At that size, scanning them
- * costs as much as an index search.
- */
-const BESIDE_SHARE = 1 / 8
-/**
- * To extend an index, the unindexed rows must also reach this fraction of the indexed rows, because the whole file is
- * rewritten.
- */
-const REST_SHARE_MIN = 1 / 256
-/** While rows keep arriving, a build waits until the rows of this many polls (five seconds) are unindexed. */
-const BUSY_POLLS_MIN = 20
-/**
- * While rows keep arriving, extending an index also waits for the rows of this many polls (one minute), or for
- * `BUSY_REST_SHARE` of the indexed rows if that is less.
- */
-const BUSY_POLLS_MAX = 240
-const BUSY_REST_SHARE = 1 / 16
+/** A build in the side lane adds at most this fraction of `stepRows`. */
+const SIDE_STEP_SHARE = 1 / 4
 /** The backoff after a failed build, in polls. It starts at ten seconds and doubles up to about twenty minutes. */
 const PAUSE_POLLS = 40
 const PAUSE_POLLS_MAX = 5_000
 /** After a lack of memory or file descriptors it stays below a minute, so that indexing resumes soon after the shortage. */
 const SHORTAGE_PAUSE_POLLS_MAX = 200
 
+type Build = BuildPlan & { readonly lane: Lane }
+
 export class SegmentIndexes {
+  readonly rebuildGate: RebuildGate = new RebuildGate()
+  readonly #turns = new BuildTurns()
+  readonly #policy: BuildPolicy
   readonly #folder: IndexFolder
   readonly #logger: Logger
   readonly #thresholds: IndexThresholds
@@ -97,7 +83,6 @@ export class SegmentIndexes {
   readonly #active = new Map<ByteString, Tracked>()
   /** The shards that may have index files, so that opening another needs no directory listing. Null before the first listing. */
   #withFiles: Set<ByteString | null> | null = null
-  #isBuilding = false
   /** Failed builds since the last successful one. */
   #failures = 0
   #pausePolls = 0
@@ -107,11 +92,12 @@ export class SegmentIndexes {
     this.#folder = folder
     this.#logger = logger
     this.#thresholds = { ...THRESHOLDS, ...thresholds }
+    this.#policy = new BuildPolicy(this.#thresholds, this.rebuildGate)
   }
 
   /** See `ViewMemory.buildingBytes`. */
   get buildingBytes(): number | null {
-    return this.#isBuilding ? (this.#folder.builder.allocatedBytes?.() ?? 0) : null
+    return this.#turns.isBuilding ? (this.#folder.builder.allocatedBytes?.() ?? 0) : null
   }
 
   get isFailing(): boolean {
@@ -156,6 +142,8 @@ export class SegmentIndexes {
       pace: new RowPace(),
       taskCount: 0,
       lastPoll: this.#polls,
+      lastTurns: new Map(),
+      rewritePolls: new Map(),
       fallbacks: new Map(),
     }
     this.#shards.set(shard, tracked)
@@ -190,7 +178,7 @@ export class SegmentIndexes {
         if (
           source.isDue(number, graph) &&
           indexOf(tracked, number, graph) === null &&
-          this.#needsIndex(segment, graph)
+          this.#policy.needsIndex(segment, graph)
         )
           this.#start(tracked, this.#adoptFrom(source, tracked, number, graph))
   }
@@ -204,7 +192,10 @@ export class SegmentIndexes {
   }
 
   close(shard: ByteString): void {
-    for (const { index } of this.#shards.get(shard)?.ready.values() ?? []) index.close()
+    const tracked = this.#shards.get(shard)
+    if (tracked === undefined) return
+    for (const { index } of tracked.ready.values()) index.close()
+    this.#turns.forget(tracked)
     this.#shards.delete(shard)
     this.#active.delete(shard)
   }
@@ -305,8 +296,8 @@ export class SegmentIndexes {
       let rows = 0
       for (const [number, segment] of tracked.view.segments.entries()) {
         if (tracked.source?.isDeferred(number, graph) === true) continue
-        const index = indexOf(tracked, number, graph)
-        if (this.#isDue(segment, index, graph, 0)) rows += unindexedCount(segment, index)
+        if (this.#policy.plan(tracked, number, graph, 0) !== null)
+          rows += indexOf(tracked, number, graph)?.unindexedCount ?? segment.count
       }
       return { field: graph.field.id, rows }
     })
@@ -317,8 +308,10 @@ export class SegmentIndexes {
     this.#pausePolls = Math.max(0, this.#pausePolls - 1)
     this.#polls += 1
     this.#checkRecall()
-    for (const [shard, tracked] of this.#active) {
-      const { view } = tracked
+    const shards = this.#turns.poll(this.#active.values())
+    this.rebuildGate.poll(this.#pausePolls > 0 ? [] : shards)
+    for (const tracked of shards) {
+      const { shard, view } = tracked
       view.compactor.poll()
       tracked.pace.skip(this.#polls - tracked.lastPoll - 1)
       tracked.lastPoll = this.#polls
@@ -340,31 +333,45 @@ export class SegmentIndexes {
       const { movableCount } = index
       if (graph === null || movableCount === 0) continue
       const isNext = next?.number === number && next.graph === graph
-      if (!isNext && !this.#isWorthIndexing(movableCount, index, graph)) continue
+      if (!isNext && !this.#policy.isWorthIndexing(movableCount, index, graph)) continue
+      if (isNext) this.#turns.reserve(tracked)
       const isCurrent = (): boolean => indexOf(tracked, number, graph) === index
       this.#start(tracked, runWhile(index.relabel(), isCurrent), () => {
         const due = this.#nextBuild(tracked)
-        if (isCurrent() && due?.number === number && due.graph === graph) this.#build(tracked, number, graph)
+        if (isCurrent() && due?.number === number && due.graph === graph) this.#build(tracked, due)
       })
     }
     const due = tracked.taskCount === 0 ? this.#nextBuild(tracked) : null
     if (due !== null && (indexOf(tracked, due.number, due.graph)?.movableCount ?? 0) === 0)
-      this.#build(tracked, due.number, due.graph)
+      this.#build(tracked, due)
   }
 
-  #nextBuild(tracked: Tracked): { readonly number: number; readonly graph: Graph } | null {
+  /** Of the builds that the shard may start now, the one whose index has waited longest. */
+  #nextBuild(tracked: Tracked): Build | null {
     const { view, shard } = tracked
     const rowsPerPoll = tracked.pace.expectedWithin(1)
     const isReloading = rowsPerPoll > 0 && tracked.waiting.length > 0
     const isUsable = this.#shards.get(shard) === tracked && !view.isCorrupt
-    if (this.#isBuilding || this.#pausePolls > 0 || isReloading || !isUsable) return null
-    for (const [number, segment] of view.segments.entries())
+    const lane = this.#turns.laneFor(tracked)
+    if (lane === null || this.#pausePolls > 0 || isReloading || !isUsable) return null
+    const builds: Build[] = []
+    for (const number of view.segments.keys())
       for (const graph of view.compactor.isCompacting(number) ? [] : tracked.graphs) {
         const index = indexOf(tracked, number, graph)
         const mayInherit = index === null && tracked.source?.isDone(number, graph) === false
-        if (!mayInherit && this.#isDue(segment, index, graph, rowsPerPoll)) return { number, graph }
+        const plan = mayInherit ? null : this.#policy.plan(tracked, number, graph, rowsPerPoll)
+        if (plan === null || plan === 'requested') continue
+        // A rebuild cannot be split into steps, because it must cover the rows of the index that it replaces.
+        const isLong = plan.base === null && (index?.livingCount ?? 0) > this.#stepRowsOf('side')
+        if (lane === 'main' || !isLong) builds.push({ ...plan, lane })
       }
-    return null
+    const turnOf = ({ number, graph }: Build): number =>
+      tracked.lastTurns.get(placeOf(number, graph.field.id)) ?? 0
+    return builds.sort((left, right) => turnOf(left) - turnOf(right))[0] ?? null
+  }
+
+  #stepRowsOf(lane: Lane): number {
+    return Math.ceil(this.#thresholds.stepRows * (lane === 'side' ? SIDE_STEP_SHARE : 1))
   }
 
   /** Runs a task in the background, where no compaction overlaps it. Closing the shard ends it early. */
@@ -385,9 +392,7 @@ export class SegmentIndexes {
       tracked.taskCount > 0 ||
       view.compactor.isDue ||
       [...ready.values()].some(({ index }) => !index.check.isDone) ||
-      view.segments.some((segment, number) =>
-        graphs.some((graph) => this.#isDue(segment, indexOf(tracked, number, graph), graph, 0)),
-      )
+      view.segments.some((_, number) => graphs.some((graph) => this.#policy.hasWork(tracked, number, graph)))
     )
   }
 
@@ -414,7 +419,7 @@ export class SegmentIndexes {
     for (const { number, index } of tracked.ready.values()) {
       const graph = graphOf(tracked, index.file)
       const segment = tracked.view.segments[number] as Segment
-      if (graph === null || (index.isStale(graph) && !this.#needsIndex(segment, graph)))
+      if (graph === null || (index.isStale(graph) && !this.#policy.needsIndex(segment, graph)))
         this.#remove(tracked, number, index)
     }
   }
@@ -425,44 +430,13 @@ export class SegmentIndexes {
     tracked.ready.delete(placeOf(number, index.file.field))
   }
 
-  #needsIndex(segment: Segment, { field }: Graph): boolean {
-    const vectors = segment.vectorsOf(field.id)
-    if (vectors === null) return false
-    // The first build trains the quantiser, so rows without a vector must not make it due.
-    const count =
-      vectors.present === null
-        ? segment.aliveCount
-        : countBits(indexableRows({ segment, field }), segment.count)
-    return count * field.dimension >= this.#thresholds.restNumbersMin
-  }
-
-  #isDue(segment: Segment, index: OpenIndex | null, graph: Graph, rowsPerPoll: number): boolean {
-    const rest = unindexedCount(segment, index)
-    if (index === null) return this.#needsIndex(segment, graph) && rest >= rowsPerPoll * BUSY_POLLS_MIN
-    if (index.isStale(graph)) return this.#needsIndex(segment, graph)
-    if (index.needsCalibration) return true
-    const busyRestMin = Math.min(rowsPerPoll * BUSY_POLLS_MAX, index.livingCount * BUSY_REST_SHARE)
-    return (
-      this.#isWorthIndexing(rest, index, graph) && rest >= Math.max(rowsPerPoll * BUSY_POLLS_MIN, busyRestMin)
-    )
-  }
-
-  #isWorthIndexing(rows: number, { livingCount }: OpenIndex, { field }: Graph): boolean {
-    return (
-      rows * field.dimension >= this.#thresholds.restNumbersMin * BESIDE_SHARE &&
-      rows >= livingCount * REST_SHARE_MIN
-    )
-  }
-
-  #build(tracked: Tracked, number: number, graph: Graph): void {
+  #build(tracked: Tracked, { number, graph, base, lane }: Build): void {
     const { shard, view } = tracked
     const { field, metric } = graph
     const earlier = indexOf(tracked, number, graph)
     const place = placeOf(number, field.id)
-    const fallback = tracked.fallbacks.get(place)
-    const base = baseOf(tracked, number, graph)
     const indexed = { segment: view.segments[number] as Segment, keyField: view.keyField, field }
-    const end = view.recordEndFrom(number, (earlier?.labels.covered ?? 0) + this.#thresholds.stepRows)
+    const end = view.recordEndFrom(number, (earlier?.labels.covered ?? 0) + this.#stepRowsOf(lane))
     const contents = contentsOf(indexed, base?.labels ?? null, end, graph.settings)
     if (base?.needsCalibration === false && contents.addedCount === 0) return base.cover(end)
     const file: IndexFile = {
@@ -483,7 +457,8 @@ export class SegmentIndexes {
       (indexOf(tracked, number, graph) ?? earlier) === earlier
     const unpin = view.compactor.pin(number, () => (isPreempted = true))
     this.#withFiles?.add(shard)
-    this.#isBuilding = true
+    const isSecond = this.#turns.isBuilding
+    this.#turns.begin(lane, tracked, place)
     this.#folder.builder
       .build(
         this.#folder.pathOf(name),
@@ -493,11 +468,12 @@ export class SegmentIndexes {
           throw storageError('cancelled', { message: 'the index is no longer needed' })
         },
         base && { path: this.#folder.pathOf(formatIndexFile(base.file)), shape: shapeOf(base.file, field) },
-        fallback !== 'unquantized',
+        tracked.fallbacks.get(place) !== 'unquantized',
         graph.settings,
       )
       .then(async ({ selfRecall, isDistorted = false }) => {
         this.#failures = 0
+        if (base !== null) this.#policy.charge(tracked, place, base)
         if (isDistorted) tracked.fallbacks.set(place, base === null ? 'unquantized' : 'retrain')
         else tracked.fallbacks.delete(place)
         // The shard has closed. Its next load opens the file, or `AbandonedIndexes` removes it if the collection was dropped.
@@ -511,6 +487,7 @@ export class SegmentIndexes {
       })
       .catch((error: unknown) => {
         if (!isNeeded()) return
+        if (isSecond && lacksRoom(error)) return this.#turns.markCrowded()
         this.#backOff(error)
         // The index being extended is corrupt. Remove it, so that the next build starts from scratch.
         if (base !== null && isCorruption(error)) this.#remove(tracked, number, base)
@@ -518,7 +495,8 @@ export class SegmentIndexes {
       .finally(() => {
         unpin()
         this.#activate(shard)
-        this.#isBuilding = false
+        this.#turns.end(lane)
+        if (base === null) this.rebuildGate.release(tracked, place)
       })
   }
 
@@ -581,6 +559,6 @@ function isShortage(error: unknown): boolean {
   return ['memoryExhausted', 'fileHandlesExhausted'].includes(toStorageError(error).name)
 }
 
-function unindexedCount(segment: Segment, index: OpenIndex | null): number {
-  return index === null ? segment.count : segment.count - index.labels.covered + index.labels.skipped.length
+function lacksRoom(error: unknown): boolean {
+  return isShortage(error) || toStorageError(error).name === 'diskFull'
 }

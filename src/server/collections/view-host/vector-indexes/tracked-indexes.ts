@@ -26,6 +26,10 @@ export type Tracked = {
   taskCount: number
   /** The number of the last poll that visited the shard. */
   lastPoll: number
+  /** The number of each index's last turn at the builder (build-turns.ts). Keyed by segment and field. */
+  readonly lastTurns: Map<string, number>
+  /** The poll from which the rate limit allows the next extension (build-policy.ts). Keyed by segment and field. */
+  readonly rewritePolls: Map<string, number>
   /**
    * The strategy for the next build after 8-bit quantisation distorted the vectors: retrain the quantiser, or do not
    * quantise. Keyed by segment and field.
