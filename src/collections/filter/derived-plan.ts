@@ -122,7 +122,7 @@ class Rewriter {
   }
 
   /** For a condition that no typed column can serve. It then parses only the value at its path. */
-  #onJsonText(node: Condition & JsonTarget): Condition {
+  #onJsonText(node: Extract<Condition, JsonTarget>): Condition {
     const field = node.path.length === 0 ? null : this.#idOf(node, 'json')
     return field === null ? node : { ...node, field, path: [] }
   }

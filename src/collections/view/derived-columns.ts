@@ -46,7 +46,8 @@ export class DerivedColumns {
     while (builds.length > 0) {
       const next = builds.reduce((shortest, build) => (build.length < shortest.length ? build : shortest))
       const { derivation, handle, length, end } = next
-      if (batch?.from !== length) batch = { from: length, json: this.#readBatch(length, end) }
+      if (batch === null || batch.from !== length)
+        batch = { from: length, json: this.#readBatch(length, end) }
       const values = deriveValues(batch.json, derivation.path, derivation.type)
       this.#cache.appendDerived(handle, DERIVED_LAYOUTS[derivation.type], values)
       next.length += values.length
