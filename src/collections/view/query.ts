@@ -97,7 +97,7 @@ function walkLimits(read: ShardRead, lookup: IndexLookup | null, limit: number):
 /** An upper bound on the number of matches, from the cached results of earlier scans. */
 function cachedMatches({ choice: { filter }, segments }: ShardRead): number {
   return segments.reduce((sum, segment) => {
-    const cached = filter === null ? undefined : segment.resultOf(filter)
+    const cached = filter === null ? undefined : segment.filterResults.get(filter)
     return (
       sum + segment.count - (cached === undefined ? 0 : cached.count - countBits(cached.bitmap, cached.count))
     )

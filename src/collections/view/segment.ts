@@ -11,7 +11,7 @@ import type { VectorArena } from '../distance/vector-arena.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
 import type { DerivedPlan } from '../filter/derived-plan.ts'
-import { evaluateInSteps, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
+import { evaluateInSteps, fieldsOf } from '../filter/evaluate-filter.ts'
 import { type Filter, matchedFields } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
@@ -22,6 +22,7 @@ import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inv
 import type { Choice } from './choice.ts'
 import { DerivedFilter } from './derived-filter.ts'
 import { EarlyColumns } from './early-columns.ts'
+import { FilterResults } from './filter-results.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
 
@@ -36,10 +37,6 @@ const RELOADED_BYTES_MAX = COLUMN_BYTES_MAX * (1 + 1 / 16)
 const INITIAL_ROWS = 64
 /** Dead long values of this size justify a compaction, however few rows hold them. */
 const DEAD_BYTES_MIN = 16 * 1024 * 1024
-/** The maximum number of cached filter results. Each takes one bit per row. */
-const FILTER_RESULTS_MAX = 64
-/** The maximum number of uses of a filter without caching. After that, it is evaluated on all rows and the result is cached. */
-const UNCACHED_USES_MAX = 8
 
 /** The searchable table of a dense vector field, and a bitmap of the rows that have a value. */
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
@@ -71,13 +68,7 @@ export class Segment {
   /** The size of the long values of dead rows. */
   #deadBytes = 0
   readonly #early = new EarlyColumns()
-  /**
-   * Cached filter results. The keys are weak, so that the cache does not retain the possibly large plan of a filter that is
-   * used once.
-   */
-  #filterResults = new WeakMap<Filter, FilterResult>()
-  #filterResultCount = 0
-  #uncachedUses = new WeakMap<Filter, number>()
+  readonly filterResults: FilterResults = new FilterResults()
   /** The open snapshots, oldest first. */
   readonly #snapshots: SegmentSnapshot[] = []
   #isFreed = false
@@ -392,38 +383,24 @@ export class Segment {
    * The caller must not modify the bitmap.
    */
   *passing(filter: Filter, count: number): Task<Uint8Array> {
-    const earlier = this.#filterResults.get(filter)
+    const earlier = this.filterResults.get(filter)
     if (earlier !== undefined && earlier.count >= count) return earlier.bitmap
     const plain = { filter, rows: this.rowsWith(fieldsOf(filter)) }
     const derived = DerivedFilter.of(plain, this.#scalars, count)
     const { filter: bound, rows } = derived === null ? plain : yield* derived.forScan(earlier?.count ?? 0)
     const long = LongValueFilter.of(bound, rows, this.#scalars)
     const bitmap = yield* long?.scan(this.oldestSnapshot, earlier) ?? evaluateInSteps(bound, rows, earlier)
-    if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
-      this.#filterResults = new WeakMap()
-      this.#uncachedUses = new WeakMap()
-      this.#filterResultCount = 1
-    }
     // An inverted index may not cover the rows after the read's snapshot yet.
     const known = matchedFields(filter).length === 0 ? rows.count : count
     for (let row = known; row < rows.count; row++) clearBit(bitmap, row)
-    this.#filterResults.set(filter, { bitmap, count: known })
+    this.filterResults.set(filter, { bitmap, count: known })
     return bitmap
-  }
-
-  resultOf(filter: Filter): FilterResult | undefined {
-    return this.#filterResults.get(filter)
-  }
-
-  /** Whether the filter's result is cached, or the filter has been used often enough to cache it. */
-  isRepeated(filter: Filter): boolean {
-    return this.#filterResults.has(filter) || (this.#uncachedUses.get(filter) ?? 0) >= UNCACHED_USES_MAX
   }
 
   /** Whether a search should test `filter` through `select`. Inverted indexes and null bitmaps are cheap to read whole. */
   prefersSelecting(filter: Filter): boolean {
     return (
-      !this.isRepeated(filter) &&
+      !this.filterResults.isRepeated(filter) &&
       fieldsOf(filter).every((id) => this.#scalars.has(id) && !this.#indexes.has(id))
     )
   }
@@ -432,11 +409,6 @@ export class Segment {
   currentPlanOf(filter: Filter): DerivedPlan {
     const derived = DerivedFilter.of({ filter, rows: this.rowsWith([]) }, this.#scalars, this.#count)
     return derived?.readyPlan ?? { filter, derivations: [] }
-  }
-
-  /** Records that a search is using `filter` through `select`. */
-  countUse(filter: Filter): void {
-    this.#uncachedUses.set(filter, (this.#uncachedUses.get(filter) ?? 0) + 1)
   }
 
   /** Those of `rows` that are visible and pass the filter, in the same order. The cost is proportional to their number. */

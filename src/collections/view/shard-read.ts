@@ -178,7 +178,7 @@ export class ShardRead {
     const visible = segment.visible(partitions, sinceSeconds, snapshot)
     if (!this.isUnrestricted(snapshot)) this.recordScan(count)
     if (filter === null) return visible
-    const isCached = segment.resultOf(filter) !== undefined
+    const isCached = segment.filterResults.get(filter) !== undefined
     const passing = yield* segment.passing(filter, count)
     if (!isCached) {
       this.trace.rowsTested += count

@@ -82,7 +82,7 @@ export function planSampledSearch(
   const { segment, count } = read.snapshots[number] as SegmentSnapshot
   const vectors = segment.vectorsOf(field.id)
   if (vectors === null || count === 0 || !isSampled(segment, request)) return null
-  if (filter !== null) segment.countUse(filter)
+  if (filter !== null) segment.filterResults.countUse(filter)
   const { table, present } = vectors
   const allowedOf = (rows: Uint32Array): Uint32Array => {
     read.trace.rowsExamined += rows.length

@@ -171,9 +171,9 @@ export class ShardSearch {
     const { filter } = this.#request
     const lookup = this.#lookup ?? null
     // A scan caches its result, which costs a repeated filter less than listing many rows each time.
-    if (lookup === null || filter === null || segment.isRepeated(filter))
+    if (lookup === null || filter === null || segment.filterResults.isRepeated(filter))
       return yield* this.#read.scan(number)
-    segment.countUse(filter)
+    segment.filterResults.countUse(filter)
     return bitsOfRows(yield* this.#read.listRows(lookup, number), count)
   }
 
