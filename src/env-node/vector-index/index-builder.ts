@@ -95,7 +95,7 @@ class ThreadBuilder implements IndexBuilder {
   }
 
   allocatedBytes(): number {
-    return this.#builds.values().reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0)
+    return [...this.#builds].reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0)
   }
 
   async close(): Promise<void> {

@@ -39,7 +39,7 @@ export class RebuildTurns {
   constructor(sources: Sources) {
     this.#sources = sources
     sources.transport.handle(RequestKind.rebuildTurn, (from, body, respond) => {
-      const mustWait = this.#precedes(from, body.varint())
+      const mustWait = from !== null && this.#precedes(from, body.varint())
       respond((writer) => writer.u8(Number(mustWait)))
     })
   }

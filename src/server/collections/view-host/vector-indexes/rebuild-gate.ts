@@ -39,7 +39,7 @@ export class RebuildGate {
     }
     this.#pending = null
     for (const tracked of shards) {
-      const place = tracked.ready.keys().find((one) => needsRebuild(tracked, one))
+      const place = [...tracked.ready.keys()].find((one) => needsRebuild(tracked, one))
       if (place === undefined) continue
       this.#pending = { tracked, place, polls: 0, isGranted: false }
       this.#number += 1
