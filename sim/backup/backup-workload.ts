@@ -18,7 +18,7 @@ import {
 import type { Manifest } from '../../src/storage/backup/manifest.ts'
 import type { StoredBackup } from '../../src/storage/backup/retention.ts'
 import { verifyState } from '../../src/storage/backup/verify-backup.ts'
-import type { StateSource } from '../../src/storage/backup/write-group.ts'
+import type { StateChanges, StateSource } from '../../src/storage/backup/write-group.ts'
 import type { BackupKey } from '../../src/storage/objects/backup-key.ts'
 import { readState } from '../../src/storage/objects/run-reader.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
@@ -50,6 +50,9 @@ export class BackupWorkload {
   readonly #current: Map<ByteString, ByteString>[] = GROUPS.map(() => new Map())
   nowMs = Date.UTC(2026, 0, 1)
   #crashInjector = NO_CRASH
+  /** The states of the previous freeze. */
+  #frozen: readonly State[] = []
+  #freezes = 0
 
   readonly #connect: () => ObjectStore
 
@@ -184,7 +187,13 @@ export class BackupWorkload {
 
   freeze(): readonly StateSource[] {
     const states = this.#current.map((state): State => new Map(state))
-    const sources = states.map((state, at) => sourceOf(GROUPS[at] as number, state))
+    // The groups alternate between a scan and tracked changes.
+    const sources = states.map((state, at) => {
+      const before = (this.#freezes + at) % 2 === 0 ? this.#frozen[at] : undefined
+      return { ...sourceOf(GROUPS[at] as number, state), changes: before && changesOf(before, state) }
+    })
+    this.#frozen = states
+    this.#freezes += 1
     this.#states.set(digestsOf(sources), states)
     return sources
   }
@@ -226,6 +235,18 @@ function sorted(state: State): readonly (readonly [ByteString, ByteString])[] {
 
 function digestsOf(groups: readonly { readonly digest: string }[]): string {
   return groups.map(({ digest }) => digest).join()
+}
+
+/** Also lists a few keys that did not change. */
+function changesOf(before: State, state: State): StateChanges {
+  const keys = ['d', ...before.keys(), ...state.keys()].filter(
+    (key, at) => at < 3 || before.get(key) !== state.get(key),
+  )
+  return {
+    sinceDigest: sourceOf(0, before).digest,
+    keys: new Set(keys),
+    read: async (wanted) => wanted.slice(0, PAGE_RECORDS).map((key) => state.get(key) ?? null),
+  }
 }
 
 function sourceOf(group: number, state: State): StateSource {

@@ -42,6 +42,7 @@ type Origin = {
   readonly plan?: RestorePlan
   readonly keepMs?: number
   readonly intervalMs?: number
+  readonly isAdaptive?: boolean
   readonly archives?: boolean
   readonly backsUp?: boolean
   readonly holdClusterVersion?: number
@@ -69,6 +70,7 @@ export class SharedStore {
       to: 'sim://objects',
       keepMs,
       intervalMs,
+      isAdaptive: origin.isAdaptive === true,
       ...(archives && { archive: { intervalMs: 200 } }),
     }
     const cluster = createSimCluster({

@@ -157,6 +157,12 @@ export class StateHash {
     this.#lanes[at + 1] = (this.#lanes[at + 1] as number) + (recordLanes[1] as number)
   }
 
+  /** As `add`, for a record whose hash is known. */
+  addLanes(partition: number, a: number, b: number): void {
+    const at = partition * 2
+    this.setLanes(partition, (this.#lanes[at] as number) + a, (this.#lanes[at + 1] as number) + b)
+  }
+
   /** Reverses `add` for the same record. */
   subtract(partition: number, key: ByteString, value: ByteString): void {
     if (!(partition >= 0 && partition < PARTITION_COUNT)) noSuchPartition(partition)

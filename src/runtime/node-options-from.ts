@@ -6,6 +6,7 @@ import type { Address } from '../env/network.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { parseObjectUrl } from '../env-node/object-store/object-url.ts'
 import { processMemory } from '../env-node/process-memory.ts'
+import { NO_SCHEDULE } from '../server/backup/backup-options.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import type { NodeOptions } from '../server/node-options.ts'
 import type { BackupKey } from '../storage/objects/backup-key.ts'
@@ -92,7 +93,8 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     },
     backup: {
       to: values['backup-to'],
-      intervalMs: values['backup-interval'],
+      intervalMs: values['backup-interval'] ?? NO_SCHEDULE.intervalMs,
+      isAdaptive: values['backup-interval'] === null,
       keepMs: values['backup-keep'],
       verifies: values['backup-verify'],
       key: bound.backupKey,

@@ -85,7 +85,9 @@ export function renderBackupStatus(status: BackupStatus | null): string {
   if (status === null) return 'backups are disabled on this node\n'
   const { running, last, failure, schedule, archive, history } = status
   const lines = [
-    schedule === null ? 'no schedule' : `every ${showDuration(schedule.intervalMs)} to ${schedule.location}`,
+    schedule === null
+      ? 'no schedule'
+      : `every ${showDuration(schedule.effectiveIntervalMs ?? schedule.intervalMs)} to ${schedule.location}`,
     ...(history?.parent
       ? [`history: ${history.id}, branched from ${history.parent.id} because ${history.parent.reason}`]
       : []),

@@ -61,6 +61,15 @@ export class WholeState {
     return value ?? null
   }
 
+  /** Reads the records of the first keys: at least one, and as many as the engine holds in memory at once. */
+  getFirst(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
+    const engineKeys = makeEngineKeys(this.applied.epochs)
+    return this.#view.getMany(
+      keys.map((key) => engineKeys.of(key)),
+      true,
+    )
+  }
+
   /** Yields all records by ascending state machine key, metadata first. Each call starts from the beginning. */
   async *pages(): AsyncGenerator<readonly KeyValue[]> {
     const { data, meta } = this.applied.epochs

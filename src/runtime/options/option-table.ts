@@ -421,8 +421,10 @@ export const OPTIONS = {
   }),
   'backup-interval': option({
     kind: durationKind(1_000, 30 * 24 * HOUR_MS),
-    default: HOUR_MS,
-    summary: 'Interval between scheduled backups',
+    default: null,
+    summary: 'Interval between scheduled backups; by default 1h, or longer if backups are slow',
+    detail:
+      'If not set, the interval is one hour or three times the duration of a backup, whichever is longer.',
     section: 'Backups',
   }),
   'backup-keep': option({

@@ -23,6 +23,8 @@ export type BackupOptions = {
   /** The destination of scheduled backups; null disables them. */
   readonly to: string | null
   readonly intervalMs: number
+  /** Slow backups lengthen the interval. Set unless the operator chose one. */
+  readonly isAdaptive?: boolean
   readonly keepMs: number
   readonly verifies: Verification
   readonly key: BackupKey | null

@@ -40,6 +40,8 @@ const SCHEDULE_POLL_MS = 10_000
 const WATCH_MS = 60_000
 /** The retry delay after a failed scheduled backup. */
 const RETRY_MS = 5 * 60_000
+/** The default interval is at least this multiple of a backup's duration, so that backups run at most a third of the time. */
+const INTERVAL_DURATIONS_MIN = 3
 /** How long a stop waits for a running backup to record its cancellation in the store. */
 const STOP_MS = 500
 
@@ -71,6 +73,8 @@ export class BackupService {
   /** Whether the failure is that of a scheduled backup. If so, it is cleared once another node takes over the schedule. */
   #isScheduledFailure = false
   #attempts = 0
+  /** The durations of the last two backups to the scheduled destination. The shorter counts, so one full backup delays nothing. */
+  #durationsMs: readonly [number, number] = [0, 0]
   #timer: Timer | null = null
   #dueMs = 0
   #watchDueMs = 0
@@ -91,7 +95,9 @@ export class BackupService {
 
   status(): BackupStatus {
     const { to, intervalMs } = this.#parts.options
-    const schedule = to === null ? null : { location: withoutParameters(to), intervalMs }
+    const durationMs = this.#parts.isLeader() ? Math.min(...this.#durationsMs) : 0
+    const pace = durationMs > 0 && { durationMs, effectiveIntervalMs: this.#intervalMs }
+    const schedule = to === null ? null : { location: withoutParameters(to), intervalMs, ...pace }
     const archive = this.#parts.archiveStatus()
     const history = this.history.latest
     return {
@@ -103,6 +109,11 @@ export class BackupService {
       ...(this.#rivals.length > 0 && this.#parts.isLeader() && { rivalHistories: this.#rivals }),
       ...(archive && { archive }),
     }
+  }
+
+  get #intervalMs(): number {
+    const { intervalMs, isAdaptive = false } = this.#parts.options
+    return Math.max(intervalMs, isAdaptive ? INTERVAL_DURATIONS_MIN * Math.min(...this.#durationsMs) : 0)
   }
 
   /** Starts the schedule. */
@@ -170,6 +181,8 @@ export class BackupService {
       const outcome = await this.#make(url, isFull)
       this.#last = describe(outcome, { attempt, location, tookMs: clock.monotonicMs() - beginMs })
       this.#failure = null
+      if (url === this.#parts.options.to)
+        this.#durationsMs = [this.#durationsMs[1], Math.ceil(this.#last.tookMs)]
       logger.info('backup completed', { ...this.#last })
       if (this.#last.isConsistent === false) logger.warning(NO_CUT, { backup: this.#last.name })
       if (outcome.problem !== null)
@@ -346,10 +359,10 @@ export class BackupService {
       const nowMs = clock.wallMs()
       const newest = own.filter(({ madeMs }) => madeMs < nowMs + options.intervalMs).at(-1)
       // An unreadable archive of a related history must not prevent a due backup.
-      if (newest === undefined || newest.madeMs + options.intervalMs <= nowMs) return 0
+      if (newest === undefined || newest.madeMs + this.#intervalMs <= nowMs) return 0
       // A backup shows that an idle cluster is still running.
       if (!(await this.#checkSuccession({ store, codec }, stored, id))) return 0
-      return Math.min(newest.madeMs + options.intervalMs - nowMs, options.intervalMs)
+      return Math.min(newest.madeMs + this.#intervalMs - nowMs, options.intervalMs)
     } finally {
       await store.close()
     }

@@ -65,4 +65,11 @@ export type FailedBackup = {
   readonly hint: string
 }
 
-export type BackupSchedule = { readonly location: string; readonly intervalMs: number }
+export type BackupSchedule = {
+  readonly location: string
+  readonly intervalMs: number
+  /** The duration of the shorter of the last two backups. Present on the control leader once it has taken two. */
+  readonly durationMs?: number
+  /** Present with `durationMs`. Exceeds `intervalMs` while slow backups lengthen the default interval. */
+  readonly effectiveIntervalMs?: number
+}

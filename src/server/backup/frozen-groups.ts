@@ -126,6 +126,7 @@ function sourceOf(group: GroupId, state: FrozenState, machines: Machines): State
     digest: state.digest,
     partitionOf: (key) => machine.partitionOf(key),
     pages: () => state.pages(),
+    changes: state.changes,
   }
 }
 

@@ -11,6 +11,7 @@ import { toReplicaFault } from '../../replica/health/replica-fault.ts'
 import type { Failure } from '../../replica/outcome.ts'
 import { bytesOf } from '../../replica/state/engine-fetch.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
+import type { StateChanges } from '../../storage/backup/write-group.ts'
 import type { FrozenState } from './frozen-state.ts'
 
 /** The limit on attempts of the linearizable read, which fails at once while the group has no leader. */
@@ -21,7 +22,11 @@ const LARGE_PAGE_BYTES = 1024 * 1024
 /** Receives the size of each large page once it is garbage. Minor collections free the smaller ones. */
 type OnRead = (bytes: number) => void
 
-export async function freezeLocal(group: AnyGroup, clock: Clock, onRead?: OnRead): Promise<FrozenState> {
+export async function freezeLocal(
+  group: AnyGroup,
+  clock: Clock,
+  onRead?: OnRead,
+): Promise<FrozenState & Pick<StateChanges, 'read'>> {
   assertSound(group)
   await readCurrent(group, clock)
   const state = await WholeState.freeze(group.store)
@@ -29,12 +34,17 @@ export async function freezeLocal(group: AnyGroup, clock: Clock, onRead?: OnRead
     encoded: state.encoded,
     digest: state.digest,
     pages: () => pagesOf(state, group.id, onRead),
+    read: async (keys) => {
+      const values = await state.getFirst(keys).catch((error: unknown) => rethrow(group.id, error))
+      const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 0)
+      if (bytes >= LARGE_PAGE_BYTES) onRead?.(bytes)
+      return values
+    },
     assertSound: async () => assertSound(group),
     close: () => state.close(),
   }
 }
 
-/** Yields the state's pages, and converts engine faults to storage errors, because this scan may be the first to detect one. */
 async function* pagesOf(
   state: WholeState,
   group: GroupId,
@@ -47,13 +57,18 @@ async function* pagesOf(
       if (bytes >= LARGE_PAGE_BYTES) onRead?.(bytes)
     }
   } catch (error) {
-    const fault = toReplicaFault(`group ${group} cannot be read for a backup`, error)
-    if (fault === null) throw error
-    const { message } = fault.error
-    throw fault.kind === 'damaged'
-      ? storageError('backupSourceDamaged', { message, cause: fault.error })
-      : fault.error
+    rethrow(group, error)
   }
+}
+
+/** Converts an engine fault to a storage error, because a backup may be the first to detect one. */
+function rethrow(group: GroupId, error: unknown): never {
+  const fault = toReplicaFault(`group ${group} cannot be read for a backup`, error)
+  if (fault === null) throw error
+  const { message } = fault.error
+  throw fault.kind === 'damaged'
+    ? storageError('backupSourceDamaged', { message, cause: fault.error })
+    : fault.error
 }
 
 /** Throws if the local replica is unhealthy or has known corruption. */

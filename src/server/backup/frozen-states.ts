@@ -4,6 +4,7 @@ import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import type { ChangeTracker } from './change-tracker.ts'
 import { freezeLocal } from './frozen-local.ts'
 import { freezeRemote, type RemoteStateWorld } from './frozen-remote.ts'
 import type { FrozenState } from './frozen-state.ts'
@@ -15,6 +16,8 @@ export type FreezingWorld = RemoteStateWorld & {
   readonly groupHere: (group: GroupId) => AnyGroup | null
   /** See `MemoryLeases.charge`. The transport charges the pages that cross nodes. */
   readonly charge: (bytes: number) => void
+  /** Null without a backup schedule, because no further backup may follow. */
+  readonly tracker: ChangeTracker | null
 }
 
 export class FrozenStates {
@@ -31,9 +34,10 @@ export class FrozenStates {
 
   freeze(id: GroupId): Promise<FrozenState> {
     const group = this.#world.groupHere(id)
-    return group === null
-      ? freezeRemote(this.#world, id)
-      : freezeLocal(group, this.#world.clock, this.#world.charge)
+    if (group === null) return freezeRemote(this.#world, id)
+    const { clock, charge, tracker } = this.#world
+    const freeze = (): ReturnType<typeof freezeLocal> => freezeLocal(group, clock, charge)
+    return tracker === null ? freeze() : tracker.freeze(id, group.store, freeze)
   }
 
   stop(): Promise<void> {

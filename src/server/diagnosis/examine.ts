@@ -13,6 +13,7 @@ import type { QueryTotals } from '../../dashboard/state.ts'
 import { CLOCK_SET_BACK, SATURATION } from '../alerts/alert-rules.ts'
 import { RECOVERY_RULES } from '../alerts/recovery-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { examineBackups } from './examine-backups.ts'
 import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
 import { examineRecoveries } from './examine-recoveries.ts'
@@ -66,6 +67,7 @@ export function examine(
     ...examineRecoveries(statuses),
     ...examinePerformance(statuses, limits),
     ...examineLoad(statuses, queries),
+    ...statuses.flatMap(examineBackups),
     ...nodes.flatMap(branchedHistory),
     ...nodes.flatMap(clockSetBack),
     ...nodes.flatMap(alertsOf),

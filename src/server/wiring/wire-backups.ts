@@ -10,6 +10,7 @@ import { AVAILABLE_BYTES_MIN, heldBytesMax, LogHold } from '../archive/log-hold.
 import { LogSource } from '../archive/log-source.ts'
 import { NO_SCHEDULE } from '../backup/backup-options.ts'
 import { BackupService } from '../backup/backup-service.ts'
+import { ChangeTracker } from '../backup/change-tracker.ts'
 import type { DirectoryReport } from '../backup/directory-reports.ts'
 import { FrozenStates } from '../backup/frozen-states.ts'
 import { HistoryOwner } from '../backup/history-owner.ts'
@@ -19,6 +20,7 @@ import type { NodeContext } from './node-context.ts'
 import { submitControl } from './submit-control.ts'
 
 export function wireFrozenStates(node: NodeContext): FrozenStates {
+  const { backup, memory } = node.options
   return new FrozenStates({
     clock: node.world.clock,
     transport: node.transport,
@@ -27,6 +29,7 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
     isStopping: () => node.isStopping,
     random: node.world.random,
     charge: (bytes) => node.workingMemory.charge(bytes),
+    tracker: backup?.to ? new ChangeTracker(memory?.measure().limitBytes ?? Number.POSITIVE_INFINITY) : null,
   })
 }
 

@@ -8,7 +8,7 @@ import { readManifest } from './backup-objects.ts'
 import type { BackupRequest } from './create-backup.ts'
 import { BACKUP_DIRECTORY } from './last-backup.ts'
 import { verifyRuns } from './verify-backup.ts'
-import type { StateSource } from './write-group.ts'
+import type { StateChanges, StateSource } from './write-group.ts'
 
 const KEY = BackupKey.parse('5a'.repeat(32))
 const SEEDS = 6
@@ -174,6 +174,29 @@ test('no run is removed while a manifest is unreadable', async () => {
   const { removed: expired } = await workload.backup({ keepMs: 90 * 60_000 })
   assert.deepEqual(expired, [manifest.name])
   assert.deepEqual(await workload.garbage(), [])
+})
+
+test('tracked changes replace the scan, unless they miss a key or return a corrupt value', async () => {
+  const workload = new BackupWorkload('tracked')
+  workload.edit(0, 100)
+  await workload.backup()
+  const faults: (Partial<StateChanges> | null)[] = [
+    null,
+    { keys: new Set() },
+    { read: async () => ['corrupt'] },
+  ]
+  for (const fault of faults) {
+    workload.edit(0.1, 3)
+    const sources = workload.freeze().map((source): StateSource => {
+      if (source.changes === undefined) return source
+      return fault
+        ? { ...source, changes: { ...source.changes, ...fault } }
+        : { ...source, pages: () => assert.fail('a scan') }
+    })
+    const { manifest } = await workload.backup({ freeze: async () => ({ sources }) })
+    assert.equal(manifest.fullMs === manifest.madeMs, fault !== null)
+    await workload.assertHolds(manifest)
+  }
 })
 
 describe('a backup is rejected', () => {

@@ -44,7 +44,8 @@ import {
 } from './manifest.ts'
 import { chooseExpired, mayExtend, type StoredBackup } from './retention.ts'
 import { verifyRuns } from './verify-backup.ts'
-import { type StateSource, writeGroup } from './write-group.ts'
+import { writeChanges } from './write-changes.ts'
+import { type StateChanges, type StateSource, writeGroup } from './write-group.ts'
 
 /** No key file is saved if less than this share of the disk is free. */
 const FREE_SHARE_MIN = 0.1
@@ -264,6 +265,15 @@ class Attempt {
     }
   }
 
+  /** Null if the tracked changes start at another state than that of `last`, or are so many that a scan is cheaper. */
+  #changesSince(last: LastBackup | null, { group, changes }: StateSource): StateChanges | null {
+    const manifest = this.#backups.find(({ name }) => name === last?.name)?.manifest
+    const base = manifest?.groups.find((one) => one.group === group)
+    return base !== undefined && changes?.sinceDigest === base.digest && changes.keys.size <= base.records
+      ? changes
+      : null
+  }
+
   async #writeOne(source: StateSource, last: LastBackup | null): Promise<Written> {
     const { disk } = this.#world
     const { group, applied, digest } = source
@@ -277,7 +287,9 @@ class Attempt {
         this.#report('writing')
         await this.#request.yieldLoop()
       }
-      const records = await writeGroup({ source, run, before, keys, yieldLoop })
+      const parts = { source, run, before, keys, yieldLoop }
+      const changes = this.#changesSince(last, source)
+      const records = await (before && changes ? writeChanges(parts, before, changes) : writeGroup(parts))
       const made = await run.finish()
       if (made !== null && this.#resumed.has(made.id)) this.#resumed.set(made.id, run.objects)
       const runs = [...(known?.runs ?? []), ...(made === null ? [] : [made])]

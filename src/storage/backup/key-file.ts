@@ -11,17 +11,17 @@ import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { crc32 } from '../../base/checksum.ts'
-import { recordLanes } from '../../base/hash64.ts'
+import { recordLanes, type StateHash } from '../../base/hash64.ts'
 import type { Disk, DiskFile } from '../../env/disk.ts'
 
 const BLOCK_BYTES = 256 * 1024
 /** The maximum block size. A block ends after the entry that fills it, and a key is at most 1 MiB. */
 const BLOCK_BYTES_MAX = 2 * 1024 * 1024
 const HEADER_BYTES = 8
-const FINGERPRINT_BYTES = 8
+const SHA256_PREFIX_BYTES = 8
 /**
- * Values longer than this are fingerprinted with SHA-256. For them the record hash has only 32 bits, too few to detect every
- * change.
+ * A fingerprint ends with the record hash. For values longer than this, it begins with a SHA-256 prefix, because their record
+ * hash has only 32 bits, too few to detect every change.
  */
 const HASHED_VALUE_BYTES = 256
 
@@ -33,12 +33,9 @@ export class KeyFileUnusable extends Error {
 
 /** Call immediately after `recordHash` for the same record: this reads the hash words that it left in `recordLanes`. */
 export function fingerprintOf(value: ByteString): ByteString {
-  if (value.length > HASHED_VALUE_BYTES) {
-    return createHash('sha256').update(value, 'latin1').digest('latin1').slice(0, FINGERPRINT_BYTES)
-  }
   const a = recordLanes[0] as number
   const b = recordLanes[1] as number
-  return String.fromCharCode(
+  const lanes = String.fromCharCode(
     a >>> 24,
     (a >>> 16) & 0xff,
     (a >>> 8) & 0xff,
@@ -48,6 +45,20 @@ export function fingerprintOf(value: ByteString): ByteString {
     (b >>> 8) & 0xff,
     b & 0xff,
   )
+  if (value.length <= HASHED_VALUE_BYTES) return lanes
+  return createHash('sha256').update(value, 'latin1').digest('latin1').slice(0, SHA256_PREFIX_BYTES) + lanes
+}
+
+/** Adds the record with this fingerprint to a state hash. */
+export function addFingerprint(hash: StateHash, partition: number, fingerprint: ByteString): void {
+  const { length } = fingerprint
+  hash.addLanes(partition, wordAt(fingerprint, length - 8), wordAt(fingerprint, length - 4))
+}
+
+function wordAt(bytes: ByteString, at: number): number {
+  let word = 0
+  for (let byte = at; byte < at + 4; byte++) word = (word << 8) | bytes.charCodeAt(byte)
+  return word
 }
 
 /**

@@ -10,7 +10,7 @@ import type { RunWriter } from '../objects/run-writer.ts'
 import { fingerprintOf, type KeyFileReader, type KeyFileWriter } from './key-file.ts'
 
 /** A record hash value that never triggers a chunk boundary before the chunk's maximum size. */
-const NO_BOUNDARY_LANE = 0xffff_ffff
+export const NO_BOUNDARY_LANE = 0xffff_ffff
 
 /** A snapshot of a group's state at one log index. */
 export type StateSource = {
@@ -22,6 +22,17 @@ export type StateSource = {
   partitionOf(key: ByteString): number
   /** Yields small pages in ascending key order. Each call starts from the beginning. */
   pages(): AsyncIterable<readonly KeyValue[]>
+  /** Absent if the changes were not tracked. */
+  readonly changes?: StateChanges | undefined
+}
+
+export type StateChanges = {
+  /** The hash of an earlier state. */
+  readonly sinceDigest: string
+  /** Includes every key whose record differs from that state. */
+  readonly keys: ReadonlySet<ByteString>
+  /** Returns the values of the first keys, at least one. A missing record gives null. */
+  readonly read: (keys: readonly ByteString[]) => Promise<readonly (ByteString | null)[]>
 }
 
 export type GroupParts = {
@@ -47,7 +58,8 @@ export async function writeGroup({ source, run, before, keys, yieldLoop }: Group
       const fingerprint = before === null && keys === null ? '' : fingerprintOf(value)
       if (before !== null && before.key !== null && before.key < key) await skipTo(run, before, key)
       const isKnown = before?.key === key
-      const isSame = isKnown && before.fingerprint === fingerprint
+      // Up to release 0.9, the fingerprint of a long value was only the SHA-256 prefix.
+      const isSame = isKnown && fingerprint.startsWith(before.fingerprint)
       if (isKnown && !before.advance()) await before.load()
       if (!isSame && run.add(key, value, lane)) await run.cut()
       if (keys?.add(key, fingerprint) === true) await keys.flush()
