@@ -4,7 +4,7 @@
  * A build can take many minutes, so the builder has two lanes. The main lane takes any build. Once that has run for a while, the
  * side lane takes short builds of other collections, and the builder alternates between the batches of both.
  */
-import { parseShardId } from '../../../../collections/shard/shard-records.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { Tracked } from './tracked-indexes.ts'
 
 /** The side lane opens after this many polls (five seconds). Waiting for a shorter build costs less than a second thread. */
@@ -14,9 +14,9 @@ export type Lane = 'main' | 'side'
 
 export class BuildTurns {
   /** The collection that occupies each lane. */
-  readonly #lanes = new Map<Lane, number>()
+  readonly #lanes = new Map<Lane, ByteString>()
   /** The number of each collection's last turn. */
-  readonly #lastTurns = new Map<number, number>()
+  readonly #lastTurns = new Map<ByteString, number>()
   #turns = 0
   #mainPolls = 0
   /** Two builds did not fit into memory or on the disk. No build starts until the running one ends. */
@@ -79,6 +79,7 @@ export class BuildTurns {
   }
 }
 
-function collectionOf({ shard }: Tracked): number {
-  return parseShardId(shard).collection
+/** A shard ID begins with the eight bytes of its collection's ID. */
+function collectionOf({ shard }: Tracked): ByteString {
+  return shard.slice(0, 8)
 }
