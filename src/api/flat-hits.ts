@@ -1,5 +1,6 @@
 /** Search hits as parallel arrays, which cross threads and sockets faster than an object per hit. */
 
+import { setMember } from '../collections/values/stored-values.ts'
 import type { Hit, Id, Row } from './api.ts'
 import { type ResultRows, unpackRows } from './packed-rows.ts'
 
@@ -14,6 +15,13 @@ export function toHits([ids, scores, result]: FlatHits): Hit[] {
   return ids.map((id, at) => ({
     id,
     score: scores[at] as number,
-    row: typeof rows === 'string' ? { [rows]: id } : (rows[at] as Row),
+    row: typeof rows === 'string' ? rowOfKey(rows, id) : (rows[at] as Row),
   }))
+}
+
+/** V8 builds an object literal with a computed name in its runtime, which costs more than an assignment. */
+function rowOfKey(name: string, id: Id): Row {
+  const row = {}
+  setMember(row, name, id)
+  return row
 }

@@ -18,7 +18,12 @@ export function sizeOf(value: unknown, ancestors: object[] = []): number {
   if (ancestors.length === DEPTH_MAX || ancestors.includes(value)) return VALUE_BYTES
   let bytes = VALUE_BYTES
   ancestors.push(value)
-  if (Array.isArray(value)) for (let at = 0; at < value.length; at++) bytes += sizeOf(value[at], ancestors)
+  if (Array.isArray(value))
+    for (let at = 0; at < value.length; at++) {
+      const item: unknown = value[at]
+      // A vector has hundreds of numbers, which need no call each.
+      bytes += typeof item === 'number' ? VALUE_BYTES : sizeOf(item, ancestors)
+    }
   else for (const name in value) bytes += sizeOf(value[name as keyof object], ancestors)
   ancestors.pop()
   return bytes

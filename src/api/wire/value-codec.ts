@@ -324,7 +324,8 @@ function namesAndValues(object: object): unknown[] {
 /** The smallest float width, in bytes, that represents every item exactly; 0 if any item is not a number. */
 function floatWidthOf(items: readonly unknown[]): 0 | 4 | 8 {
   let width: 4 | 8 = 4
-  for (const item of items) {
+  for (let index = 0; index < items.length; index++) {
+    const item = items[index]
     if (typeof item !== 'number') return 0
     if (Math.fround(item) !== item) width = 8
   }

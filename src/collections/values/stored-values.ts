@@ -112,8 +112,9 @@ function vectorReader(type: DataType, values: Uint8Array, width: number): (row: 
   if (type !== DataType.floatVector) return (row) => new Uint8Array(bytes(row))
   const view = new DataView(values.buffer, values.byteOffset, values.length)
   return (row) => {
-    const vector: number[] = []
-    for (let at = row * width; at < (row + 1) * width; at += 4) vector.push(view.getFloat32(at, true))
+    // oxlint-disable-next-line unicorn/no-new-array -- growing the array costs more than filling it
+    const vector = new Array<number>(width / 4)
+    for (let at = 0; at < vector.length; at++) vector[at] = view.getFloat32(row * width + 4 * at, true)
     return vector
   }
 }
