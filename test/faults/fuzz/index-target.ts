@@ -33,6 +33,8 @@ const BOUNDARIES = [
 ]
 
 const indexes = createUsearchIndexes()
+/** Searches with usearch, as on a platform without native kernels. */
+const portable = createUsearchIndexes(null)
 const folder = mkdtempSync(join(tmpdir(), 'holdfast-fuzz-'))
 process.on('exit', () => rmSync(folder, { recursive: true }))
 
@@ -102,12 +104,13 @@ function check(input: string, random: SimRandom, sample: Sample): boolean {
   writeFileSync(path, input, 'latin1')
   let index: NearestIndex
   try {
-    index = indexes.open(path, sample)
+    index = portable.open(path, sample)
   } catch (error) {
     if (isCorruption(error)) return false
     throw error
   }
   searchAndClose(random, index, sample)
+  searchAndClose(random, indexes.open(path, sample), sample)
   // A file without row IDs may hold any label, so the new labels start where no mutation is likely to put one.
   const batch = batchOf(random, sample, index.rowIds.length / 2 || 123_456_789, ADDED_ROWS)
   const extended = { ...sample, count: sample.count + ADDED_ROWS }
