@@ -131,10 +131,7 @@ export class CollectionService {
     const { router, feeds, catalog, reader, writer } = this
     this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
     this.#merges = new CompactionScheduler({ ...sources, router, feeds, catalog })
-    this.#rebuilds = new RebuildTurns({
-      ...sources,
-      votersOf: (shard) => feeds.feedOf(shard)?.group.raft.status().membership.voters ?? [],
-    })
+    this.#rebuilds = new RebuildTurns({ ...sources, votersOf: (shard) => this.#votersOf(shard) })
     this.warmth = new WarmthProbe({ ...sources, feeds, clusterVersion: this.clusterVersion })
     this.#abandoned = new AbandonedIndexes({
       clock,
@@ -146,12 +143,15 @@ export class CollectionService {
       isMoving: (shard) => feeds.moveOf(shard) !== undefined,
     })
     this.#dropped = new DroppedCollections({
-      clock,
-      logger,
+      ...sources,
       catalog: this.catalog,
       router: this.router,
       isLeader: () => groupHere(CONTROL_GROUP)?.isLeader === true,
     })
+  }
+
+  #votersOf(shard: ByteString): readonly ReplicaId[] {
+    return this.feeds.feedOf(shard)?.group.raft.status().membership.voters ?? []
   }
 
   #createStoredCounts({ clock, views, groupHere }: CollectionServiceSources): StoredCounts {
