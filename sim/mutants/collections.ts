@@ -29,7 +29,11 @@ const BUGS: readonly Mutant[] = [
     name: 'long-value-is-lost-on-a-full-disk',
     source: 'a value that could not be written to its file must stay in memory',
     edits: [
-      edit('src/collections/view/long-values.ts', 'new Uint8Array(bytes)', 'new Uint8Array(bytes.length)'),
+      edit(
+        'src/collections/view/long-values.ts',
+        'write(bytes, start)',
+        'write(new Uint8Array(bytes.length), start)',
+      ),
     ],
   },
   {

@@ -22,7 +22,7 @@ import {
   SECONDS_FIELD,
 } from '../record-batch.ts'
 import { rowsBytes } from '../rows-codec.ts'
-import { createKeyIndex } from '../view/key-index.ts'
+import { indexOfKeys } from '../view/key-index.ts'
 
 export type SequencedRecord = { readonly sequence: number; readonly record: ByteString }
 
@@ -210,8 +210,7 @@ function joinedRows(parts: Content['rows']): readonly PlainBatch[] {
 
 function deduplicate(keys: Rows, { keyField }: MergeOrder): Rows {
   const column: Column = keys.columns.get(keyField) ?? assert.fail('a deletion lacks the primary key')
-  const places = createKeyIndex(column.kind)
-  for (let row = 0; row < keys.count; row++) places.set(column, row, row)
+  const places = indexOfKeys(column)
   if (places.size === keys.count) return keys
   const last = Uint32Array.from({ length: keys.count }, (_, row) => row)
   return gatherRows(

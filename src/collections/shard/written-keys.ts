@@ -13,7 +13,8 @@ import {
   SECONDS_FIELD,
   type StoredBatch,
 } from '../record-batch.ts'
-import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
+import { isSameKey } from '../view/key-hash.ts'
+import { KeyIndex, NO_ROW } from '../view/key-index.ts'
 import { batchKey } from './shard-records.ts'
 
 /** `'any'`: the keys are unknown, so every key counts as written. */
@@ -103,10 +104,14 @@ function rowsOf(batch: StoredBatch['batch']): WrittenRows {
 export function shareAnyKey(left: WrittenKeys, right: WrittenKeys): boolean {
   if (left === 'any' || right === 'any') return true
   const [fewer, more] = countKeys(left) <= countKeys(right) ? [left, right] : [right, left]
-  const [first] = fewer
-  if (first === undefined) return false
-  const index = createKeyIndex(first.kind)
-  for (const keys of fewer) for (let row = 0; row < keys.length; row++) index.set(keys, row, 0)
+  if (fewer.length === 0) return false
+  const entries: { readonly column: Column; readonly row: number }[] = []
+  const index = new KeyIndex((entry, keys, at) => {
+    const { column, row } = entries[entry] as (typeof entries)[number]
+    return isSameKey(column, row, keys, at)
+  })
+  for (const column of fewer)
+    for (let row = 0; row < column.length; row++) index.set(column, row, entries.push({ column, row }) - 1)
   for (const keys of more)
     for (let row = 0; row < keys.length; row++) if (index.get(keys, row) !== NO_ROW) return true
   return false

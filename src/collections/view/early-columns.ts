@@ -1,6 +1,7 @@
 /** The columns of a segment that its schema cannot interpret yet, because rows can arrive before the schema change. */
 
 import type { Column, NumberValues, Rows } from '../column.ts'
+import { consecutiveRows, gatherColumn } from '../gather-rows.ts'
 import { appendMissing, backfilled } from '../missing-values.ts'
 import { REVISION_FIELD, SECONDS_FIELD } from '../record-batch.ts'
 import type { Field, Schema } from '../schema.ts'
@@ -21,9 +22,12 @@ export class EarlyColumns {
   }
 
   add(schema: Schema, { columns }: Rows, first: number): void {
-    for (const [id, column] of columns)
-      if (isEarly(schema, id, column))
-        this.#byField.set(id, [...(this.#byField.get(id) ?? []), { first, column }])
+    for (const [id, given] of columns) {
+      if (!isEarly(schema, id, given)) continue
+      // Copy the column, because a load reuses the batch's buffer.
+      const column = gatherColumn(given, consecutiveRows(0, given.length))
+      this.#byField.set(id, [...(this.#byField.get(id) ?? []), { first, column }])
+    }
   }
 
   /** Fills the empty column of a new field for the segment's `count` rows. */

@@ -9,6 +9,7 @@ import { crc32OfRange } from '../../base/checksum.ts'
 import { reportCorruption, type SpillFile, type VectorStorage } from '../distance/vector-storage.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { withCapacity } from '../text/with-capacity.ts'
+import { ByteBlocks } from './byte-blocks.ts'
 
 const READ_BACK_BYTES = 1024 * 1024
 
@@ -22,8 +23,8 @@ export class LongValues {
   #writtenBytes = 0
   /** The values of the rows below this are in the file. */
   #writtenCount = 0
-  /** The values that follow the file's, by row. */
-  readonly #unwritten = new Map<number, Uint8Array>()
+  /** The values that follow the file's, at their offsets. */
+  readonly #unwritten = new ByteBlocks()
 
   constructor(storage: VectorStorage) {
     this.#storage = storage
@@ -59,24 +60,24 @@ export class LongValues {
       this.#checksums[row] = crc32OfRange(values, from, to)
       this.#count = row + 1
     }
-    this.spill()
+    this.spill(start)
     const bytes = values.subarray(0, offsets[rows.length])
-    if (this.#unwritten.size === 0 && this.#write(bytes)) {
-      this.#writtenCount = end
-      return
-    }
-    const copy = new Uint8Array(bytes)
-    for (const [at, row] of rows.entries())
-      this.#unwritten.set(row, copy.subarray(offsets[at], offsets[at + 1]))
+    if (this.#writtenBytes === start && this.#write(bytes)) this.#writtenCount = end
+    else this.#unwritten.write(bytes, start)
   }
 
-  /** Writes the values that are still in memory, if it can. */
-  spill(): void {
-    for (; this.#unwritten.size > 0; this.#writtenCount++) {
-      const value = this.#unwritten.get(this.#writtenCount)
-      if (value !== undefined && !this.#write(value)) return
-      this.#unwritten.delete(this.#writtenCount)
+  /** Writes the values below the offset `end` that are still in memory, if it can. */
+  spill(end: number = this.sizeBytes): void {
+    for (; this.#writtenBytes < end; this.#writtenCount++) {
+      const length = this.bytesAt(this.#writtenCount)
+      if (length === 0) continue
+      if (!this.#mayWrite) return
+      const value = new Uint8Array(length)
+      this.#unwritten.read(value, this.#writtenBytes)
+      if (!this.#write(value)) return
+      this.#unwritten.freeBefore(this.#writtenBytes)
     }
+    this.#unwritten.clear()
   }
 
   /** Moves the last values of the file to memory, and shortens the file. False if that frees no disk space. */
@@ -88,8 +89,8 @@ export class LongValues {
       if (this.bytesAt(row) === 0) continue
       const values = new Uint8Array(this.bytesAt(row))
       this.read(Uint32Array.of(row), { offsets: Int32Array.of(0, values.length), values })
-      this.#unwritten.set(row, values)
       this.#writtenBytes -= values.length
+      this.#unwritten.write(values, this.#writtenBytes)
     }
     try {
       this.#file.truncate(this.#writtenBytes)
@@ -107,7 +108,7 @@ export class LongValues {
       const row = rows[first] as number
       if (this.bytesAt(row) === 0) continue
       if (!this.#isWritten(row)) {
-        values.set(this.#unwritten.get(row) as Uint8Array, offsets[first])
+        this.#unwritten.read(values.subarray(offsets[first], offsets[at]), this.#offsets[row] as number)
         continue
       }
       // One read covers a run of consecutive rows.
@@ -130,10 +131,13 @@ export class LongValues {
     return this.bytesAt(row) > 0 && (this.#offsets[row] as number) < this.#writtenBytes
   }
 
-  #write(bytes: Uint8Array): boolean {
+  get #mayWrite(): boolean {
     const { isWritable, residentBytesMax = 0 } = this.#storage
-    if (!isWritable || this.sizeBytes <= residentBytesMax || this.#storage.prefersMemory === true)
-      return false
+    return isWritable && this.sizeBytes > residentBytesMax && this.#storage.prefersMemory !== true
+  }
+
+  #write(bytes: Uint8Array): boolean {
+    if (!this.#mayWrite) return false
     try {
       this.#file ??= this.#storage.create()
       this.#file.write(bytes, this.#writtenBytes)

@@ -5,7 +5,8 @@ import type { Rows } from '../../../collections/column.ts'
 import type { ArrayOperation } from '../../../collections/executor/program.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { createKeyIndex } from '../../../collections/view/key-index.ts'
+import { isSameKey } from '../../../collections/view/key-hash.ts'
+import { KeyIndex } from '../../../collections/view/key-index.ts'
 import type { ArrayOperations } from '../statements/write-rows.ts'
 
 export type FieldOperationMessage = { readonly field_name: string; readonly op: number }
@@ -48,7 +49,7 @@ export function decodeOperations(
  */
 function refuseRepeatedKeys(schema: Schema, rows: Rows): void {
   const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
-  const seen = createKeyIndex(keys.kind)
+  const seen = new KeyIndex((row, _, at) => isSameKey(keys, row, keys, at))
   for (let row = 0; row < rows.count; row++) {
     seen.set(keys, row, row)
     if (seen.size <= row)

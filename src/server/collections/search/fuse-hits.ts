@@ -9,7 +9,8 @@ import { gatherRows } from '../../../collections/gather-rows.ts'
 import { joinRows } from '../../../collections/join-rows.ts'
 import type { DecayCurve, Ranker } from '../../../collections/request/read-plans.ts'
 import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { createKeyIndex, NO_ROW } from '../../../collections/view/key-index.ts'
+import { isSameKey } from '../../../collections/view/key-hash.ts'
+import { KeyIndex, NO_ROW } from '../../../collections/view/key-index.ts'
 import { compareKeysOf } from '../../../collections/view/key-order.ts'
 import type { Hits } from '../view-messages.ts'
 import { combineScores } from './reorder-hits.ts'
@@ -96,7 +97,7 @@ function fuseQuery(
   listScore: (list: number, rank: number, score: number) => number,
 ): readonly Found[] {
   const fused: Found[] = []
-  const index = createKeyIndex(keys.kind)
+  const index = new KeyIndex((known, _, at) => isSameKey(keys, (fused[known] as Found).row, keys, at))
   let passed = 0
   for (const [list, { counts, scores, rows }] of lists.entries()) {
     const begin = begins[list] as number

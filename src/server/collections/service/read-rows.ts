@@ -12,7 +12,7 @@ import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
-import { createKeyIndex } from '../../../collections/view/key-index.ts'
+import { indexOfKeys } from '../../../collections/view/key-index.ts'
 import { mergeHits, mergeRows } from '../merge-replies.ts'
 import { withStatistics } from '../search/sparse-search.ts'
 import { withinGroups } from '../search/within-groups.ts'
@@ -112,9 +112,8 @@ export async function askForRows(
 
 /** Maps each key to its position in `rows`, or to `NO_ROW` if it is absent. */
 export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
-  const index = createKeyIndex(keys.kind)
   const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
-  for (let row = 0; row < rows.count; row++) index.set(own, row, row)
+  const index = indexOfKeys(own)
   return Uint32Array.from({ length: keys.length }, (_, row) => index.get(keys, row))
 }
 
