@@ -9,6 +9,7 @@ const MICROSECONDS_PER_TICK = 1_000_000 / TICKS_PER_SECOND
 const FIRST_TIME_FIELD = 11
 const TIME_FIELDS = 4
 const PARENT_FIELD = 1
+const MINOR_FAULTS_FIELD = 7
 
 /** The total user and system time of the processes. */
 export function cpuMicroseconds(pids: readonly number[]): number {
@@ -44,6 +45,11 @@ function readChildren<Value>(parent: number, read: (pid: number) => Value): Valu
       throw error
     }
   })
+}
+
+/** The page faults that needed no disk read. */
+export function minorFaults(pid: number): number {
+  return Number(statFields(pid)[MINOR_FAULTS_FIELD])
 }
 
 /** The peak resident memory. */

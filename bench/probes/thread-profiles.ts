@@ -6,6 +6,7 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import type { HeapInfo } from 'node:v8'
 import type { ThreadResult } from './thread-probe.ts'
 
 /** Calls or samples, by thread and function. */
@@ -88,6 +89,26 @@ export async function countPromises(pids: readonly number[], work: () => Promise
   await evaluate(START_COUNTING)
   await work()
   return evaluate('globalThis.endPromiseCount?.()')
+}
+
+/** The JavaScript heap of each thread. `usedMib` includes garbage. */
+export async function measureHeaps(
+  pids: readonly number[],
+): Promise<{ thread: string; usedMib: number; limitMib: number }[]> {
+  const expression = "process.getBuiltinModule('node:v8').getHeapStatistics()"
+  const replies = await ask<Runtime.EvaluateReturnType>(
+    pids,
+    'evaluate',
+    { expression, returnByValue: true },
+    'Runtime',
+  )
+  const mib = (bytes: number): number => Math.round(bytes / 2 ** 20)
+  return replies.flatMap(({ thread, result }) => {
+    const heap = result?.result.value as HeapInfo | undefined
+    return heap === undefined
+      ? []
+      : { thread, usedMib: mib(heap.used_heap_size), limitMib: mib(heap.heap_size_limit) }
+  })
 }
 
 /** Counts the samples during `work` by the function on top of the stack, and saves each thread's profile in `directory`. */
