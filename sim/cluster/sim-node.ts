@@ -109,6 +109,7 @@ export class SimNode {
   #running: RunningNode | null = null
   /** The collection views of the current or last process. */
   views: CollectionViews = createLocalViews()
+  #lostListeners: ((cause: unknown) => void)[] = []
   #watched: Watched[] = []
   #incarnation = 0
   /** The start time of the current or last process. */
@@ -182,6 +183,12 @@ export class SimNode {
     return this.#clock !== null
   }
 
+  /** Simulates a crash of the views' thread. */
+  async loseViews(cause: Error): Promise<void> {
+    for (const { shard } of await this.views.status()) this.views.close(shard)
+    for (const listener of this.#lostListeners) listener(cause)
+  }
+
   /** Null while the node is down or not yet serving. */
   get running(): RunningNode | null {
     return this.#running
@@ -234,6 +241,8 @@ export class SimNode {
     this.views =
       this.#indexes?.views(clock, random.fork('indexes'), logger) ??
       createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER }))
+    this.#lostListeners = []
+    this.views.onLost = (listener) => void this.#lostListeners.push(listener)
     const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))

@@ -28,6 +28,8 @@ export type WatchedConnection = {
   /** Whether a working node may leave a ping unanswered, because it sends no heartbeats on this connection. */
   readonly mayBeBusy: () => boolean
   readonly ping: () => void
+  /** Called at every check, whether or not the connection is silent. */
+  readonly onCheck?: () => void
   readonly close: (cause: Error) => void
 }
 
@@ -84,6 +86,7 @@ export class ConnectionWatch {
   #checkAll(): void {
     let hasNewSuspect = false
     for (const [connection, silence] of this.#connections) {
+      connection.onCheck?.()
       if (connection.received() !== silence.received) this.#reset(connection)
       else if (silence.checks > 0 || connection.isWaiting()) {
         this.#check(connection, silence)

@@ -12,6 +12,9 @@ import { type DataType, type Field, isDenseVector, vectorBytes } from './schema.
 type Growable = NumberValues | Uint8Array | BigInt64Array
 
 const FIRST_ROWS = 16
+/** `reserveLike` allows for slightly longer values. Its limit stays far below the column size at which a segment is full. */
+const RESERVE_FACTOR = 1.125
+const RESERVED_BYTES_MAX = 256 * 1024 * 1024
 
 /** The properties that determine a column's memory layout. */
 export type ColumnType = Pick<Field, 'type' | 'elementType' | 'dimension'>
@@ -50,9 +53,15 @@ export class ColumnBuffer {
 
   /** The part of `memoryBytes` that holds no values yet, so the operating system has not allocated it. */
   get spareBytes(): number {
-    if (this.#items !== null) return this.#items.spareBytes
-    const used = this.#offsets === null ? this.#length * this.#width : this.#bytes
-    return (this.#values.length - used) * this.#values.BYTES_PER_ELEMENT
+    const spareOffsets = this.#offsets === null ? 0 : this.#offsets.length - this.#length - 1
+    const valueBytes =
+      this.#items?.spareBytes ?? (this.#values.length - this.#valueCount) * this.#values.BYTES_PER_ELEMENT
+    return spareOffsets * Int32Array.BYTES_PER_ELEMENT + valueBytes
+  }
+
+  /** The used elements of `#values`, or the items of a list. */
+  get #valueCount(): number {
+    return this.#offsets === null ? this.#length * this.#width : this.#bytes
   }
 
   /** Views of the current rows. */
@@ -99,6 +108,17 @@ export class ColumnBuffer {
   /** Allocates the space for this much text in all, so that the appends up to that size leave no garbage. */
   reserveTextBytes(bytes: number): void {
     this.#values = withCapacity(this.#values, bytes)
+    this.#column = null
+  }
+
+  /** Allocates the space that a column of the same type uses, so that growing to its size copies nothing. */
+  reserveLike(other: ColumnBuffer): void {
+    if (other.memoryBytes - other.spareBytes > RESERVED_BYTES_MAX) return
+    const padded = (length: number): number => Math.ceil(RESERVE_FACTOR * length)
+    if (this.#offsets !== null)
+      this.#offsets = withCapacity(this.#offsets, padded(other.#length)) as Int32Array
+    if (other.#items === null) this.#values = withCapacity(this.#values, padded(other.#valueCount))
+    else this.#items?.reserveLike(other.#items)
     this.#column = null
   }
 

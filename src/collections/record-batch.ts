@@ -42,6 +42,8 @@ const Kind = { rows: 1, deletion: 2, droppedPartition: 3, several: 4, expiry: 5 
 const HEADER_BYTES = 16
 /** The size of the sequence number and timestamp that precede a batch once it is extracted from its shard. */
 const PREFIX_BYTES = 16
+/** The size of the sequence number that `extractBatch` puts before a stored record. */
+export const SEQUENCE_BYTES = 8
 /** The length prefix of each nested batch. */
 const LENGTH_BYTES = 8
 export const BATCH_BYTES: number = 256 * 1024
@@ -129,9 +131,9 @@ export function extractBatch(
   record: ByteString,
   allocate = (length: number): Buffer<ArrayBuffer> => Buffer.from(new ArrayBuffer(length)),
 ): Uint8Array<ArrayBuffer> {
-  const bytes = allocate(8 + record.length)
+  const bytes = allocate(SEQUENCE_BYTES + record.length)
   bytes.writeBigUInt64BE(BigInt(sequence))
-  bytes.latin1Write(record, 8, record.length)
+  bytes.latin1Write(record, SEQUENCE_BYTES, record.length)
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 

@@ -42,11 +42,16 @@ export interface BatchSize {
   adapt(sizes: readonly number[]): void
 }
 
-/** The options affect only the engine's working memory and speed, and do not change the result. */
+/** The options reduce the engine's working memory or CPU time. An engine may ignore them. */
 export type EngineRange = KeyRange & {
   readonly batchSize?: BatchSize
   /** The caller expects `limit` records to fit into `bytesMax`, so the engine may load them all at once. */
   readonly isBulk?: true | undefined
+  /**
+   * Receives the value of the result's record `at` before it becomes a string. The bytes are valid only during the call. If the call
+   * returns true, the result has an empty value instead, but the bytes still count towards `bytesMax`.
+   */
+  readonly takeValue?: (value: Uint8Array, at: number) => boolean
 }
 
 export interface EngineReader {

@@ -33,6 +33,7 @@ import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { FinishedBackup } from './backup/backup-status.ts'
 import type { BalanceOptions } from './balance/balance-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
+import type { AwaitedLoad } from './collections/feeds/awaited-loads.ts'
 import type { MilvusService } from './collections/milvus/milvus-service.ts'
 import type { CallDispatcher } from './collections/service/call-dispatcher.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
@@ -220,6 +221,8 @@ export interface RunningNode extends NodeStatusSource {
   readonly endpoints: NodeEndpoints
   readonly access: Access
   readonly healthProbe: { report(withinMs: number): Promise<HealthReport> }
+  /** The loading collections for which calls are waiting on this node. */
+  awaitedLoads(): readonly AwaitedLoad[]
   readonly eraft: EraftServices
   readonly milvus: MilvusService
   readonly collections: CallDispatcher

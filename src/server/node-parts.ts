@@ -29,6 +29,7 @@ import type { FrozenStates } from './backup/frozen-states.ts'
 import { watchSoleCorruption } from './backup/sole-corruption.ts'
 import { BalanceService } from './balance/balance-service.ts'
 import type { CollectionService } from './collections/collection-service.ts'
+import type { AwaitedLoad } from './collections/feeds/awaited-loads.ts'
 import { createMilvusService, type MilvusService } from './collections/milvus/milvus-service.ts'
 import { type CallDispatcher, createCallDispatcher } from './collections/service/call-dispatcher.ts'
 import { limitReadTime } from './collections/service/read-time-limit.ts'
@@ -357,6 +358,7 @@ export class NodeParts implements RunningNode {
       space: this.#space.monitor.space,
       shortage: this.#space.shortage,
       rows: this.#space.rows,
+      viewFault: this.#collections.feeds.crashes.fault,
       workingMemory: this.#node.measuredMemory?.usage,
       availableBytes: this.#space.availableForDataBytes,
       scrub: this.#scrubber.status,
@@ -485,6 +487,10 @@ export class NodeParts implements RunningNode {
       refusedConnections: counters.connectionsRejected,
       slowCallsPerMinute: this.#calls.slowCallsPerMinute(),
     }
+  }
+
+  awaitedLoads(): readonly AwaitedLoad[] {
+    return this.#collections.feeds.awaited.list()
   }
 
   async #resumeStorage(): Promise<StorageError | null> {

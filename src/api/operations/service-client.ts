@@ -6,6 +6,7 @@ import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Field } from '../../collections/schema.ts'
 import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
 import type { CommitRequest } from '../../server/collections/commits/commit-request.ts'
+import { CRASH_LOOP } from '../../server/collections/feeds/view-crashes.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import type { BriefRead } from '../../server/collections/service/brief-reads.ts'
 import {
@@ -187,7 +188,8 @@ function retryWhileLoading<Reply>(
   return execute().catch((error: unknown) => {
     if (
       attempt === LOAD_ATTEMPTS_MAX ||
-      !(error instanceof StorageError && error.name === 'groupUnavailable')
+      !(error instanceof StorageError && error.name === 'groupUnavailable') ||
+      error.message.includes(CRASH_LOOP)
     )
       throw error
     // Any other call reads rows only to check a constraint.

@@ -198,7 +198,8 @@ export class Segment {
 
   /** See `ColumnBuffer.spareBytes`. */
   get spareBytes(): number {
-    return this.#sum('spareBytes')
+    const spareRows = this.#seconds.length - this.#count
+    return this.#sum('spareBytes') + 2 * spareRows * Uint32Array.BYTES_PER_ELEMENT
   }
 
   /** The used memory other than vector blocks. It is allocated again when the columns grow or are compacted. */
@@ -239,17 +240,28 @@ export class Segment {
       }
     }
     this.#early.add(schema, rows, first)
-    if (end > this.#partitions.length) {
-      this.#partitions = grown(this.#partitions, new Uint32Array(Math.max(end, 2 * this.#partitions.length)))
-      this.#seconds = grown(this.#seconds, new Uint32Array(this.#partitions.length))
-      this.#alive = grown(this.#alive, new Uint8Array(Math.ceil(this.#partitions.length / 8)))
-    }
+    if (end > this.#partitions.length) this.#growRows(Math.max(end, 2 * this.#partitions.length))
     this.#partitions.fill(partition, first, end)
     this.#setSeconds(rows.columns.get(SECONDS_FIELD), seconds, first, end)
     setBits(this.#alive, first, end)
     this.#count = end
     this.#aliveCount += rows.count
     this.#updateIndexes(schema)
+  }
+
+  /**
+   * Sizes an empty segment like its full predecessor. Growth by doubling would touch twice the memory, and leave half of it as garbage.
+   * The operating system allocates a page only when a row reaches it.
+   */
+  reserveLike(full: Segment): void {
+    this.#growRows(SEGMENT_ROWS_MAX)
+    for (const [id, column] of full.#scalars) this.#scalars.get(id)?.reserveLike(column)
+  }
+
+  #growRows(capacity: number): void {
+    this.#partitions = grown(this.#partitions, new Uint32Array(capacity))
+    this.#seconds = grown(this.#seconds, new Uint32Array(capacity))
+    this.#alive = grown(this.#alive, new Uint8Array(Math.ceil(capacity / 8)))
   }
 
   /** Keeps the current rows readable until `closeSnapshot`, even if they are deleted or the segment is freed. */
@@ -518,7 +530,9 @@ export class Segment {
       assert(own.kind === 'numbers', 'write times must be numbers')
       this.#seconds.set(own.values, first)
     }
-    for (let row = first; row < end; row++)
+    // Without their own times, the rows all have that of the first.
+    const last = own === undefined ? Math.min(end, first + 1) : end
+    for (let row = first; row < last; row++)
       this.#oldestSeconds = Math.min(this.#oldestSeconds, this.#seconds[row] as number)
   }
 

@@ -108,7 +108,9 @@ export function readRange(
         largest.add(name, value.length)
         if (bytes > bytesMax) return freeBuffer(value)
         bytes += key.length + value.length
-        records.push({ key: name, value: takeBytes(value) })
+        const isTaken = range.takeValue?.(value, records.length) === true
+        if (isTaken) freeBuffer(value)
+        records.push({ key: name, value: isTaken ? '' : takeBytes(value) })
         if (bytes > bytesMax) iterator.destroy()
       })
       .on('error', (error) => {

@@ -23,6 +23,7 @@ import { describeFailure } from '../../client/tls-socket.ts'
 import type { Timer } from '../../env/clock.ts'
 import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
+import { LoadWatch } from './load-watch.ts'
 
 export const PING = callWords(0, controlCall('ping'))
 /** Matches an error reply during connection setup which means that the client should try another node. */
@@ -39,6 +40,7 @@ export class RemoteHost implements Endpoint {
   readonly name: string
   /** As of the last `reachQuorum`; 0 if the node reported none. */
   clusterVersion = 0
+  readonly loadWatch: LoadWatch
   readonly #address: HostAddress
   readonly #settings: RemoteSettings
   readonly #watch: ConnectionWatch
@@ -61,6 +63,8 @@ export class RemoteHost implements Endpoint {
     this.name = address.name
     this.#address = address
     this.#settings = settings
+    const askLoads = { ...controlCall('loads'), database: settings.database }
+    this.loadWatch = new LoadWatch(settings.policy, () => this.call(askLoads, null))
   }
 
   /** Opens a connection and logs in. A new connection can be silent too, so a second one races it after the attempt timeout. */
@@ -95,7 +99,10 @@ export class RemoteHost implements Endpoint {
   }
 
   /** Closes a connection from `open` if it goes silent. `mayBeBusy` matters only for a node that sends no heartbeats. */
-  watch(connection: RespConnection, use: Pick<WatchedConnection, 'isWaiting' | 'mayBeBusy' | 'ping'>): void {
+  watch(
+    connection: RespConnection,
+    use: Pick<WatchedConnection, 'isWaiting' | 'mayBeBusy' | 'ping' | 'onCheck'>,
+  ): void {
     const state = this.#connections.get(connection)
     if (state === undefined) return
     state.watched = this.#watch.add({
@@ -220,10 +227,15 @@ export class RemoteHost implements Endpoint {
       isWaiting: () => this.#pending.size > 0,
       mayBeBusy: () => this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES,
       ping: () => connection.send(PING),
+      onCheck: () =>
+        this.loadWatch.check(
+          this.#pending.keys().find((id) => mayAwaitLoad(this.#pending.get(id) as Pending)),
+        ),
     })
     connection.onReply = (reply) => this.#receive(connection, reply)
     connection.onClose = (cause) => {
       this.#shared = null
+      this.loadWatch.check(undefined)
       for (const { reject } of this.#pending.values()) reject(cause)
       this.#pending.clear()
     }
@@ -246,6 +258,11 @@ export class RemoteHost implements Endpoint {
     )
     this.#pending.delete(id)
   }
+}
+
+/** Excludes control messages, which have no encoded arguments, and blocking commands. */
+function mayAwaitLoad({ call }: Pending): boolean {
+  return call.bytes > 0 && call.operation !== 'wait'
 }
 
 /** The node's certificate was not accepted. Nothing was sent. */

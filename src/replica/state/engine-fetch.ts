@@ -183,8 +183,9 @@ export function isSameRange(left: KeyRange, right: KeyRange): boolean {
 export function isExhausted(
   { limit, bytesMax = Number.POSITIVE_INFINITY }: KeyRange,
   found: readonly KeyValue[],
+  takenBytes = 0,
 ): boolean {
-  return found.length < limit && bytesOf(found) <= bytesMax
+  return found.length < limit && bytesOf(found) + takenBytes <= bytesMax
 }
 
 export function bytesOf(records: readonly KeyValue[]): number {

@@ -14,7 +14,7 @@ import {
   partOf,
   type RangePart,
 } from '../../base/machine.ts'
-import type { EngineSnapshot } from '../../env/engine.ts'
+import type { EngineRange, EngineSnapshot } from '../../env/engine.ts'
 import {
   type FetchedFor,
   type FetchedRange,
@@ -87,13 +87,26 @@ export class FrozenState implements MachineView {
   }
 
   /** `isLast`: the range has no more records. */
-  async page(range: KeyRange): Promise<{ readonly records: readonly KeyValue[]; readonly isLast: boolean }> {
+  async page(
+    range: EngineRange,
+  ): Promise<{ readonly records: readonly KeyValue[]; readonly isLast: boolean }> {
     const keys = this.#keys
-    const asked = { ...range, from: keys.of(range.from), to: keys.of(range.to) }
+    let takenBytes = 0
+    const takeValue = (value: Uint8Array, at: number): boolean => {
+      const isTaken = range.takeValue?.(value, at) === true
+      if (isTaken) takenBytes += value.length
+      return isTaken
+    }
+    const asked = {
+      ...range,
+      from: keys.of(range.from),
+      to: keys.of(range.to),
+      ...(range.takeValue && { takeValue }),
+    }
     const found = await this.guard(this.#snapshot).range(asked)
     return {
       records: found.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value })),
-      isLast: isExhausted(asked, found),
+      isLast: isExhausted(asked, found, takenBytes),
     }
   }
 

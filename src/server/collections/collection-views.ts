@@ -13,15 +13,18 @@ import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts
 export interface CollectionViews {
   open(shard: ByteString, definition: ShardDefinition): void
   change(shard: ByteString, definition: ShardDefinition): void
-  /** Applies record batches in order, in the form that `extractBatch` returns. Takes ownership of the buffers. */
-  apply(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): void
+  /**
+   * Applies record batches in order, in the form that `extractBatch` returns. Takes ownership of the buffers. A shared buffer stays the
+   * caller's, who may reuse it after `settled`.
+   */
+  apply(shard: ByteString, batches: readonly Uint8Array[]): void
   /** As `apply`, for the stored record of a new write. The view need not apply it before the next call. */
   append(shard: ByteString, sequence: number, record: ByteString): void
   /**
    * Passes the batches of a load to an empty view in advance, so that `apply` omits the rows that later ones delete or replace.
    * Returns the number of live rows so far.
    */
-  survey(shard: ByteString, batches: readonly Uint8Array<ArrayBuffer>[]): Promise<number>
+  survey(shard: ByteString, batches: readonly Uint8Array[]): Promise<number>
   /**
    * Call after the last stored record. Starts the analysis of the view's texts, and resolves once its text and scalar indexes are built and its
    * vector index files are open, or once the view is closed or lost.
@@ -51,8 +54,8 @@ export interface CollectionViews {
   exchangeRebuild(granted: number | null): Promise<RebuildRequest | null>
   /** Removes the index files of the matching shards. */
   removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void>
-  /** Calls `listener` whenever all views are lost and must be reloaded. */
-  onLost(listener: () => void): void
+  /** Calls `listener` whenever all views are lost and must be reloaded, with the error that ended their thread. */
+  onLost(listener: (cause: unknown) => void): void
 }
 
 /** Hosts the views on the calling thread, for tests and the simulator. */

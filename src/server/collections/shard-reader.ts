@@ -7,7 +7,7 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
-import { storageError } from '../../base/errors/errors.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { expiredBefore } from '../../collections/catalog/row-life.ts'
 import type { Table } from '../../collections/executor/table.ts'
@@ -35,6 +35,7 @@ const COUNT_WAIT_MS = 2_000
 const HOLDER_TIMEOUT_MS = 2_000
 
 export const NOT_YET_LOADED = 'the collection is not yet loaded on any reachable node'
+const LOADING_HINT = 'Retry; GetLoadingProgress reports the progress.'
 
 export type ShardReaderSources = RemoteReadSources & {
   readonly views: CollectionViews
@@ -167,6 +168,19 @@ export class ShardReader {
     signal?: CancelSignal,
   ): Promise<ViewReply> {
     if (request.isBrief) return DECLINED
+    const { awaited } = this.#sources.feeds
+    try {
+      return await awaited.during(shard, this.#askRepeatedly({ shard, request, next, signal }))
+    } catch (error) {
+      const isTimeout =
+        error instanceof StorageError && (error.name === 'readTimeout' || error.message === NOT_YET_LOADED)
+      const load = isTimeout ? awaited.describe(shard) : null
+      if (!isTimeout || load === null) throw error
+      throw storageError(error.name, { message: `${error.message}: ${load}`, hint: LOADING_HINT })
+    }
+  }
+
+  async #askRepeatedly({ shard, request, next, signal }: ShardRead): Promise<ViewReply> {
     const { clock, feeds } = this.#sources
     const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
     while (clock.monotonicMs() < untilMs && !this.#isStopped) {
@@ -175,6 +189,7 @@ export class ShardReader {
       if (reply !== null) return reply
       const shortage = feeds.feedOf(shard)?.shortage ?? null
       if (shortage !== null) throw shortage
+      if (feeds.crashes.fault !== null && feeds.feedOf(shard)?.isLoaded === false) throw feeds.crashes.fault
       // Return a retryable error. The client's retry then reports whether the collection was released or dropped.
       if (!isStored(request) && !this.#sources.isLoaded(shard))
         throw storageError('groupUnavailable', {
@@ -185,7 +200,7 @@ export class ShardReader {
     }
     throw storageError('groupUnavailable', {
       message: NOT_YET_LOADED,
-      hint: 'Retry; GetLoadingProgress reports the progress.',
+      hint: LOADING_HINT,
     })
   }
 

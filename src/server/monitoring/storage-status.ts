@@ -27,6 +27,8 @@ export type StorageSources = {
   readonly space: FreeSpace | null
   readonly shortage: StorageError | null
   readonly rows?: Pick<RowAdmission, 'shortages' | 'usedBytes' | 'budgetBytes'> | null
+  /** A crash loop of the views' thread. */
+  readonly viewFault?: StorageError | null
   readonly workingMemory?: StorageStatus['workingMemory']
   readonly availableBytes: number
   readonly scrub: ScrubStatus
@@ -67,6 +69,7 @@ function findFaults(
     logRecovery = { attempts: 0, needsOperator: false },
     shortage,
     rows,
+    viewFault,
   }: StorageSources,
   progressing: ReadonlySet<GroupId>,
 ): readonly StorageFault[] {
@@ -82,6 +85,7 @@ function findFaults(
     if (fault !== null) troubles.push(progressing.has(id) ? { ...fault, isProgressing: true } : fault)
   }
   for (const error of rows?.shortages ?? []) troubles.push(describe('memory', error, true, 0))
+  if (viewFault) troubles.push(describe('views', viewFault, false, 0))
   return troubles
 }
 

@@ -305,6 +305,17 @@ export class ShardFeed {
     this.#handover?.abort()
   }
 
+  /** Closes the view, and loads it again after the delay. */
+  reloadAfter(delayMs: number): void {
+    this.#run += 1
+    this.#isLoaded = false
+    this.#world.loads.cancel(this)
+    this.#leave()
+    this.#timer?.cancel()
+    this.#timer = this.#world.clock.setTimer(delayMs, () => this.begin())
+    this.#handover?.abort()
+  }
+
   /** Restarts the load from the first record. */
   begin(): void {
     // A stopped feed would clear the view that its successor has loaded.
@@ -435,9 +446,9 @@ export class ShardFeed {
   /** Finds the live rows, and abandons the load if they cannot fit. */
   async #survey(state: FrozenState, run: number): Promise<void> {
     let rowCount = 0
-    for await (const { batches, bytes } of this.#pages(state, run)) {
+    for await (const { records, bytes } of this.#pages(state, run)) {
       if (run !== this.#run || !this.#ensureMemory(bytes * PAGE_MEMORY_FACTOR)) return
-      rowCount = await this.#world.views.survey(this.shard, extractAll(batches))
+      rowCount = await this.#world.views.survey(this.shard, records)
     }
     if (run === this.#run) this.#ensureMemory(rowCount * rowBytesMin(this.#definition))
   }
@@ -445,12 +456,11 @@ export class ShardFeed {
   /** Applies the stored records, whose sequences are below `end`. */
   async #fill(state: FrozenState, run: number, end: number): Promise<void> {
     let loadedBytes = 0
-    for await (const { batches, bytes } of this.#pages(state, run)) {
+    for await (const { batches, records, bytes } of this.#pages(state, run)) {
       if (run !== this.#run) return
       const last = batches.at(-1)?.sequence ?? end
       if (this.#preload !== null && !agreesWith(batches, this.#late)) return this.begin()
       this.#loadedShare = Math.min(1, last / end)
-      const records = extractAll(batches)
       loadedBytes += residentBytes(records, this.#definition)
       this.#unloadedBytes = (loadedBytes * Math.max(0, end - 1 - last)) / last
       const pageBytes = bytes * PAGE_MEMORY_FACTOR
@@ -577,7 +587,8 @@ export class ShardFeed {
     const last = batches.at(-1)
     if (last === undefined) return
     this.#reach(last.sequence + 1)
-    for (const { sequence, value } of batches) this.loose.add(sequence, value.length)
+    for (const [at, batch] of batches.entries())
+      this.loose.add(batch.sequence, (records?.[at] ?? batch.value).length)
     if (
       this.#definition.expiryField !== undefined &&
       this.#clockOffsetMs !== clockOffsetOf(this.#world.clock)

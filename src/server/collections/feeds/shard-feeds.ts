@@ -29,9 +29,11 @@ import { requestPurge } from '../../space/space-reclaimer.ts'
 import { isInState, isServed } from '../shard-scope.ts'
 import type { Graph, IndexSource, ShardDefinition } from '../view-messages.ts'
 import { NOT_STARTED, type Warmth, warmthOf } from '../warmth/warmth.ts'
+import { AwaitedLoads } from './awaited-loads.ts'
 import { LoadQueue } from './load-queue.ts'
 import { ShardFeed } from './shard-feed.ts'
 import type { FeedWorld } from './shard-pages.ts'
+import { ViewCrashes } from './view-crashes.ts'
 
 const POLL_MS = 100
 const CORRUPTION_POLL_MS = 500
@@ -49,6 +51,8 @@ export type FeedSources = Omit<FeedWorld, 'loads'> & {
 type LocalShard = { readonly group: AnyGroup; readonly unwatch: () => void }
 
 export class ShardFeeds {
+  readonly crashes: ViewCrashes
+  readonly awaited: AwaitedLoads = new AwaitedLoads((shard) => this.feedOf(shard))
   readonly #sources: FeedSources & FeedWorld
   readonly #local = new Map<ByteString, LocalShard>()
   readonly #feeds = new Map<ByteString, ShardFeed>()
@@ -65,8 +69,12 @@ export class ShardFeeds {
 
   constructor(sources: FeedSources) {
     this.#sources = { ...sources, loads: new LoadQueue(sources.clock) }
-    sources.views.onLost(() => {
-      for (const feed of this.#feeds.values()) feed.begin()
+    this.crashes = new ViewCrashes(sources.clock)
+    sources.views.onLost((cause) => {
+      const delayMs = this.crashes.record(cause)
+      for (const feed of this.#feeds.values())
+        if (delayMs === 0) feed.begin()
+        else feed.reloadAfter(delayMs)
     })
   }
 
@@ -76,6 +84,9 @@ export class ShardFeeds {
       startPeriodicTask(clock, POLL_MS, () => {
         this.update([])
         this.#sources.loads.poll()
+        this.crashes.poll(() =>
+          [...this.#feeds.values()].some((feed) => feed.stage.kind === 'loading' || feed.isIndexing),
+        )
       }),
       startPeriodicTask(clock, CORRUPTION_POLL_MS, () =>
         this.#reloadCorrupt().catch((error: unknown) => {

@@ -155,7 +155,7 @@ export class ViewHost {
   }
 
   /** Applies record batches in order, in the form that `extractBatch` returns. */
-  apply(shard: ByteString, batches: readonly Uint8Array[]): void {
+  apply(shard: ByteString, batches: Iterable<Uint8Array>): void {
     const hosted = this.#hosted(shard)
     const { view, liveRows } = hosted
     this.pins.capture(shard, view)

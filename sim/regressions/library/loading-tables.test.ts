@@ -1,0 +1,47 @@
+/** What calls and `health()` report while a table loads, and while the views' thread keeps crashing. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Database } from '../../../src/index.ts'
+import { runConnected } from './connect-scenario.ts'
+
+const openOrders = (db: Database) => db.collections.create('orders', { schema: { cents: 'integer' } })
+
+test('a call that times out during a load names the table and the progress', () =>
+  runConnected({ seed: 'slow load', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const orders = await openOrders(await connect(undefined, { deadlineMs: 1_000 }))
+    const patient = await openOrders(await connect())
+    for (let id = 1; id <= 4; id++) await orders.insert([{ id, cents: id }])
+    const node = cluster.nodes[0] ?? assert.fail()
+    const secondPage = Promise.withResolvers<void>()
+    node.views.settled = () => secondPage.promise
+    await node.loseViews(new Error('a crash'))
+    await wait(100)
+    const message = /the table 'orders' is loading \(40%\)/
+    for (const table of [orders, patient]) {
+      await assert.rejects(table.count(), { code: 'deadlineExceeded', message })
+      await assert.rejects(table.get([1]), { code: 'deadlineExceeded', message })
+    }
+    await assert.rejects(orders.delete({ where: { cents: 9 } }), { code: 'outcomeUnknown', message })
+    secondPage.resolve()
+    assert.equal(await patient.count(), 4)
+  }))
+
+test("a crash loop of the views' thread shows in health() and in errors, until the views stay loaded", () =>
+  runConnected({ seed: 'crash loop', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const db = await connect(undefined, { deadlineMs: 1_000 })
+    const orders = await openOrders(db)
+    await orders.insert([{ id: 1, cents: 1 }])
+    const node = cluster.nodes[0] ?? assert.fail()
+    const heapFull = Object.assign(new Error('out of memory'), { code: 'ERR_WORKER_OUT_OF_MEMORY' })
+    await node.loseViews(heapFull)
+    assert.deepEqual([await orders.count(), (await db.health()).ok], [1, true])
+    for (let crashes = 1; crashes < 5; crashes++) await node.loseViews(heapFull)
+    const message = /keeps crashing \(5 times\): its JavaScript heap is full/
+    await assert.rejects(orders.count(), { code: 'groupUnavailable', message })
+    assert.match((await db.health()).problems[0]?.message ?? '', message)
+    assert.equal(node.running?.status().storage.state, 'needs-operator')
+    await wait(5_000)
+    assert.deepEqual([await orders.count(), (await db.health()).ok], [1, false])
+    await wait(60_000)
+    assert.equal((await db.health()).ok, true)
+  }))

@@ -1,0 +1,48 @@
+/** Tracks the collections whose load keeps calls waiting, so that a timeout can name them and their progress. */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import type { ShardFeed } from './shard-feed.ts'
+
+/** `text` is a clause such as "the table 'orders' is loading (42%)". */
+export type AwaitedLoad = { readonly database: string; readonly table: string; readonly text: string }
+
+export class AwaitedLoads {
+  readonly #feedOf: (shard: ByteString) => ShardFeed | null
+  readonly #waits = new Set<{ readonly shard: ByteString }>()
+
+  constructor(feedOf: (shard: ByteString) => ShardFeed | null) {
+    this.#feedOf = feedOf
+  }
+
+  /** Counts the shard as awaited until `wait` settles. */
+  during<Result>(shard: ByteString, wait: Promise<Result>): Promise<Result> {
+    const entry = { shard }
+    this.#waits.add(entry)
+    return wait.finally(() => this.#waits.delete(entry))
+  }
+
+  list(): AwaitedLoad[] {
+    const shards = new Set([...this.#waits].map(({ shard }) => shard))
+    const collections = new Set([...shards].map((shard) => this.#feedOf(shard)?.definition.collection))
+    return [...collections].flatMap((collection) => this.#loadOf(collection) ?? [])
+  }
+
+  /** Null unless this node is loading the shard's collection. */
+  describe(shard: ByteString): string | null {
+    return this.#loadOf(this.#feedOf(shard)?.definition.collection)?.text ?? null
+  }
+
+  #loadOf(collection: Collection | undefined): AwaitedLoad | null {
+    if (collection === undefined) return null
+    const { id, database, name, shardCount } = collection
+    const stages = Array.from({ length: shardCount }, (_, number) =>
+      shardId({ collection: id, number }),
+    ).flatMap((shard) => this.#feedOf(shard)?.stage ?? [])
+    if (!stages.some(({ kind }) => kind === 'loading')) return null
+    const shares = stages.reduce((sum, stage) => sum + (stage.kind === 'loading' ? stage.share : 1), 0)
+    const percent = Math.floor((100 * shares) / stages.length)
+    return { database, table: name, text: `the table '${name}' is loading (${percent}%)` }
+  }
+}
