@@ -497,6 +497,7 @@ export class NodeParts implements RunningNode {
     await this.#space.monitor.check()
     await this.#space.rows?.update()
     await this.#node.host?.resume()
+    this.#collections.feeds.crashes.reset()
     const { troubles } = this.status().storage
     const worst = troubles.find((fault) => !fault.healsByItself) ?? troubles[0]
     return worst === undefined

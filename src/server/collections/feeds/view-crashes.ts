@@ -51,7 +51,10 @@ export class ViewCrashes {
     if (this.#count === 0) return
     const nowMs = this.#clock.monotonicMs()
     if (isLoading()) this.#unstableMs = nowMs
-    if (nowMs - this.#unstableMs < STABLE_MS) return
+    if (nowMs - this.#unstableMs >= STABLE_MS) this.reset()
+  }
+
+  reset(): void {
     this.#count = 0
     this.#fault = null
   }
