@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { DEADLINE_MS_MAX } from '../../src/client/policy.ts'
 import { connect, type Database } from '../../src/index.ts'
 import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 import { LATEST_RELEASE } from '../../tools/previous-release.ts'
@@ -13,7 +14,6 @@ export type Kind = (typeof KINDS)[number]
 export type Restart = Record<'seconds' | 'servingSeconds' | 'cpuSeconds' | 'pageFaults' | 'peakMib', number>
 
 const DIMENSION = 384
-const DEADLINE_MS = 600_000
 const PROGRESS_ROWS = 1_000_000
 const FLAGS = [
   ...['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`),
@@ -56,7 +56,7 @@ export async function withDatabase<Result>(
   node: NodeProcess,
   use: (db: Database) => Promise<Result>,
 ): Promise<Result> {
-  const db = await connect(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS })
+  const db = await connect(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
   return use(db).finally(() => db.close())
 }
 

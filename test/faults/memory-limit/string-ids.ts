@@ -59,7 +59,7 @@ async function verify(phase: string, first: number): Promise<void> {
     const present = sample.filter((number) => number >= first && number < first + rows)
     assert.deepEqual(
       await table.get(sample.map(idOf)),
-      present.map((number) => rowOf('uuids', number)),
+      present.map((number) => rowOf('uuids', number)).sort((left, right) => (left.id < right.id ? -1 : 1)),
     )
     assert.equal(await table.count(), rows)
     assert.deepEqual((await db.health({ timeoutMs: 60_000 })).problems, [])

@@ -14,7 +14,7 @@ const openNotes = (db: Database) =>
   db.collections.create('notes', { id: 'string', schema: { body: 'string' } })
 /** Short and long values, and one that exceeds a page buffer. */
 const noteOf = (at: number) => ({
-  id: `note-${at}`,
+  id: `note-${String(at).padStart(5, '0')}`,
   body: `${at} `.repeat(at === 9_000 ? 1_200_000 : at % 400),
 })
 const batchFrom = (from: number) => Array.from({ length: BATCH_ROWS }, (_, at) => noteOf(from + at))
