@@ -19,7 +19,7 @@ type Manifest = { readonly dependencies?: object; readonly optionalDependencies?
 const ALL_ROUTES = '/**'
 const OWN_FILES = [
   'package.json',
-  'native/*',
+  'native/**/*',
   'protocols/**/*',
   'dist/**/*.{js,cjs}',
   'dist/dashboard/static/*',

@@ -153,7 +153,6 @@ async function start(
     ...hostOptions(host, listeners),
     ...diagnostics.nodeOptions,
     eventLoopDelayMs: () => loop.read().p99Ms,
-    searchKernel,
   })
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))
@@ -174,6 +173,7 @@ function hostOptions(host: Partial<RuntimeHost>, listeners: Listeners): Partial<
     hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
     failsOnCorruption: host.failsOnCorruption === true,
     versionLimit: host.versionLimit,
+    searchKernel,
   }
 }
 

@@ -10,6 +10,7 @@ import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, rmSync } from 'no
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { pathToFileURL } from 'node:url'
+import { searchKernel } from '../../../src/env-node/vector-index/native-kernels.ts'
 import type { ClientWork } from '../../compatibility/fixtures/clients.ts'
 import {
   checkCollections,
@@ -99,6 +100,8 @@ describe('the installed package', { concurrency: 3 }, () => {
         await writeBaseCollections(milvus)
         await writeTailCollections(milvus)
         await waitFor('an index file', () => globSync('indexes/*.index', { cwd: data }).length > 0)
+        const { stdout } = await holdfast(shell, 'status', '--data-dir', data)
+        assert(stdout.includes(`search kernel: ${searchKernel()}\n`), stdout)
         await holdfast(shell, 'backup', 'create', '--data-dir', data, '--to', store.href)
         await checkCollections(milvus)
       })
