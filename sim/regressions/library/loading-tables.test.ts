@@ -26,6 +26,20 @@ test('a call that times out during a load names the table and the progress', () 
     assert.equal(await patient.count(), 4)
   }))
 
+test("the node's own time limit reports the progress of a sharded table", () =>
+  runConnected(
+    { seed: 'time limit', nodes: 1, node: { maxReadTimeMs: 700 } },
+    async ({ cluster, connect }) => {
+      const db = await connect()
+      const notes = await db.tables.create('notes', { shardBy: 'id', id: 'string', schema: {} })
+      for (let writes = 0; writes < 4; writes++) await notes.upsert([{ id: 'a' }])
+      const node = cluster.nodes[0] ?? assert.fail()
+      node.views.settled = () => new Promise(() => {})
+      await node.loseViews(new Error('a crash'))
+      await assert.rejects(notes.count(), { code: 'readTimeout', message: /'notes' is loading \(9\d%\)/ })
+    },
+  ))
+
 test("a crash loop of the views' thread shows in health() and in errors, until the views stay loaded", () =>
   runConnected({ seed: 'crash loop', nodes: 1 }, async ({ cluster, connect, wait }) => {
     const db = await connect(undefined, { deadlineMs: 1_000 })

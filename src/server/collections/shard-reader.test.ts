@@ -14,8 +14,10 @@ import type { ReadPlan } from '../../collections/view/read-plan.ts'
 import { sleep } from '../../env/clock.ts'
 import type { RequestHandler, Transport } from '../../replica/transport/transport.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { AwaitedLoads } from './feeds/awaited-loads.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'
 import type { ShardFeeds } from './feeds/shard-feeds.ts'
+import { ViewCrashes } from './feeds/view-crashes.ts'
 import { ShardReader } from './shard-reader.ts'
 import type { ShardRouter } from './shard-router.ts'
 import type { ViewRequest } from './view-messages.ts'
@@ -229,7 +231,11 @@ function createNode(
         return { kind: 'count', count: number, ...(here?.plan && { plan: here.plan }) }
       },
     } as unknown as CollectionViews,
-    feeds: { feedOf: () => feed } as unknown as ShardFeeds,
+    feeds: {
+      feedOf: () => feed,
+      awaited: new AwaitedLoads(() => feed),
+      crashes: new ViewCrashes(clock),
+    } as unknown as ShardFeeds,
     router: {
       ask: async () => formatHead({ isDropped: false, next: NEXT, time: 1n, rows: 0 }),
     } as unknown as ShardRouter,
