@@ -158,4 +158,6 @@ export const FEATURE_VERSIONS = {
   resumableSnapshots: 10,
   /** The catalog's limit on the rate of Raft snapshots. */
   copyRate: 10,
+  /** Peer requests for index files, and index files in backups and snapshots, which an older node would remove as garbage. */
+  indexCopies: 10,
 } as const

@@ -20,6 +20,7 @@ export const RequestKind = {
   copiedRecords: 18,
   archive: 19,
   pause: 22,
+  indexFiles: 27,
   diskSpace: 24,
   diskLatency: 25,
   silence: 26,

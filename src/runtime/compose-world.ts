@@ -1,4 +1,5 @@
 /** Wires a node's environment interfaces to their real implementations. */
+
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { statusOf } from '../base/operation-latencies.ts'
@@ -22,6 +23,7 @@ import type { GuardEvent } from '../env-node/object-store/endpoint-guard.ts'
 import { createObjectStores } from '../env-node/object-store/open-object-store.ts'
 import type { Watchdog } from '../env-node/watchdog.ts'
 import type { BackupWorld } from '../server/backup/backup-options.ts'
+import { INDEX_DIRECTORY } from '../server/collections/index-copies/index-directory.ts'
 import type { Measurements } from '../server/monitoring/measurements.ts'
 import { timedDisk, timedEngines } from '../server/monitoring/timed-world.ts'
 import type { World } from '../server/node-options.ts'
@@ -100,7 +102,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     endpoints: parts.storeEndpoints,
   })
   setLanguageLoaders(LANGUAGE_PACKAGES)
-  const views = new ThreadViews(join(directory, 'indexes'), logger, fence)
+  const views = new ThreadViews(join(directory, INDEX_DIRECTORY), logger, fence)
   const lua = new NodeLua()
   const real: Devices = { clock, disk, engines, peerNetwork, keepalive }
   const devices = parts.wrapDevices?.(real) ?? real
@@ -119,6 +121,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     measurements,
     backups: composeBackups(stores, directory),
     views,
+    indexStorage: { disk: devices.disk },
     lua,
   }
   return {

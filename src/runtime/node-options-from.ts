@@ -97,6 +97,7 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
       isAdaptive: values['backup-interval'] === null,
       keepMs: values['backup-keep'],
       verifies: values['backup-verify'],
+      omitsIndexes: values['backup-skip-indexes'],
       key: bound.backupKey,
       ...(values['archive-interval'] !== null && { archive: { intervalMs: values['archive-interval'] } }),
     },

@@ -34,6 +34,7 @@ import type { FinishedBackup } from './backup/backup-status.ts'
 import type { BalanceOptions } from './balance/balance-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
 import type { AwaitedLoad } from './collections/feeds/awaited-loads.ts'
+import type { IndexStorage } from './collections/index-copies/index-copies.ts'
 import type { MilvusService } from './collections/milvus/milvus-service.ts'
 import type { CallDispatcher } from './collections/service/call-dispatcher.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
@@ -76,6 +77,8 @@ export type World = {
   readonly backups?: BackupWorld
   /** Stores and searches the rows of collections. Absent: this runs on the node's main thread. */
   readonly views?: CollectionViews
+  /** Absent: the views keep no index files. */
+  readonly indexStorage?: IndexStorage
   /** Absent: scripts fail when this node leads. */
   readonly lua?: LuaRuntime
   /** For the simulator: see replica/group-factory.ts. */

@@ -128,7 +128,11 @@ export async function withProgress<Result>(
   const bar = createProgressBar(context)
   try {
     return await work((progress) => {
-      const label = progress.phase === 'backup' ? 'loading the backup' : 'replaying the archive'
+      const label = {
+        backup: 'loading the backup',
+        indexes: 'copying the index files',
+        archive: 'replaying the archive',
+      }[progress.phase]
       bar.update(label, Math.floor((100 * progress.done) / Math.max(1, progress.total)))
     })
   } finally {

@@ -80,7 +80,7 @@ export async function followArchive(
     await rm(trigger, { force: true })
     await writeAdvice(world.disk, STANDBY_FILE, followed)
     let showProgress: ConstructorParameters<typeof RestoredState>[2] | null = null
-    const state = new RestoredState(world, source, (progress) => showProgress?.(progress))
+    const state = new RestoredState(world, source, (progress) => showProgress?.(progress), world)
     try {
       const standby = new Standby(source, clusterId, state)
       const tracker = new PrimaryTracker(source, standby, followed)

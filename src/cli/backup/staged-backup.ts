@@ -2,6 +2,7 @@
  * Restores a point in time into a scratch directory and saves it as a temporary backup. Keys or a collection are then
  * restored from that into a running cluster, as from any other backup.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -25,7 +26,9 @@ import type { ReplayPlan } from '../../server/archive/replay-plan.ts'
 import { collectionsIn } from '../../server/backup/backup-collections.ts'
 import { RestoredState } from '../../server/backup/restored-state.ts'
 import { refuseNewerBackup } from '../../server/backup/saved-state.ts'
+import { storedOffers, uploadIndexes } from '../../server/collections/index-copies/copy-indexes.ts'
 import { shardsOf } from '../../server/collections/snapshots/snapshot-context.ts'
+import { hexOfShard } from '../../server/collections/view-host/vector-indexes/index-file-name.ts'
 import { partitionerOf } from '../../server/machines.ts'
 import { makeRunId } from '../../storage/backup/backup-name.ts'
 import { createBackup } from '../../storage/backup/create-backup.ts'
@@ -105,8 +108,9 @@ function stage(staging: Staging, store: ObjectStore, collection: QualifiedName |
           await restored.replay(replay)
           for (const [group, engine] of await restored.flush())
             states.set(group, await WholeState.of(await engine.snapshot()))
-          const sources =
-            collection === null ? wholeSources(states) : await collectionSources(states, collection)
+          const shards = collection === null ? [] : await shardsNamed(states, collection)
+          const sources = collection === null ? wholeSources(states) : await collectionSources(states, shards)
+          const indexes = shards.flatMap((shard) => storedOffers(source, manifest, hexOfShard(shard)))
           const codec = { ...source.codec, key: manifest.keyCheck === null ? null : source.codec.key }
           const { clusterId, nodeId } = manifest
           const made = await createBackup(
@@ -118,6 +122,7 @@ function stage(staging: Staging, store: ObjectStore, collection: QualifiedName |
               madeMs: Math.floor(Math.min(reachedMs, world.clock.wallMs())),
               freeze: async () => ({ sources }),
               assertSound: async () => undefined,
+              uploadIndexes: (upload) => uploadIndexes(upload, indexes, world.logger),
               yieldLoop: async () => undefined,
               onProgress: () => undefined,
             },
@@ -142,11 +147,10 @@ function wholeSources(states: ReadonlyMap<GroupId, WholeState>): readonly StateS
   }))
 }
 
-/** The state to stage for one collection: the control group, and only the collection's shards from the data groups. */
-async function collectionSources(
+async function shardsNamed(
   states: ReadonlyMap<GroupId, WholeState>,
   { database, collection: name }: QualifiedName,
-): Promise<readonly StateSource[]> {
+): Promise<readonly ByteString[]> {
   const collections = await collectionsIn((states.get(CONTROL_GROUP) as WholeState).pages())
   const collection = collectionNamed(collections, database, name)
   if (collection === null) {
@@ -155,9 +159,15 @@ async function collectionSources(
       hint: 'holdfast backup history lists the times at which tables were dropped.',
     })
   }
-  const prefixes = shardsOf({ collectionId: collection.id, shardCount: collection.shardCount }).map(
-    shardPrefix,
-  )
+  return shardsOf({ collectionId: collection.id, shardCount: collection.shardCount })
+}
+
+/** The state to stage for one collection: the control group, and only the collection's shards from the data groups. */
+async function collectionSources(
+  states: ReadonlyMap<GroupId, WholeState>,
+  shards: readonly ByteString[],
+): Promise<readonly StateSource[]> {
+  const prefixes = shards.map(shardPrefix)
   const sources: StateSource[] = []
   for (const source of wholeSources(states))
     sources.push(source.group === CONTROL_GROUP ? source : await withPrefixes(source, prefixes))

@@ -1,6 +1,7 @@
 /** `holdfast backup list`, `describe`, `verify` and `delete`, which access the object store without a node. */
+
 import { randomBytes } from 'node:crypto'
-import { storageError, toStorageError } from '../../base/errors/errors.ts'
+import { storageError, toStorageError, toStorageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
@@ -18,6 +19,7 @@ import {
 } from '../../storage/backup/backup-objects.ts'
 import { JobLease } from '../../storage/backup/job-lease.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
+import { indexFilesOf, referencedRuns } from '../../storage/backup/manifest.ts'
 import { byCluster, lastGood, type StoredBackup } from '../../storage/backup/retention.ts'
 import { verifyRuns, verifyState } from '../../storage/backup/verify-backup.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
@@ -157,7 +159,7 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
   const storedBytes = runs.reduce((sum, run) => sum + run.storedBytes, 0)
   if (keyCheck !== null && source.codec.key === null) {
     await verifyRuns(source, runs, async () => undefined)
-    return `checksums of ${showBytes(storedBytes)} match; verifying the contents requires the encryption key`
+    return `checksums of ${showBytes(storedBytes)} match; verifying the contents requires the encryption key${await verifyIndexFiles(source, found.manifest)}`
   }
   const manifest = await openBackup(source, name)
   refuseNewerBackup(manifest)
@@ -165,7 +167,23 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
     await verifyState(source, manifest, group, partitionerOf(makeGroupId(group.group)))
   }
   const records = groups.reduce((sum, group) => sum + group.records, 0)
-  return `verified: ${records} records, ${showBytes(storedBytes)}, state hash matches`
+  return `verified: ${records} records, ${showBytes(storedBytes)}, state hash matches${await verifyIndexFiles(source, manifest)}`
+}
+
+/** Returns the end of the backup's line. A corrupt index file fails no verification, because the backup restores without it. */
+async function verifyIndexFiles(source: RunSource, manifest: Manifest): Promise<string> {
+  const files = indexFilesOf(manifest)
+  let intact = 0
+  for (const { run } of files) {
+    try {
+      await verifyRuns(source, [run], async () => undefined)
+      intact += 1
+    } catch (error) {
+      if (toStorageError(error).name !== 'backupDamaged') throw error
+    }
+  }
+  const advice = intact < files.length ? ' (a restore builds the others; backup create --full stores them again)' : ''
+  return files.length === 0 ? '' : `; ${intact} of ${files.length} index files intact${advice}`
 }
 
 export async function deleteBackups(
@@ -246,8 +264,8 @@ function row({ name, madeMs, manifest }: StoredBackup): readonly string[] {
 }
 
 /** The number of bytes that a restore reads. */
-function bytesOf({ groups }: Manifest): number {
-  return groups.flatMap((group) => group.runs).reduce((sum, run) => sum + run.storedBytes, 0)
+function bytesOf(manifest: Manifest): number {
+  return referencedRuns(manifest).reduce((sum, run) => sum + run.storedBytes, 0)
 }
 
 function renderManifest(manifest: Manifest): string {
@@ -262,10 +280,13 @@ function renderManifest(manifest: Manifest): string {
       at === runs.length - 1 ? String(records) : '',
     ]),
   )
+  const files = indexFilesOf(manifest)
+  const indexBytes = files.reduce((sum, { run }) => sum + run.storedBytes, 0)
   return (
     `${name}: cluster ${clusterId} as of ${showTime(madeMs)}, created by ${nodeId} (version ${version})\n` +
     `last full backup ${showTime(fullMs)}; objects verified at creation: ${verified}; ` +
-    `${keyCheck === null ? 'not encrypted' : `encrypted (key ${keyCheck})`}\n\n` +
+    `${keyCheck === null ? 'not encrypted' : `encrypted (key ${keyCheck})`}\n` +
+ (files.length === 0 ? '\n' : `index files: ${files.length} (${showBytes(indexBytes)})\n\n`) +
     renderColumns(['GROUP', 'RUN', 'RECORDS', 'CHUNKS', 'SIZE', 'TOTAL RECORDS'], rows)
   )
 }

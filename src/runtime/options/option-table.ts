@@ -451,6 +451,14 @@ export const OPTIONS = {
     summary: 'Objects to read back before a backup completes: newly written ones, all, or none',
     section: 'Backups',
   }),
+  'backup-skip-indexes': option({
+    kind: switchKind,
+    default: false,
+    summary: 'Leave vector and text index files out of backups and snapshots',
+    detail:
+      'A restore then builds the indexes again. See [Index files](../operations/backups.md#index-files).',
+    section: 'Backups',
+  }),
   'backup-key': option({
     kind: backupKeyKind,
     default: null,

@@ -28,6 +28,8 @@ export type BackupOptions = {
   readonly keepMs: number
   readonly verifies: Verification
   readonly key: BackupKey | null
+  /** Backups and snapshots leave out the index files. */
+  readonly omitsIndexes?: boolean
   /** Absent: the log is not archived. */
   readonly archive?: ArchiveOptions
 }

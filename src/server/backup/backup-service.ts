@@ -4,6 +4,7 @@
  *
  * It blocks the event loop for a few milliseconds at a time.
  */
+
 import assert from 'node:assert/strict'
 import { redactText } from '../../base/display/redaction.ts'
 import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
@@ -22,6 +23,8 @@ import { longestKeepMs, manifestsOf, type StoredBackup } from '../../storage/bac
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 import { expireArchive, expireStagedRestores } from '../archive/expire-archive.ts'
+import { uploadIndexes } from '../collections/index-copies/copy-indexes.ts'
+import { asOfSequence, type IndexOffer } from '../collections/index-copies/index-offer.ts'
 import { type Cuts, NO_CUT } from '../cut/cut-coordinator.ts'
 import type { Machines } from '../machines.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
@@ -62,6 +65,8 @@ export type BackupServiceOptions = {
   readonly cuts: Cuts
   readonly catalog: () => Catalog | null
   readonly publishedRestores: () => number
+  /** The index files that a backup includes. */
+  readonly indexOffers: () => Promise<readonly IndexOffer[]>
   readonly archiveStatus: () => ArchiveStatus | undefined
 }
 
@@ -215,6 +220,8 @@ export class BackupService {
       await assertFit(store)
       const codec = { compression: world.compression, key: options.key }
       const { id: clusterId, isBranch, stamp, sites } = await this.history.claim({ store, codec }, true)
+      // List the files before the freeze, so that the backup has the records up to the sequences in their names.
+      const indexes = (await this.#parts.indexOffers()).map((offer) => asOfSequence(offer))
       const outcome = await createBackup(
         { store, disk, clock, random, codec },
         {
@@ -236,6 +243,7 @@ export class BackupService {
             return { sources: frozen.sources, isConsistent: frozen.isConsistent }
           },
           assertSound: async () => frozen?.assertSound(),
+          uploadIndexes: (upload) => uploadIndexes(upload, indexes, this.#parts.logger),
           yieldLoop: this.#pacer(),
           onProgress: (progress) => {
             if (this.#running !== null) this.#running = { ...this.#running, ...progress }

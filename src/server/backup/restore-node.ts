@@ -57,7 +57,7 @@ export async function restoreNode(world: RestoreWorld, request: RestoreRequest):
   const { source, manifest, replay = null, onProgress } = request
   refuseNewerBackup(manifest)
   const identity = await beginRestore(world, request.nodeId)
-  const state = new RestoredState(world, source, onProgress)
+  const state = new RestoredState(world, source, onProgress, world)
   try {
     await state.load(manifest)
     if (replay !== null) await state.replay(replay)

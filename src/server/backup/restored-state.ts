@@ -4,11 +4,14 @@
  * Failure model: if the store fails, `replay` can be called again and continues where it stopped. After any other error
  * the engines' contents are unspecified.
  */
+
 import assert from 'node:assert/strict'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
+import type { Disk } from '../../env/disk.ts'
 import type { Engine, EngineStore } from '../../env/engine.ts'
+import type { Logger } from '../../env/logger.ts'
 import { VALUE_BYTES_MAX } from '../../kv/value-limit.ts'
 import { LogReplay } from '../../replica/apply/log-replay.ts'
 import { entryTimeMs } from '../../replica/entry-payload.ts'
@@ -22,6 +25,8 @@ import type { Manifest } from '../../storage/backup/manifest.ts'
 import { checkState } from '../../storage/backup/verify-backup.ts'
 import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { ReplayPlan } from '../archive/replay-plan.ts'
+import { installIndexes, storedOffers } from '../collections/index-copies/copy-indexes.ts'
+import { INDEX_DIRECTORY, IndexDirectory } from '../collections/index-copies/index-directory.ts'
 import { type Machines, makeMachines, partitionerOf } from '../machines.ts'
 import { appliedOf } from './saved-state.ts'
 
@@ -33,9 +38,9 @@ const FULL_MEMORY_BYTES = 2_048 * MIB
 /** The number of records per flush. It is larger than on a serving node, because no client waits for the event loop. */
 const FLUSH_RECORDS = 20_000
 
-/** Counts the records of the backup, and then the objects of the archive. */
+/** Counts the records of the backup, then the share of its index files, and then the objects of the archive. */
 export type RestoreProgress = {
-  readonly phase: 'backup' | 'archive'
+  readonly phase: 'backup' | 'indexes' | 'archive'
   readonly done: number
   readonly total: number
 }
@@ -49,7 +54,11 @@ type StateWorld = {
   readonly makeMachines?: typeof makeMachines
 }
 
+/** The data directory that receives the backup's index files. */
+type IndexTarget = { readonly disk: Disk; readonly logger: Logger }
+
 export class RestoredState {
+  readonly #indexTarget: IndexTarget | null
   readonly #world: StateWorld
   readonly #source: RunSource
   readonly #onProgress: (progress: RestoreProgress) => void
@@ -62,8 +71,14 @@ export class RestoredState {
   #base: Manifest | null = null
   #replayed: StoredHeader | null = null
 
-  constructor(world: StateWorld, source: RunSource, onProgress: (progress: RestoreProgress) => void) {
+  constructor(
+    world: StateWorld,
+    source: RunSource,
+    onProgress: (progress: RestoreProgress) => void,
+    indexTarget: IndexTarget | null = null,
+  ) {
     this.#world = world
+    this.#indexTarget = indexTarget
     this.#machines = (world.makeMachines ?? makeMachines)(VALUE_BYTES_MAX)
     this.#source = source
     this.#onProgress = onProgress
@@ -99,8 +114,17 @@ export class RestoredState {
       const saved = { applied: appliedOf(backup), partitionOf: partitionerOf(group), batches }
       checkState(this.#source, manifest, backup, await loadGroup(await this.#engineOf(group), saved))
     }
+    if (this.#indexTarget !== null) await this.#loadIndexes(manifest, this.#indexTarget)
     this.#base = manifest
     this.#isIntact = true
+  }
+
+  async #loadIndexes(manifest: Manifest, { disk, logger }: IndexTarget): Promise<void> {
+    await disk.removeDirectory(INDEX_DIRECTORY)
+    const directory = new IndexDirectory(disk, async () => (await disk.freeSpace()).freeBytes)
+    await installIndexes(directory, storedOffers(this.#source, manifest), logger, (done) =>
+      this.#onProgress({ phase: 'indexes', done, total: 1 }),
+    )
   }
 
   async replay({ first, point, last, untilMs, groups }: ReplayPlan): Promise<void> {

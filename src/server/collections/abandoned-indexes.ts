@@ -29,6 +29,8 @@ export type AbandonedIndexSources = {
   readonly isHolder: (group: GroupId) => boolean
   /** The target of a slot move builds indexes before it owns the shard. */
   readonly isMoving?: (shard: ByteString) => boolean
+  /** A restore downloads index files before it publishes the collection. */
+  readonly isRestoring?: (collection: number) => boolean
 }
 
 export class AbandonedIndexes {
@@ -58,7 +60,7 @@ export class AbandonedIndexes {
     const { collection: id } = parseShardId(shard)
     // The local catalog does not know this collection yet.
     if (serialOf(id) >= known.nextId) return false
-    if (collectionWithId(known, id) === null) return true
+    if (collectionWithId(known, id) === null) return this.#sources.isRestoring?.(id) !== true
     const group = groupOf(shard)
     return group !== null && !isHolder(group) && this.#sources.isMoving?.(shard) !== true
   }

@@ -25,6 +25,7 @@ import { FieldExpiry } from './compaction/field-expiry.ts'
 import type { DiskPressure } from './compaction/shard-compaction.ts'
 import { DroppedCollections } from './dropped-collections.ts'
 import { ShardFeeds } from './feeds/shard-feeds.ts'
+import type { IndexCopies } from './index-copies/index-copies.ts'
 import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
@@ -53,6 +54,9 @@ export type CollectionServiceSources = {
   readonly isHolder: (group: GroupId) => boolean
   readonly memory: () => Memory
   readonly workingMemory: MemoryLeases
+  readonly indexCopies: IndexCopies | null
+  /** See `RestoreIndexes.isRestoring`. */
+  readonly isRestoring: (collection: number) => boolean
 }
 
 export class CollectionService {
@@ -123,6 +127,7 @@ export class CollectionService {
       groupHere,
       clusterCatalog: sources.clusterCatalog,
       memory: sources.memory,
+      indexCopies: sources.indexCopies,
       workingMemory: sources.workingMemory,
     })
     this.#storedCounts = this.#createStoredCounts(sources)
@@ -134,12 +139,9 @@ export class CollectionService {
     this.#rebuilds = new RebuildTurns({ ...sources, votersOf: (shard) => this.#votersOf(shard) })
     this.warmth = new WarmthProbe({ ...sources, feeds, clusterVersion: this.clusterVersion })
     this.#abandoned = new AbandonedIndexes({
-      clock,
-      logger,
-      views,
+      ...sources,
       collections: () => this.catalog.known,
       groupOf: (shard) => this.router.groupOf(shard),
-      isHolder: sources.isHolder,
       isMoving: (shard) => feeds.moveOf(shard) !== undefined,
     })
     this.#dropped = new DroppedCollections({

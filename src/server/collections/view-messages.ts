@@ -38,6 +38,8 @@ export type ShardDefinition = {
   readonly table?: Table
   /** A view without it plans no forwarded reads. */
   readonly collection?: Collection
+  /** Another thread may have added index files of the shard, so the views must list the directory again. */
+  readonly mayHaveCopiedFiles?: boolean
 }
 /** The collection from which a restore or rebuild took its rows. Its index files may fit them. */
 export type IndexSource = {

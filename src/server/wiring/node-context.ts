@@ -5,6 +5,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type MemoryLeases, type ReplicationMemory, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
+import { copyRateOf } from '../../cluster/copy-rate.ts'
 import { type PlacingChange, placementNodes } from '../../cluster/slow-disks.ts'
 import { type Memory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import type { Address } from '../../env/network.ts'
@@ -16,6 +17,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
 import type { GroupMachine } from '../../replica/group-machine.ts'
 import type { LogRetention } from '../../replica/log-compactor.ts'
+import { CopyPacer } from '../../replica/snapshot/copy-pacer.ts'
 import type { TransportWorld } from '../../replica/transport/peer-link.ts'
 import type { TransportIdentity } from '../../replica/transport/transport.ts'
 import { Transport } from '../../replica/transport/transport.ts'
@@ -23,6 +25,8 @@ import type { Identity } from '../../storage/identity.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
 import type { AccessService } from '../access/access-service.ts'
 import type { Archiver } from '../archive/archiver.ts'
+import type { IndexCopies } from '../collections/index-copies/index-copies.ts'
+import type { IndexOffer } from '../collections/index-copies/index-offer.ts'
 import type { CollectionSnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
@@ -54,6 +58,8 @@ export class NodeContext {
   readonly transport: Transport
   readonly upgrade: UpgradeService
   readonly cuts: CutCoordinator
+  /** Shared by Raft snapshots and index files. */
+  readonly copyPacer: CopyPacer
   readonly access: AccessService
   /** Replaced by the Redis configuration, whose password CONFIG SET can change. */
   configuration: { readonly password: ByteString }
@@ -67,6 +73,7 @@ export class NodeContext {
   control: ControlService | null = null
   moves: MoveService | null = null
   snapshots: CollectionSnapshotService | null = null
+  indexCopies: IndexCopies | null = null
   events: EventListener | null = null
   archiver: Archiver | null = null
   logRetention: LogRetention | null = null
@@ -131,6 +138,10 @@ export class NodeContext {
       isCatalogSettled: () => this.control?.isCatalogNewestSeen === true,
       controlGroup: () => this.groupHere(CONTROL_GROUP),
     })
+    this.copyPacer = new CopyPacer(
+      clock,
+      () => copyRateOf(this.cluster.catalog, options.copyRate).bytesPerSecond ?? Number.POSITIVE_INFINITY,
+    )
     this.cuts = new CutCoordinator({
       clock,
       transport: this.transport,
@@ -161,6 +172,11 @@ export class NodeContext {
 
   groupHere(id: GroupId): AnyGroup | null {
     return this.host?.groups.get(id) ?? null
+  }
+
+  /** The index files that a snapshot of the shard includes. Without a shard, those of a backup. */
+  async indexesToSave(shard?: ByteString): Promise<readonly IndexOffer[]> {
+    return this.options.backup?.omitsIndexes === true ? [] : (this.indexCopies?.offers(shard) ?? [])
   }
 
   /** Reads the users from the local replica of the control group. */

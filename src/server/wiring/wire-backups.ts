@@ -108,6 +108,7 @@ export function wireBackups(
     freeze: (group) => frozen.freeze(group),
     catalog: () => node.cluster.catalog,
     publishedRestores: () => node.snapshots?.publishedRestores ?? 0,
+    indexOffers: () => node.indexesToSave(),
     archiveStatus: () => node.archiver?.status(),
   })
 }

@@ -1,18 +1,21 @@
 /** Connects a node's collection service to its groups and routers. */
 
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { departingVoters } from '../../cluster/replica-moves.ts'
 import { UNLIMITED_MEMORY } from '../../env/memory.ts'
 import { CollectionService } from '../collections/collection-service.ts'
 import { createLocalViews } from '../collections/collection-views.ts'
-import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
+import { IndexCopies } from '../collections/index-copies/index-copies.ts'
+import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
 
 /** Measuring free memory reads several files, which takes longer than loading a small shard. */
 const MEMORY_SAMPLE_MS = 10
 
-export function wireCollections(node: NodeContext, disk: DiskPressure): CollectionService {
+export function wireCollections(node: NodeContext, disk: SpaceService): CollectionService {
   const { clock, random, logger, views } = node.world
   let memory = { latest: UNLIMITED_MEMORY, untilMs: Number.NEGATIVE_INFINITY }
+  node.indexCopies = wireIndexCopies(node, disk)
   return new CollectionService({
     clock,
     random,
@@ -25,6 +28,8 @@ export function wireCollections(node: NodeContext, disk: DiskPressure): Collecti
         memory = { latest: node.measureMemory(), untilMs: nowMs + MEMORY_SAMPLE_MS }
       return memory.latest
     },
+    indexCopies: node.indexCopies,
+    isRestoring: (collection) => node.snapshots?.restoreIndexes.isRestoring(collection) === true,
     workingMemory: node.workingMemory,
     transport: node.transport,
     self: () => node.self,
@@ -38,5 +43,19 @@ export function wireCollections(node: NodeContext, disk: DiskPressure): Collecti
     isHolder: (group) =>
       node.groupHere(group) !== null ||
       node.cluster.replicasOf(group).some((replica) => replica === node.self),
+  })
+}
+
+function wireIndexCopies(node: NodeContext, space: SpaceService): IndexCopies | null {
+  const { transport, world } = node
+  if (world.indexStorage === undefined) return null
+  return new IndexCopies({
+    ...world,
+    transport,
+    pacer: node.copyPacer,
+    storage: world.indexStorage,
+    availableBytes: () => space.availableBytes,
+    isSupported: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.indexCopies,
+    peers: () => node.reachable().filter((peer) => peer !== node.self && transport.isResponsive(peer)),
   })
 }

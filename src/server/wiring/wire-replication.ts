@@ -1,11 +1,9 @@
 /** Connects a node's Raft groups and request routers to its WAL and peer transport. */
 import type { ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { copyRateOf } from '../../cluster/copy-rate.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { isUnassigned } from '../../cluster/replica-moves.ts'
 import { GroupHost } from '../../replica/group-host.ts'
-import { CopyPacer } from '../../replica/snapshot/copy-pacer.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import type { StaleDirectory } from '../discovery/stale-directory.ts'
 import { groupOptionsOf } from '../node-groups.ts'
@@ -32,11 +30,7 @@ export function wireGroupHost(
       probe: () => space.monitor.probe(),
       space,
       logHistory: space.logHistory,
-      pacer: new CopyPacer(
-        node.world.clock,
-        () =>
-          copyRateOf(node.cluster.catalog, node.options.copyRate).bytesPerSecond ?? Number.POSITIVE_INFINITY,
-      ),
+      pacer: node.copyPacer,
       ...(node.logRetention !== null && { retention: node.logRetention }),
       ...(node.events !== null && { events: node.events }),
       latencies: node.world.measurements.latencies,

@@ -29,6 +29,12 @@ export function wireCollectionSnapshots(
     countRows: (collection, signal) => countRows({ reader, router, clusterVersion, signal }, collection),
     cluster: () => node.cluster.catalog,
     storage,
+    indexCopies: node.indexCopies,
+    indexOffers: (shard) => node.indexesToSave(shard),
+    isHeld: (shard) => {
+      const group = router.groupOf(shard)
+      return group !== null && node.groupHere(group) !== null
+    },
     controlRouter: () => node.routers?.cluster ?? null,
     controlGroup: () => node.groupHere(CONTROL_GROUP),
   })

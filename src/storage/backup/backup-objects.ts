@@ -10,7 +10,7 @@ import type { ListPage, ObjectStore } from '../../env/object-store.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { objectsUnder } from '../objects/store-prefix.ts'
 import { isBackupName, timeOfName } from './backup-name.ts'
-import { decodeManifest, type Manifest } from './manifest.ts'
+import { decodeManifest, type Manifest, referencedRuns } from './manifest.ts'
 import type { StoredBackup } from './retention.ts'
 
 const BACKUPS = 'backups/'
@@ -86,9 +86,7 @@ export async function removeGarbage(store: ObjectStore, hold: () => Promise<void
   const backups = await listBackups(store)
   if (backups.some(({ manifest }) => manifest === null)) return 0
   const named = new Set(
-    backups.flatMap(({ manifest }) =>
-      (manifest?.groups ?? []).flatMap(({ runs }) => runs.map(({ id }) => id)),
-    ),
+    backups.flatMap(({ manifest }) => referencedRuns(manifest as Manifest).map(({ id }) => id)),
   )
   const garbage = ids.filter((id) => !named.has(id))
   for (const id of garbage) {

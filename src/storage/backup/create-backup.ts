@@ -6,6 +6,7 @@
  * next attempt reuses this attempt's chunks. A later failure is returned as `problem`, because the backup
  * exists.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
@@ -15,7 +16,8 @@ import type { ObjectStore } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'
 import type { ChunkCodec } from '../objects/chunk.ts'
 import type { Run } from '../objects/run-records.ts'
-import { RunWriter } from '../objects/run-writer.ts'
+import { RunWriter, type RunWriterOptions } from '../objects/run-writer.ts'
+import type { StoredFile } from '../objects/stored-file.ts'
 import { makeBackupName, makeRunId } from './backup-name.ts'
 import {
   listBackups,
@@ -39,6 +41,7 @@ import {
   encodeManifest,
   type GroupBackup,
   type HistoryStamp,
+  indexFilesOf,
   type Manifest,
   type Verification,
 } from './manifest.ts'
@@ -63,6 +66,14 @@ export type BackupProgress = {
   readonly phase: 'writing' | 'verifying' | 'tidying'
   readonly records: number
   readonly storedBytes: number
+}
+
+/** The target of the index files of a backup or snapshot. */
+export type FileUpload = Omit<RunWriterOptions, 'id' | 'isResumed'> & {
+  readonly nextRunId: () => string
+  readonly verifies: Verification
+  /** The files of the backup that this one extends, which it may reference instead of uploading their successors. */
+  readonly previous: readonly StoredFile[]
 }
 
 export type BackupRequest = {
@@ -92,6 +103,8 @@ export type BackupRequest = {
   }>
   /** Throws if the source has reported corruption, which invalidates the data read from it. */
   readonly assertSound: () => Promise<void>
+  /** Called once the records are stored and verified. Absent: the backup has no index files. */
+  readonly uploadIndexes?: (upload: FileUpload) => Promise<readonly StoredFile[]>
   /** Called every few milliseconds of work to yield. Throws to cancel the job. */
   readonly yieldLoop: () => Promise<void>
   readonly onProgress: (progress: BackupProgress) => void
@@ -161,12 +174,21 @@ class Attempt {
     const runs = groups.flatMap((group) => group.runs).filter((run) => verifies === 'all' || isNew.has(run))
     if (verifies !== 'none') await this.#verify(runs)
     await assertSound()
+    const indexFiles = await this.#uploadIndexes(fullMs === this.#madeMs ? null : last)
     const keyCheck = codec.key?.check ?? null
     const keepMs = Math.ceil(this.#request.keepMs ?? 0)
     const made = { name: this.#name, madeMs: this.#madeMs, fullMs, keepMs, clusterId, nodeId, version }
     const [site] = this.#request.sites ?? []
     const origin = { ...(history && { history }), ...(site && { site }) }
-    const manifest: Manifest = { ...made, ...origin, ...cut, verified: verifies, keyCheck, groups }
+    const manifest: Manifest = {
+      ...made,
+      ...origin,
+      ...cut,
+      verified: verifies,
+      keyCheck,
+      groups,
+      ...(indexFiles.length > 0 && { indexFiles }),
+    }
     // If the lease was lost, the new holder may have removed these runs.
     await this.#lease.renew()
     await this.#publish(manifest)
@@ -302,6 +324,23 @@ class Attempt {
       this.#keyFailure ??= keys?.failure ?? null
       if (list !== null) this.#keyFiles.set(group, list)
     }
+  }
+
+  /** A full backup, whose `base` is null, shares no file with earlier backups (see `lastGood`). */
+  async #uploadIndexes(base: LastBackup | null): Promise<readonly StoredFile[]> {
+    const { uploadIndexes, verifies, yieldLoop } = this.#request
+    if (uploadIndexes === undefined) return []
+    return uploadIndexes({
+      ...this.#world,
+      verifies,
+      previous: indexFilesOf(this.#backups.find(({ name }) => name === base?.name)?.manifest ?? {}),
+      nextRunId: () => makeRunId(this.#world.random),
+      beforeChunk: () => this.#lease.renewIfDue().then(yieldLoop),
+      onStored: (bytes) => {
+        this.#storedBytes += bytes
+        this.#report('writing')
+      },
+    })
   }
 
   #openRun(group: number): RunWriter {

@@ -25,9 +25,10 @@ import { backupError } from '../objects/backup-error.ts'
 import type { BackupKey } from '../objects/backup-key.ts'
 import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'
 import type { Run } from '../objects/run-records.ts'
+import type { StoredFile } from '../objects/stored-file.ts'
 
 export const MANIFEST_FORMAT = FORMAT_VERSIONS.backupManifest
-/** The maximum manifest size: twice that needed for 256 groups with 24 runs each. */
+/** The maximum manifest size: enough for 256 groups with 24 runs each, and 4,096 index files. */
 export const MANIFEST_BYTES_MAX = 4 * 1024 * 1024
 const HEX_64 = /^[0-9a-f]{64}$/
 const RUN_ID = /^[0-9a-f]{24}$/
@@ -76,6 +77,18 @@ export type Manifest = {
   readonly verified: Verification
   readonly keyCheck: string | null
   readonly groups: readonly GroupBackup[]
+  /** Not validated; read it with `indexFilesOf`. Absent below cluster version 10. */
+  readonly indexFiles?: unknown
+}
+
+/** The index files of a backup or snapshot. Ignores malformed entries, because the records are usable without them. */
+export function indexFilesOf({ indexFiles }: Pick<Manifest, 'indexFiles'>): readonly StoredFile[] {
+  return Array.isArray(indexFiles) ? (indexFiles.filter(isStoredFile) as StoredFile[]) : []
+}
+
+/** The runs of the groups and of the index files. */
+export function referencedRuns(manifest: Manifest): readonly Run[] {
+  return [...manifest.groups.flatMap(({ runs }) => runs), ...indexFilesOf(manifest).map(({ run }) => run)]
 }
 
 export function encodeManifest(manifest: Manifest, key: BackupKey | null): Buffer {
@@ -145,6 +158,8 @@ export const isRun: Shape = objectWith({
   plainBytes: isCount,
   storedBytes: isCount,
 })
+
+const isStoredFile = objectWith({ name: isString, sizeBytes: isCount, run: isRun })
 
 const isGroup = objectWith({
   group: integerBetween(0, GROUP_ID_MAX),

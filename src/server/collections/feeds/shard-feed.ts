@@ -95,6 +95,8 @@ export class ShardFeed {
   #loadedShare = 0
   /** Null until the stored records are in the view. */
   #indexes: IndexProgress | null = null
+  /** 'stale': the replica has installed a snapshot since the last fetch. */
+  #indexFiles: 'unchecked' | 'stale' | 'fetched' = 'unchecked'
   /** The group served the shard in the state that was loaded, or is being loaded. */
   #isHere = false
   /** The shard's view is open. */
@@ -285,7 +287,10 @@ export class ShardFeed {
     return this.group.store.watch({
       prefix: this.#prefix,
       onWrites: (writes) => this.#onWrites(writes),
-      onInstalled: () => this.begin(),
+      onInstalled: () => {
+        this.#indexFiles = 'stale'
+        this.begin()
+      },
     })
   }
 
@@ -336,7 +341,10 @@ export class ShardFeed {
     this.#pinnedBelow = null
     this.loose.take()
     this.#timer?.cancel()
-    this.#world.views.open(this.shard, this.#viewDefinition())
+    this.#world.views.open(this.shard, {
+      ...this.#viewDefinition(),
+      mayHaveCopiedFiles: this.#indexFiles === 'fetched',
+    })
     this.#isOpen = true
     const run = this.#run
     this.#world.loads.add(this, () =>
@@ -392,6 +400,7 @@ export class ShardFeed {
         this.#awaitArrival()
         return
       }
+      if (this.#fetchIndexFiles(run, head)) return
       // Values that the watcher saw during the load are newer, and take precedence.
       this.#pinnedBelow ??= pinnedBelow(pins?.value ?? null)
       const found = parseMerges(merges?.value ?? null)
@@ -413,6 +422,24 @@ export class ShardFeed {
     const hasVectors = this.#definition.graphs.length > 0 && head.rows > 0
     this.#indexes = new IndexProgress(this.#world, this.shard, hasVectors)
     if (this.#preload !== null) this.#advancePreload()
+  }
+
+  /** Returns true if the load must wait for index files. It then restarts, because their names decide where segments start. */
+  #fetchIndexFiles(run: number, head: ShardHead): boolean {
+    const { indexCopies } = this.#world
+    if (this.#indexFiles === 'fetched' || !indexCopies?.isWorthFetching(this.#definition, head.rows))
+      return false
+    this.#isReading = false
+    const isCancelled = (): boolean => run !== this.#run
+    const onProgress = (share: number): number => (this.#loadedShare = share)
+    void indexCopies
+      .fetch(this.shard, { mayBeStale: this.#indexFiles === 'stale', isCancelled, onProgress })
+      .then(() => {
+        if (isCancelled()) return
+        this.#indexFiles = 'fetched'
+        this.begin()
+      })
+    return true
   }
 
   /** Ends the load. The view must have every stored record below `head.next`. */

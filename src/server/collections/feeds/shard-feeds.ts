@@ -80,6 +80,7 @@ export class ShardFeeds {
 
   start(): void {
     const { clock, logger } = this.#sources
+    this.#sources.indexCopies?.start()
     this.#timers = [
       startPeriodicTask(clock, POLL_MS, () => {
         this.update([])
@@ -197,6 +198,7 @@ export class ShardFeeds {
 
   stop(): void {
     this.#isStopped = true
+    this.#sources.indexCopies?.stop()
     this.#pending.clear()
     this.#nextTurn?.cancel()
     for (const timer of this.#timers) timer.cancel()

@@ -11,6 +11,7 @@ import type { Logger } from '../../../env/logger.ts'
 import type { Memory } from '../../../env/memory.ts'
 import type { FrozenState } from '../../../replica/state/frozen-state.ts'
 import type { CollectionViews } from '../collection-views.ts'
+import type { IndexCopies } from '../index-copies/index-copies.ts'
 import type { LoadQueue } from './load-queue.ts'
 import { PageBuffer } from './page-buffer.ts'
 
@@ -31,6 +32,7 @@ export type FeedWorld = {
   readonly loads: LoadQueue
   readonly memory: () => Memory
   readonly workingMemory?: MemoryLeases
+  readonly indexCopies?: IndexCopies | null
 }
 
 export type Sequenced = { readonly sequence: number; readonly value: ByteString }

@@ -8,12 +8,14 @@
  * Failure model: fails closed. If a manifest cannot be read, or the store is newer than the roots, the reference index is
  * incomplete and nothing is deleted.
  */
+
 import { storageError, toStorageError } from '../../../base/errors/errors.ts'
 import type {
   CollectionSnapshot,
   CollectionSnapshotState,
 } from '../../../collections/snapshot/snapshot-state.ts'
 import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../env/object-store.ts'
+import { indexFilesOf } from '../../../storage/backup/manifest.ts'
 import { chunkObject } from '../../../storage/objects/chunk.ts'
 import { type RunSource, readList } from '../../../storage/objects/run-reader.ts'
 import { objectsUnder } from '../../../storage/objects/store-prefix.ts'
@@ -34,7 +36,7 @@ const REPORTED_NAMES_MAX = 1_000
 type ListedObject = ObjectInfo & { readonly snapshot: number; readonly epoch: number }
 
 type ReferenceIndex = {
-  /** The objects of committed snapshots. */
+  /** The objects of committed snapshots, and the directories of their index files. */
   readonly objects: ReadonlySet<string>
   /** The current export attempt of each pending snapshot. */
   readonly attempts: ReadonlyMap<number, number>
@@ -54,7 +56,10 @@ export function collectGarbage(
     refuseNewerStore(source, listed, roots)
     const index = await buildIndex(source, roots, clusterId)
     const garbage = listed.filter(
-      ({ name, snapshot, epoch }) => !index.objects.has(name) && index.attempts.get(snapshot) !== epoch,
+      ({ name, snapshot, epoch }) =>
+        !index.objects.has(name) &&
+        !index.objects.has(name.slice(0, name.lastIndexOf('/') + 1)) &&
+        index.attempts.get(snapshot) !== epoch,
     )
     const names = garbage.map(({ name }) => name)
     if (!isDryRun) {
@@ -138,6 +143,8 @@ async function buildIndex(
 async function* objectsOf(source: RunSource, epoch: number, digest: string): AsyncGenerator<string> {
   const { manifest } = await readSnapshotManifest(source.store, epoch, digest)
   yield manifestObject(epoch)
+  // The chunk list of an index file is not read, so that its loss does not stop garbage collection.
+  for (const { run } of indexFilesOf(manifest)) yield chunkObject(run.id, '')
   for (const run of runsOf(manifest)) {
     yield chunkObject(run.id, run.list)
     for (const { hash } of await readList(source, run)) yield chunkObject(run.id, hash)

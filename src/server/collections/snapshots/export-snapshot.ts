@@ -1,11 +1,12 @@
 /**
- * Copies the pinned records of a PENDING snapshot to the object store and commits it: chunks, segment manifests, the root
+ * Copies the pinned records of a PENDING snapshot to the object store and commits it: index files, chunks, segment manifests, the root
  * manifest, then the commit. Each segment is read back before it counts as exported.
  *
  * Failure model: every attempt writes under its own epoch, so a late exporter can neither overwrite a committed object nor
  * commit. A failed attempt records why and leaves its objects to garbage collection. The shards stay pinned, so nothing is
  * lost.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import { sha256Hex } from '../../../base/checksum.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
@@ -17,9 +18,13 @@ import {
   SnapshotStep,
 } from '../../../collections/shard/snapshot-steps.ts'
 import { type CollectionSnapshot, visibleSnapshot } from '../../../collections/snapshot/snapshot-state.ts'
+import type { FileUpload } from '../../../storage/backup/create-backup.ts'
 import { verifyRuns } from '../../../storage/backup/verify-backup.ts'
 import type { RunSource } from '../../../storage/objects/run-reader.ts'
 import { RunWriter } from '../../../storage/objects/run-writer.ts'
+import type { StoredFile } from '../../../storage/objects/stored-file.ts'
+import { uploadIndexes } from '../index-copies/copy-indexes.ts'
+import { asOfSequence, type IndexOffer, totalBytes } from '../index-copies/index-offer.ts'
 import { describeFailure, retryTask } from '../jobs/retry-task.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import {
@@ -99,19 +104,60 @@ class ExportAttempt {
     const { clusterId } = stores
     const shards = this.#shards
     const descriptor = await this.#retry(() => catalog.descriptor(id))
+    const indexFiles = await this.#exportIndexes()
     for (const shard of shardsOf(this.#snapshot)) shards.push(await this.#exportShard(shard))
     const keyCheck = codec.key?.check ?? null
     const created = { createdMs, ...(clockOffsetMs !== undefined && { clockOffsetMs }) }
     const bytes = encodeSnapshotManifest(
-      { clusterId, id, name, description, ...created, keyCheck, descriptor, shards },
+      {
+        clusterId,
+        id,
+        name,
+        description,
+        ...created,
+        keyCheck,
+        descriptor,
+        shards,
+        ...(indexFiles.length > 0 && { indexFiles }),
+      },
       codec.key,
     )
     const digest = sha256Hex(bytes)
     await this.#retry(() => store.put(manifestObject(epoch), bytes))
     await this.#retry(() => readSnapshotManifest(store, epoch, digest))
-    const storedBytes = runsOf({ shards }).reduce((sum, run) => sum + run.storedBytes, bytes.length)
+    const runs = [...runsOf({ shards }), ...indexFiles.map(({ run }) => run)]
+    const storedBytes = runs.reduce((sum, run) => sum + run.storedBytes, bytes.length)
     const exported = { clusterId, digest, storedBytes }
     await this.#retry(() => catalog.change({ kind: 'commit', snapshot: id, epoch, exported }))
+  }
+
+  /** Runs first, because no pin protects the files from later writes. */
+  async #exportIndexes(): Promise<readonly StoredFile[]> {
+    const { indexOffers, stores, options, logger } = this.#context
+    const { epoch, shardCount } = this.#snapshot
+    const offers: IndexOffer[] = []
+    for (const shard of shardsOf(this.#snapshot)) {
+      const listed = await indexOffers(shard)
+      if (listed.length === 0) continue
+      const cut = await this.#readPinned(shard, SnapshotStep.cut, [], parsePinnedHead)
+      offers.push(...listed.map((offer) => asOfSequence(offer, cut.next - 1)))
+    }
+    if (!stores.hasSpaceForIndexes(totalBytes(offers))) return []
+    let runCount = 0
+    const upload: FileUpload = {
+      ...this.#target,
+      chunkBytes: options.chunkBytes,
+      verifies: 'new',
+      previous: [],
+      nextRunId: () => segmentRunId(epoch, shardCount, runCount++),
+      beforeChunk: async () => {
+        this.#signal.throwIfAborted()
+        await stores.checkWritable()
+        await this.#report(0)
+      },
+      onStored: () => undefined,
+    }
+    return uploadIndexes(upload, offers, logger)
   }
 
   async #exportShard(shard: ByteString): Promise<ShardManifest> {

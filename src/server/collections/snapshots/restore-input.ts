@@ -3,7 +3,7 @@
 import { storageError } from '../../../base/errors/errors.ts'
 import { collectionNamed } from '../../../collections/catalog/collections.ts'
 import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
-import { batchKey, EMPTY_HEAD } from '../../../collections/shard/shard-records.ts'
+import { batchKey, EMPTY_HEAD, shardId } from '../../../collections/shard/shard-records.ts'
 import { type PinnedHead, pinnedHeadOf } from '../../../collections/shard/snapshot-steps.ts'
 import {
   type CollectionDescriptor,
@@ -18,6 +18,9 @@ import { backupError } from '../../../storage/objects/backup-error.ts'
 import { type RunSource, readRun } from '../../../storage/objects/run-reader.ts'
 import type { RunRecord } from '../../../storage/objects/run-records.ts'
 import { openBackupShard, readBackupCollections, readClockOffsetMs } from '../../backup/backup-collections.ts'
+import { storedOffers } from '../index-copies/copy-indexes.ts'
+import type { IndexOffer } from '../index-copies/index-offer.ts'
+import { hexOfShard } from '../view-host/vector-indexes/index-file-name.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import {
   asSnapshotError,
@@ -36,7 +39,11 @@ export type InputSegment = {
   /** Yields batches of about one chunk each, starting at sequence number `first`. Keys are relative to the shard. */
   read(first: number): AsyncIterable<readonly RunRecord[]>
 }
-type InputShard = { readonly cut: PinnedHead; readonly segments: readonly InputSegment[] }
+type InputShard = {
+  readonly cut: PinnedHead
+  readonly segments: readonly InputSegment[]
+  readonly indexes: readonly IndexOffer[]
+}
 /** Relates the write times of the source's rows to wall time. */
 type InputClock = {
   /** Wall time. */
@@ -94,10 +101,20 @@ async function snapshotInput(
     },
   })
   const { clusterId, createdMs, clockOffsetMs, descriptor, shards } = stored.manifest
+  const indexesOf = (number: number): IndexOffer[] =>
+    storedOffers(
+      source,
+      stored.manifest,
+      hexOfShard(shardId({ collection: descriptor.collection.id, number })),
+    )
   return {
     clock: { createdMs, offsetMs: clockOffsetMs, isOwn: clusterId === ownClusterId },
     descriptor,
-    shards: shards.map(({ cut, segments }) => ({ cut, segments: segments.map(toInput) })),
+    shards: shards.map(({ cut, segments }, at) => ({
+      cut,
+      segments: segments.map(toInput),
+      indexes: indexesOf(at),
+    })),
   }
 }
 
@@ -119,7 +136,8 @@ async function backupInput(
       weight: next,
       read: (first) => saved.read(first),
     }
-    shards.push({ cut: pinnedHeadOf(saved.head), segments: [segment] })
+    const indexes = storedOffers(source, manifest, hexOfShard(shard))
+    shards.push({ cut: pinnedHeadOf(saved.head), segments: [segment], indexes })
   }
   const offsetMs = await readClockOffsetMs(source, manifest)
   const clock = { createdMs: manifest.madeMs, offsetMs, isOwn: manifest.clusterId === ownClusterId }

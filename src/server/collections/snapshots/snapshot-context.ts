@@ -1,4 +1,5 @@
 /** The dependencies that the parts of the snapshot subsystem share. */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import { type Collection } from '../../../collections/catalog/collections.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
@@ -6,6 +7,8 @@ import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Cuts } from '../../cut/cut-coordinator.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
+import type { IndexCopies } from '../index-copies/index-copies.ts'
+import type { IndexOffer } from '../index-copies/index-offer.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { SnapshotCatalog } from './snapshot-catalog.ts'
 import type { SnapshotOptions } from './snapshot-options.ts'
@@ -23,6 +26,9 @@ export type SnapshotContext = {
   readonly router: Pick<ShardRouter, 'ask' | 'groupOf'>
   readonly cuts: Cuts
   readonly stores: SnapshotStores
+  readonly indexCopies: IndexCopies | null
+  /** The index files that a snapshot of the shard includes. */
+  readonly indexOffers: (shard: ByteString) => Promise<readonly IndexOffer[]>
 }
 
 export function shardsOf({

@@ -54,6 +54,8 @@ export type CollectionSnapshotManifest = {
   readonly keyCheck: string | null
   readonly descriptor: CollectionDescriptor
   readonly shards: readonly ShardManifest[]
+  /** Not validated; read it with `indexFilesOf`. Absent below cluster version 10; earlier releases ignore it. */
+  readonly indexFiles?: unknown
 }
 
 export type StoredManifest = {

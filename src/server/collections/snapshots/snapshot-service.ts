@@ -1,4 +1,5 @@
 /** A node's snapshot subsystem: the client operations, and the background work that runs while the node leads the control group. */
+import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { OperationLatencies } from '../../../base/operation-latencies.ts'
 import { NO_SNAPSHOTS } from '../../../collections/snapshot/snapshot-state.ts'
@@ -6,6 +7,7 @@ import type { Random } from '../../../env/random.ts'
 import type { AnyGroup } from '../../../replica/group-factory.ts'
 import type { ControlRouter } from '../../control/control-machine.ts'
 import type { Metric } from '../../monitoring/metrics-text.ts'
+import { RestoreIndexes } from './restore-indexes.ts'
 import { SnapshotApi } from './snapshot-api.ts'
 import { SnapshotCatalog } from './snapshot-catalog.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
@@ -18,11 +20,14 @@ export type SnapshotServiceSources = StoreSources &
     readonly random: Random
     readonly latencies: OperationLatencies
     readonly controlRouter: () => ControlRouter | null
+    /** This node has a replica of the shard's group. */
+    readonly isHeld: (shard: ByteString) => boolean
     readonly controlGroup: () => AnyGroup | null
   }
 
 export class CollectionSnapshotService {
   readonly api: SnapshotApi
+  readonly restoreIndexes: RestoreIndexes
   readonly #controlGroup: () => AnyGroup | null
   readonly #context: SnapshotContext
   readonly #reconciler: CollectionSnapshotReconciler
@@ -32,7 +37,10 @@ export class CollectionSnapshotService {
     const catalog = new SnapshotCatalog(
       {
         router: sources.controlRouter,
-        onChange: () => this.#reconciler.wake(),
+        onChange: () => {
+          this.restoreIndexes.update()
+          this.#reconciler.wake()
+        },
         onFailure: (error) => sources.logger.error('reading the snapshot catalog failed', { error }),
       },
       sources.random,
@@ -40,6 +48,7 @@ export class CollectionSnapshotService {
     this.#controlGroup = sources.controlGroup
     this.#context = { ...sources, catalog, stores: new SnapshotStores(sources) }
     this.api = new SnapshotApi(this.#context, this.#stopping.signal)
+    this.restoreIndexes = new RestoreIndexes(this.#context, sources.isHeld, this.#stopping.signal)
     this.#reconciler = new CollectionSnapshotReconciler(this.#context, {
       isLeader: () => this.#isLeader(),
       isOnlyNode: () => sources.cluster()?.nodes.length === 1,

@@ -24,7 +24,7 @@ export type StoreSources = {
   readonly world: BackupWorld | null
   readonly key: BackupKey | null
   readonly cluster: () => Catalog | null
-  readonly storage: Pick<StorageMonitor, 'check' | 'shortage'>
+  readonly storage: Pick<StorageMonitor, 'check' | 'shortage' | 'budget'>
 }
 
 export class SnapshotStores {
@@ -77,6 +77,15 @@ export class SnapshotStores {
     const { options, storage } = this.#sources
     if (options.store === null && ++this.#chunks % CHUNKS_PER_SPACE_CHECK === 0) await storage.check()
     this.assertWritable()
+  }
+
+  /** In the data directory, index files must leave space for the snapshot's rows, which are at most the node's data. */
+  hasSpaceForIndexes(bytes: number): boolean {
+    const { options, storage } = this.#sources
+    const { latest } = storage.budget
+    return (
+      options.store !== null || latest === null || bytes + latest.usage.dataBytes <= latest.availableBytes
+    )
   }
 
   /** The URL from which another cluster can restore the snapshot in `directory`. Empty if there is no store. */

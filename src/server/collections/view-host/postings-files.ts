@@ -68,6 +68,11 @@ export class PostingsFiles {
     this.#logger = logger
   }
 
+  /** Call before `open` if another thread may have added files. */
+  expectFiles(): void {
+    this.#listing = null
+  }
+
   open(id: ByteString, view: ShardView, source?: IndexSource): void {
     const shard = hexOfShard(id)
     for (const [save, saved] of this.#saves) if (saved === shard) finish(save)

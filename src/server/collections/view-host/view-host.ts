@@ -136,6 +136,10 @@ export class ViewHost {
       liveRows: null,
       footprint: null,
     })
+    if (definition.mayHaveCopiedFiles === true) {
+      this.#indexes?.expectFiles(shard)
+      this.#postings?.expectFiles()
+    }
     this.#indexes?.open(shard, view, graphs, definition.source)
     this.#postings?.open(shard, view, definition.source)
   }

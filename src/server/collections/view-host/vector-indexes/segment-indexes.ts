@@ -120,6 +120,11 @@ export class SegmentIndexes {
     return tracked && baseOf(tracked, segment, graph)?.connectivity
   }
 
+  /** Call before `open` if another thread may have added files of the shard. */
+  expectFiles(shard: ByteString): void {
+    this.#withFiles?.add(shard)
+  }
+
   open(shard: ByteString, view: ShardView, graphs: readonly Graph[], source?: IndexSource): void {
     const prefix = hexOfShard(shard)
     this.#withFiles ??= new Set(this.#folder.names().filter(parseIndexFile).map(shardOfIndexFile))

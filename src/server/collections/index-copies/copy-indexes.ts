@@ -1,0 +1,139 @@
+/**
+ * Copies index files into a node's directory or into an object store, and offers those that a manifest lists.
+ *
+ * Failure model: a file that cannot be copied is logged and left out, so it fails no backup, snapshot or restore. Only the caller's
+ * callback can end the work with an error.
+ */
+import type { Logger } from '../../../env/logger.ts'
+import type { FileUpload } from '../../../storage/backup/create-backup.ts'
+import { indexFilesOf } from '../../../storage/backup/manifest.ts'
+import { verifyRuns } from '../../../storage/backup/verify-backup.ts'
+import { type RunSource, readList } from '../../../storage/objects/run-reader.ts'
+import { readBlocks, type StoredFile, writeBlocks } from '../../../storage/objects/stored-file.ts'
+import type { IndexDirectory } from './index-directory.ts'
+import {
+  copyableOf,
+  type IndexOffer,
+  type IndexReader,
+  isRecent,
+  positionOf,
+  totalBytes,
+} from './index-offer.ts'
+
+/** After this many failures in a row, the cause is likely the source or the target, and each further file would wait for a timeout. */
+const FAILURES_MAX = 3
+/** An upload opens this many files at once, so that a delete just after a snapshot does not remove them before their turn. */
+const OPEN_FILES_MAX = 16
+
+/** The index files of a backup or snapshot whose names start with `prefix`. */
+export function storedOffers(
+  source: RunSource,
+  manifest: Parameters<typeof indexFilesOf>[0],
+  prefix = '',
+): IndexOffer[] {
+  const files = indexFilesOf(manifest).filter(({ name }) => name.startsWith(prefix))
+  return copyableOf(files).map(({ name, sizeBytes, run }) => ({
+    name,
+    sizeBytes,
+    open: async () => ({ name, sizeBytes, blocks: () => readBlocks(source, run), close: async () => {} }),
+  }))
+}
+
+/** Returns whether all files arrived. `onProgress` takes a share from 0 to 1. To cancel, it throws at that call and at all later ones. */
+export async function installIndexes(
+  directory: IndexDirectory,
+  offers: readonly IndexOffer[],
+  logger: Logger,
+  onProgress: (share: number) => void,
+): Promise<boolean> {
+  const total = Math.max(1, totalBytes(offers))
+  let [copiedBytes, installed, failures] = [0, 0, 0]
+  const onBlock = (bytes: number): void => {
+    copiedBytes += bytes
+    onProgress(Math.min(1, copiedBytes / total))
+  }
+  for (const offer of offers) {
+    try {
+      await directory.install(offer, onBlock)
+      installed += 1
+      failures = 0
+    } catch (error) {
+      onBlock(0)
+      logFailure(logger, offer, error)
+      if (++failures === FAILURES_MAX) break
+    }
+  }
+  return installed === offers.length
+}
+
+/** Returns the files for the manifest. A changed file uploads whole, so its predecessor stands in for it while it is recent. */
+export async function uploadIndexes(
+  upload: FileUpload,
+  offers: readonly IndexOffer[],
+  logger: Logger,
+): Promise<StoredFile[]> {
+  const previous = new Map(upload.previous.map((file) => [positionOf(file.name), file]))
+  const stored: StoredFile[] = []
+  const changed: IndexOffer[] = []
+  for (const offer of offers) {
+    const kept = previous.get(positionOf(offer.name))
+    if (kept !== undefined && isRecent(kept, offer) && (await isStillStored(upload, kept, logger)))
+      stored.push(kept)
+    else changed.push(offer)
+  }
+  for (let failures = 0; changed.length > 0 && failures < FAILURES_MAX; ) {
+    const opening = changed
+      .splice(0, OPEN_FILES_MAX)
+      .map((offer) => offer.open().catch((error: unknown) => logFailure(logger, offer, error)))
+    const readers = (await Promise.all(opening)).filter((reader) => reader !== null)
+    try {
+      for (const reader of readers) {
+        const file = await uploadFile(upload, reader).catch(async (error: unknown) => {
+          await upload.beforeChunk()
+          return logFailure(logger, reader, error)
+        })
+        failures = file === null ? failures + 1 : 0
+        if (file !== null) stored.push(file)
+        if (failures === FAILURES_MAX) break
+      }
+    } finally {
+      await Promise.allSettled(readers.map((reader) => reader.close()))
+    }
+  }
+  return stored
+}
+
+async function uploadFile(upload: FileUpload, reader: IndexReader): Promise<StoredFile | null> {
+  const run = await writeBlocks({ ...upload, id: upload.nextRunId(), isResumed: false }, reader.blocks())
+  if (run === null) return null
+  if (upload.verifies !== 'none') await verifyRuns(upload, [run], upload.beforeChunk)
+  return { name: reader.name, sizeBytes: reader.sizeBytes, run }
+}
+
+/** The garbage collection of an earlier release, in another cluster or in the CLI, removes the runs of index files. */
+async function isStillStored(
+  upload: FileUpload,
+  { name, run }: StoredFile,
+  logger: Logger,
+): Promise<boolean> {
+  await upload.beforeChunk()
+  try {
+    await (upload.verifies === 'all' ? verifyRuns(upload, [run], upload.beforeChunk) : readList(upload, run))
+    return true
+  } catch (error) {
+    logger.info('a stored index file is unreadable; uploading it again', {
+      file: name,
+      reason: String(error),
+    })
+    return false
+  }
+}
+
+/** Logging the error itself could raise the corruption alert, although no data is at risk. */
+function logFailure(logger: Logger, { name }: { readonly name: string }, error: unknown): null {
+  logger.warning('an index file could not be copied; a replica without it builds the index', {
+    file: name,
+    reason: String(error),
+  })
+  return null
+}

@@ -1,0 +1,67 @@
+/**
+ * Downloads the index files of each running restore for the shards that this node holds. Every node does so while the control leader
+ * copies the rows, so the files do not pass through the log.
+ *
+ * Failure model: a process tries once for each job. A replica that gets no files asks its peers when it loads the shard.
+ */
+import type { ByteString } from '../../../base/bytes.ts'
+import { isActive } from '../../../collections/jobs/job.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
+import type { RestoreJob } from '../../../collections/snapshot/snapshot-state.ts'
+import type { IndexCopies } from '../index-copies/index-copies.ts'
+import type { IndexOffer } from '../index-copies/index-offer.ts'
+import { openInput } from './restore-input.ts'
+import { awaitedExport } from './restore-jobs.ts'
+import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+
+/** This node may learn of a job's end before it learns of the collection that the job has published. */
+const PUBLISH_LAG_MS = 2_000
+
+export class RestoreIndexes {
+  readonly #context: SnapshotContext
+  readonly #isHeld: (shard: ByteString) => boolean
+  readonly #stopping: AbortSignal
+  /** By the ID of a job's target: the monotonic time until which its files stay. Infinite while the job runs. */
+  readonly #keptUntilMs = new Map<number, number>()
+
+  constructor(context: SnapshotContext, isHeld: (shard: ByteString) => boolean, stopping: AbortSignal) {
+    this.#context = context
+    this.#isHeld = isHeld
+    this.#stopping = stopping
+  }
+
+  /** Whether the collection's index files must stay although it is not in the catalog. */
+  isRestoring(collection: number): boolean {
+    return this.#context.clock.monotonicMs() < (this.#keptUntilMs.get(collection) ?? Number.NEGATIVE_INFINITY)
+  }
+
+  /** Call when the snapshot catalog has changed. */
+  update(): void {
+    const { catalog, clock, indexCopies } = this.#context
+    if (indexCopies === null) return
+    const jobs = catalog.known.jobs.filter(
+      (job) => isActive(job) && awaitedExport(catalog.known, job) === null,
+    )
+    for (const [id, untilMs] of this.#keptUntilMs) {
+      if (!this.isRestoring(id)) this.#keptUntilMs.delete(id)
+      else if (!jobs.some(({ collectionId }) => collectionId === id))
+        this.#keptUntilMs.set(id, Math.min(untilMs, clock.monotonicMs() + PUBLISH_LAG_MS))
+    }
+    for (const job of jobs)
+      if (!this.#keptUntilMs.has(job.collectionId)) void this.#download(indexCopies, job)
+  }
+
+  async #download(copies: IndexCopies, job: RestoreJob): Promise<void> {
+    const shards = shardsOf(job).filter(this.#isHeld)
+    if (shards.length === 0) return
+    this.#keptUntilMs.set(job.collectionId, Number.POSITIVE_INFINITY)
+    const scope = new AbortController()
+    const signal = AbortSignal.any([this.#stopping, scope.signal])
+    const open = async (): Promise<(readonly IndexOffer[])[]> => {
+      const input = await openInput(this.#context, job.source, signal)
+      return shards.map((shard) => input.shards[parseShardId(shard).number]?.indexes ?? [])
+    }
+    await copies.restore(shards, open, signal)
+    scope.abort()
+  }
+}
