@@ -4,10 +4,15 @@
  *
  * Postings files survive restarts too, but may be corrupted. Their reads and writes may fail, and their disk fill up.
  *
+ * Both kinds are copied to peers, backups and snapshots, and a copy may fail or arrive corrupt.
+ *
  * The thresholds are scaled down from thousands of rows to dozens.
  */
+
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import { READ_PLANNER } from '../../src/api/operations/reads/plan-read.ts'
+import { sha256Hex } from '../../src/base/checksum.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import type {
@@ -18,6 +23,7 @@ import type {
   VectorBatch,
 } from '../../src/env/nearest-index.ts'
 import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
+import type { IndexStorage } from '../../src/server/collections/index-copies/index-copies.ts'
 import { PostingsFiles } from '../../src/server/collections/view-host/postings-files.ts'
 import { SpillFiles } from '../../src/server/collections/view-host/spill-files.ts'
 import { shardOfIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
@@ -27,6 +33,7 @@ import { ViewHost } from '../../src/server/collections/view-host/view-host.ts'
 import { MemoryPostingsFolder } from '../../test/support/collections/memory-postings-folder.ts'
 import { MemorySpillFile } from '../../test/support/collections/memory-spill-file.ts'
 import type { SimRandom } from '../world/random.ts'
+import { createIndexDisk, type IndexBytes } from './sim-index-disk.ts'
 
 const POLL_INTERVAL_MS = 250
 const BATCH_MS_MAX = 500
@@ -45,6 +52,7 @@ const READ_FAULT_SHARE = 0.05
 const READ_FAULTS_MAX = 3
 /** The probabilities per postings file and restart, per read or write, and per check of the disk space. */
 const POSTINGS_FAULTS = { corruption: 0.3, error: 0.01, fullDisk: 0.001 }
+const SHA256_DIGITS = 64
 
 type Stored = {
   readonly shape: IndexShape
@@ -53,7 +61,12 @@ type Stored = {
 }
 
 export class SimIndexes {
+  /** The vectors that builds have added on this host. */
+  builtCount = 0
+  /** See `createIndexDisk`. */
+  copyFaultShare = 0.03
   readonly #files = new Map<string, Stored>()
+  /** Also holds unfinished copies, and copied vector indexes that are corrupt. */
   readonly #postings = new MemoryPostingsFolder()
 
   get names(): readonly string[] {
@@ -90,6 +103,32 @@ export class SimIndexes {
     return createLocalViews(indexes, host)
   }
 
+  /** The storage of a new process, which copies even the smallest files. */
+  storage(clock: Clock, random: SimRandom): IndexStorage {
+    return {
+      disk: createIndexDisk(this.bytes, clock, random, () => this.copyFaultShare),
+      rowsMin: 1,
+      fileBytesMin: 0,
+    }
+  }
+
+  get bytes(): IndexBytes {
+    const [vectors, others] = [this.#files, this.#postings.files]
+    return {
+      keys: () => [...vectors.keys(), ...others.keys()],
+      get: (name) => {
+        const stored = vectors.get(name)
+        return stored === undefined ? others.get(name) : encodeIndex(stored)
+      },
+      set: (name, bytes) => {
+        const stored = name.endsWith('.index') ? decodeIndex(bytes) : null
+        this.bytes.delete(name)
+        return stored === null ? others.set(name, bytes) : vectors.set(name, stored)
+      },
+      delete: (name) => vectors.delete(name) || others.delete(name),
+    }
+  }
+
   #openPostings(random: SimRandom, logger: Logger): PostingsFiles {
     const folder = this.#postings
     for (const name of folder.names())
@@ -114,6 +153,7 @@ export class SimIndexes {
         build: () => assert.fail('only the builder creates indexes'),
         open: (path, shape) => {
           const stored = this.#files.get(path)
+          if (this.#postings.files.has(path)) throw new Error('the copy of the index is corrupt')
           assert(stored !== undefined, 'the index must exist')
           assert.deepEqual(stored.shape, shape)
           return new ExactIndex(stored)
@@ -126,10 +166,13 @@ export class SimIndexes {
             await sleep(clock, random.next() * BATCH_MS_MAX)
             const batch = next()
             if (batch === null) break
-            if (batch.isSample !== true) batches.push(batch)
+            if (batch.isSample === true) continue
+            batches.push(batch)
+            this.builtCount += batch.rows.length
           }
           const count = batches.reduce((sum, { rows }) => sum + rows.length, 0)
           if (count !== shape.count) throw new Error(`an index of ${shape.count} vectors got ${count}`)
+          this.#postings.remove(path)
           this.#files.set(path, { shape, settings, batches })
           return { sizeBytes: count, selfRecall: 1 }
         },
@@ -146,6 +189,24 @@ export class SimIndexes {
       },
     }
   }
+}
+
+/** A SHA-256 and JSON. The length of V8's own serialization depends on the state of its heap. */
+function encodeIndex(stored: Stored): Buffer {
+  const json = JSON.stringify(stored, (_, value: unknown) =>
+    value instanceof Uint32Array || value instanceof Float32Array ? [...value] : value,
+  )
+  return Buffer.from(sha256Hex(Buffer.from(json)) + json)
+}
+
+/** Null if the bytes are corrupt. */
+function decodeIndex(bytes: Buffer): Stored | null {
+  const json = bytes.subarray(SHA256_DIGITS)
+  if (sha256Hex(json) !== bytes.toString('latin1', 0, SHA256_DIGITS)) return null
+  return JSON.parse(json.toString(), (key, value: number[]) => {
+    if (key === 'vectors') return Float32Array.from(value)
+    return key === 'rows' || key === 'rowIds' ? Uint32Array.from(value) : value
+  }) as Stored
 }
 
 /** Creates spill files whose writes tear and whose reads fail or return flipped bits. The files do not survive their process. */

@@ -165,6 +165,10 @@ export class SimNode {
     return this.#indexes?.names ?? []
   }
 
+  get simIndexes(): SimIndexes {
+    return this.#indexes ?? assert.fail('the cluster has no indexes')
+  }
+
   get electionTimeoutMs(): number {
     return this.#options().electionTimeoutMs
   }
@@ -259,6 +263,7 @@ export class SimNode {
       ),
       logger,
       views: this.views,
+      ...(this.#indexes && { indexStorage: this.#indexes.storage(clock, random.fork('index copies')) }),
       lua: new SimLua(clock),
       passwordHasher: createSimHasher(random, () => sleep(clock, SCRYPT_MS)),
       ...(engineSpace === null ? {} : { engineSpace }),

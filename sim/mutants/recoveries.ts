@@ -56,9 +56,37 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
       ),
     ],
   },
+  {
+    name: 'index-files-unpaced',
+    source: 'a copy of index files takes the bandwidth of the clients',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/server/collections/index-copies/peer-indexes.ts',
+        'pacer.take(next.value.length,',
+        'pacer.take(0,',
+      ),
+    ],
+  },
+  {
+    name: 'restored-index-files-abandoned',
+    source: 'the target of a restore is not in the catalog while its index files arrive',
+    isDirectedOnly: true,
+    edits: [
+      edit('src/server/collections/abandoned-indexes.ts', 'this.#sources.isRestoring?.(id) !== true', 'true'),
+    ],
+  },
 ]
 
 export const RECOVERY_TESTS = {
+  'index-files-unpaced': {
+    file: 'sim/snapshots/index-copies.test.ts',
+    title: 'a replaced node copies the indexes at the copy rate',
+  },
+  'restored-index-files-abandoned': {
+    file: 'sim/snapshots/index-copies.test.ts',
+    title: 'an undo after all rows were deleted',
+  },
   'leftovers-survive-a-resumed-snapshot': ANY_SEQUENCE,
   'leftovers-unchecked-after-a-restart': ANY_SEQUENCE,
   'history-with-a-gap': {

@@ -10,7 +10,7 @@ import { compareEngines } from '../checkers/engine-records.ts'
 import { checkProcesses } from '../checkers/leftovers.ts'
 import { MilvusClient } from '../cluster/milvus-client.ts'
 import { type Scenario, startScenarioOn } from '../cluster/scenario.ts'
-import { createSimCluster } from '../cluster/sim-cluster.ts'
+import { createSimCluster, type SimClusterOptions } from '../cluster/sim-cluster.ts'
 import type { SimNode, SimProgram } from '../cluster/sim-node.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { SIM_SNAPSHOTS, SnapshotUser } from '../workloads/snapshot-user.ts'
@@ -36,6 +36,7 @@ export async function createSnapshotWorld(
   nodes: number,
   options: Partial<SnapshotOptions> = {},
   program?: SimProgram,
+  more: Pick<SimClusterOptions, 'hasIndexes' | 'node'> = {},
 ): Promise<SnapshotWorld> {
   // The store must exist before the cluster, whose scheduler drives its clock.
   const bucket: SimObjectStore = createSimObjectStore({
@@ -52,8 +53,9 @@ export async function createSnapshotWorld(
     heartbeatMs: 100,
     electionTimeoutMs: 300,
     snapshots: { ...SIM_SNAPSHOTS, ...options },
+    ...more.node,
   }
-  const cluster = createSimCluster({ seed, nodes, bucket, node, remembersFrames: false })
+  const cluster = createSimCluster({ ...more, seed, nodes, bucket, node, remembersFrames: false })
   const { scheduler, random } = cluster
   const clock: SimClock = createSimClock(scheduler)
   const scenario = await startScenarioOn(cluster, program)

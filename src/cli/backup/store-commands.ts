@@ -1,7 +1,7 @@
 /** `holdfast backup list`, `describe`, `verify` and `delete`, which access the object store without a node. */
 
 import { randomBytes } from 'node:crypto'
-import { storageError, toStorageError, toStorageError } from '../../base/errors/errors.ts'
+import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
@@ -182,7 +182,8 @@ async function verifyIndexFiles(source: RunSource, manifest: Manifest): Promise<
       if (toStorageError(error).name !== 'backupDamaged') throw error
     }
   }
-  const advice = intact < files.length ? ' (a restore builds the others; backup create --full stores them again)' : ''
+  const advice =
+    intact < files.length ? ' (a restore builds the others; backup create --full stores them again)' : ''
   return files.length === 0 ? '' : `; ${intact} of ${files.length} index files intact${advice}`
 }
 
@@ -286,7 +287,7 @@ function renderManifest(manifest: Manifest): string {
     `${name}: cluster ${clusterId} as of ${showTime(madeMs)}, created by ${nodeId} (version ${version})\n` +
     `last full backup ${showTime(fullMs)}; objects verified at creation: ${verified}; ` +
     `${keyCheck === null ? 'not encrypted' : `encrypted (key ${keyCheck})`}\n` +
- (files.length === 0 ? '\n' : `index files: ${files.length} (${showBytes(indexBytes)})\n\n`) +
+    (files.length === 0 ? '\n' : `index files: ${files.length} (${showBytes(indexBytes)})\n\n`) +
     renderColumns(['GROUP', 'RUN', 'RECORDS', 'CHUNKS', 'SIZE', 'TOTAL RECORDS'], rows)
   )
 }

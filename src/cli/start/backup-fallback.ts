@@ -184,6 +184,7 @@ function reporter(logger: Logger): (progress: RestoreProgress) => void {
     if (performance.now() - reportedMs < PROGRESS_MS) return
     reportedMs = performance.now()
     if (phase === 'backup') logger.info('restoring a backup', { records: done })
+    else if (phase === 'indexes') logger.info('copying index files', { percent: Math.floor(100 * done) })
     else logger.info('replaying the archive', { objects: done })
   }
 }

@@ -56,10 +56,12 @@ export class PostingLists {
     this.#lengths[term] = length + 1
   }
 
-  /** Adds at least one posting. The documents must follow all that the term has. */
+  /** Adds at least one posting. Throws unless the documents follow all that the term has, which a malformed file may violate. */
   append(term: number, { rows, weights }: Postings): void {
     if (term >= this.#starts.length) this.#addTerm(term)
     const length = this.#lengths[term] as number
+    if (length > 0 && (this.of(term).rows[length - 1] as number) >= (rows[0] as number))
+      throw new RangeError('the postings of a term are out of order')
     const total = length + rows.length
     if (length === 0 || sizeClassOf(total) > sizeClassOf(length)) this.#enlarge(term, length, total)
     const block = this.#starts[term] as number

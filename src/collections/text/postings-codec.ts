@@ -2,6 +2,7 @@
  * Encodes and decodes postings files, one block at a time (docs/internals/formats/collections.md, "Postings files").
  *
  * Failure model: the reader verifies each block before it decodes it, and throws if the file is corrupt, truncated or from another analyzer.
+ * A checksum says nothing about a file from another node, so the reader also checks that the postings agree with the documents.
  */
 import { Buffer } from 'node:buffer'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
@@ -18,6 +19,8 @@ const FRAME_BYTES = 8
 const BLOCK_BYTES = 64 * 1024
 /** Bounds the allocation that a corrupt length causes. */
 const BLOCK_BYTES_MAX = 4 * 1024 * 1024
+/** The most rows in a segment. */
+const DOCUMENTS_MAX = 2 ** 20
 
 /** Consecutive postings of a term. Its arrays are valid until the next run is requested or the task yields. */
 export type Run = Postings & { readonly term: string }
@@ -82,18 +85,33 @@ export function decodePostings(
   const header = nextBlock()
   if (header.byteString() !== fingerprint) throw new MalformedBytes('the file is from another analyzer')
   const [documentCount, tokenCount] = [header.varint(), header.varint()]
+  check(documentCount <= DOCUMENTS_MAX, 'too many documents')
+  // The tokens of each document that no posting has accounted for yet.
+  let unposted = new Uint32Array(0)
   function* documents(): Generator<Uint32Array> {
+    unposted = new Uint32Array(documentCount)
+    let tokens = 0
     for (let count = 0; count < documentCount; ) {
       const block = nextBlock()
+      const added = block.remaining / (4 * DOCUMENT_WORDS)
+      check(Number.isInteger(added) && count + added <= documentCount, 'an invalid block of documents')
       const words = new Uint32Array(block.remaining / 4)
       for (let at = 0; at < words.length; at++) words[at] = block.u32()
-      count += words.length / DOCUMENT_WORDS
+      for (let at = HASH_WORDS; at < words.length; at += DOCUMENT_WORDS) {
+        unposted[count++] = words[at] as number
+        tokens += words[at] as number
+      }
       yield words
     }
+    check(tokens === tokenCount, 'a wrong number of tokens')
   }
   function* runs(): Generator<Run> {
     for (let block = nextBlock(); block.peekVarint() > 0; block = block.remaining > 0 ? block : nextBlock())
-      yield readRun(block)
+      yield readRun(block, unposted)
+    check(
+      unposted.every((tokens) => tokens === 0),
+      'a document that lacks postings',
+    )
   }
   return { documentCount, tokenCount, documents: documents(), runs: runs() }
 }
@@ -125,16 +143,25 @@ function writeRun(writer: ByteWriter, { term, rows, weights }: Run): void {
   }
 }
 
-function readRun(block: ByteReader): Run {
+function readRun(block: ByteReader, unposted: Uint32Array): Run {
   const count = block.varint()
+  check(count <= RUN_POSTINGS_MAX, 'too many postings in a run')
   const term = block.bytes().toString('utf16le')
   for (let at = 0, document = 0; at < count; at++) {
     const code = block.varint()
     document += code >>> 1
+    const frequency = (code & 1) === 0 ? 1 : block.varint()
+    const tokens = unposted[document] ?? 0
+    check((at === 0 || code >>> 1 > 0) && frequency > 0 && frequency <= tokens, 'an invalid posting')
+    unposted[document] = tokens - frequency
     sharedRows[at] = document
-    sharedWeights[at] = (code & 1) === 0 ? 1 : block.varint()
+    sharedWeights[at] = frequency
   }
   return sharedRun(term, count)
+}
+
+function check(isValid: boolean, fault: string): void {
+  if (!isValid) throw new MalformedBytes(`the file has ${fault}`)
 }
 
 function sharedRun(term: string, count: number): Run {

@@ -119,16 +119,9 @@ export class CollectionService {
       supportsBatches: () => this.clusterVersion() >= FEATURE_VERSIONS.transactions,
     })
     this.feeds = new ShardFeeds({
-      clock,
-      logger,
-      views,
+      ...sources,
       collections: () => this.catalog.known,
       groupOf: (shard) => this.router.groupOf(shard),
-      groupHere,
-      clusterCatalog: sources.clusterCatalog,
-      memory: sources.memory,
-      indexCopies: sources.indexCopies,
-      workingMemory: sources.workingMemory,
     })
     this.#storedCounts = this.#createStoredCounts(sources)
     this.#readSnapshots = new ReadSnapshots(this)

@@ -143,6 +143,12 @@ function requestBodies(
     pause: varints(random.below(3), GROUP, 1, 1, 0),
     cancelShardRead: varints(1),
     viewWarmth: varints(GROUP, random.below(2), SHARD_ID_BYTES, ...new Array<number>(SHARD_ID_BYTES).fill(0)),
+    indexFiles: (writer) => {
+      writer.u8(random.below(6))
+      writer.byteString(
+        random.pick(['', '../identity', `${'0'.repeat(20)}-0-101-${'0'.repeat(16)}.postings`]),
+      )
+    },
     diskLatency: varints(1, GROUP),
     silence: (writer) => writer.varint(1),
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),

@@ -49,7 +49,8 @@ test('restarts, restores and rebuilds reuse the index files that fit', { timeout
     assert.equal(statSync(postings).mtimeMs !== mtimeMs, isCorrupt, 'only analysis rewrites the file')
   }
 
-  db = await open({ dataDir })
+  // A restore links its source's files only if the snapshot has none.
+  db = await open({ dataDir, settings: { 'backup-skip-indexes': true } })
   await db.snapshots.create('notes', 'saved')
   await db.snapshots.restore({ collection: 'notes', snapshot: 'saved' }, 'restored')
   assert.equal(statSync(await nextFile('index')).ino, graph)

@@ -341,10 +341,7 @@ export class ShardFeed {
     this.#pinnedBelow = null
     this.loose.take()
     this.#timer?.cancel()
-    this.#world.views.open(this.shard, {
-      ...this.#viewDefinition(),
-      mayHaveCopiedFiles: this.#indexFiles === 'fetched',
-    })
+    this.#world.views.open(this.shard, this.#viewDefinition())
     this.#isOpen = true
     const run = this.#run
     this.#world.loads.add(this, () =>
@@ -603,7 +600,11 @@ export class ShardFeed {
 
   #viewDefinition(): ShardDefinition {
     this.#clockOffsetMs = clockOffsetOf(this.#world.clock)
-    return { ...this.#definition, clockOffsetMs: this.#clockOffsetMs }
+    return {
+      ...this.#definition,
+      clockOffsetMs: this.#clockOffsetMs,
+      mayHaveCopiedFiles: this.#indexFiles === 'fetched',
+    }
   }
 
   /** Null `records` stand for new writes. */

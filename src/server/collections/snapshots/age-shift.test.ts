@@ -37,7 +37,7 @@ function shiftOf({
     },
     {
       clock: { createdMs: NOON * 1_000, offsetMs, isOwn },
-      shards: cuts.map((cut) => ({ cut, segments: [] })),
+      shards: cuts.map((cut) => ({ cut, segments: [], indexes: [] })),
     },
   )
 }

@@ -83,9 +83,8 @@ export class SnapshotStores {
   hasSpaceForIndexes(bytes: number): boolean {
     const { options, storage } = this.#sources
     const { latest } = storage.budget
-    return (
-      options.store !== null || latest === null || bytes + latest.usage.dataBytes <= latest.availableBytes
-    )
+    const dataBytes = [...(latest?.engines.values() ?? [])].reduce((sum, usage) => sum + usage.dataBytes, 0)
+    return options.store !== null || latest === null || bytes + dataBytes <= latest.availableBytes
   }
 
   /** The URL from which another cluster can restore the snapshot in `directory`. Empty if there is no store. */

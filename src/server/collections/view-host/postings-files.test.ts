@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type TestContext, test } from 'node:test'
+import { inspect } from 'node:util'
 import { createSimLog } from '../../../../sim/world/logger.ts'
 import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts'
 import { createScheduler } from '../../../../sim/world/scheduler.ts'
 import { makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { rowsOf, storedBatch, textSearch, where } from '../../../../test/support/collections/hosted-shard.ts'
 import { MemoryPostingsFolder } from '../../../../test/support/collections/memory-postings-folder.ts'
+import { crc32 } from '../../../base/checksum.ts'
 import type { RecordBatch } from '../../../collections/record-batch.ts'
 import { DataType, type Field } from '../../../collections/schema.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
@@ -52,12 +54,14 @@ const definitionOf = (text: Field, source?: IndexSource): ShardDefinition => ({
 class Process {
   readonly postings: PostingsFiles
   readonly host: ViewHost
+  warnings = 0
   #shard = SHARD
   #sequence = 0
   #steps: Task<void> | null = null
 
   constructor(folder = new MemoryPostingsFolder()) {
-    this.postings = new PostingsFiles(folder, createSimLog(createScheduler()).logger('node'))
+    const logger = createSimLog(createScheduler()).logger('node')
+    this.postings = new PostingsFiles(folder, { ...logger, warning: () => (this.warnings += 1) })
     this.host = new ViewHost(null, null, null, undefined, undefined, this.postings)
     this.host.maintenance.runWith((steps) => (this.#steps = steps))
   }
@@ -329,3 +333,95 @@ function randomReads(random: SimRandom, text: Field, pins: readonly string[]): V
     ...reads,
   ]
 }
+
+/** Changes the payloads of a file's blocks, and gives them valid checksums. */
+function withPayloads(file: Buffer, change: (payloads: Buffer[]) => void): Buffer {
+  const payloads: Buffer[] = []
+  for (let at = 0; at < file.length; at += 8 + file.readUInt32LE(at))
+    payloads.push(Buffer.from(file.subarray(at + 8, at + 8 + file.readUInt32LE(at))))
+  change(payloads)
+  let checksum = 0
+  return Buffer.concat(
+    payloads.flatMap((payload) => {
+      checksum = crc32(payload, checksum)
+      return [Buffer.from(Uint32Array.of(payload.length, checksum).buffer), payload]
+    }),
+  )
+}
+
+function mutateBlock(payloads: Buffer[], random: SimRandom): void {
+  const block = random.below(payloads.length)
+  const bytes = [...(payloads[block] as Buffer)]
+  const from = random.below(bytes.length + 1)
+  const inserted = random.pick([
+    [],
+    [0],
+    [random.below(8)],
+    [random.below(256)],
+    [255, 255, 255, 255, random.below(16)],
+    bytes.slice(from, from + 16),
+  ])
+  bytes.splice(random.below(bytes.length + 1), random.pick([0, 1, inserted.length]), ...inserted)
+  payloads[block] = Buffer.from(bytes)
+}
+
+test('fuzz: a malformed file with valid checksums gives exact results, or else an index that works and saves', () => {
+  const terms = ['a', 'b', 'c', 'd']
+  const rows = range(12).map((id) => ({
+    id: `k${id}`,
+    text: `a ${`${terms[id % 4]} `.repeat(1 + (id % 3))}`,
+  }))
+  const [[name, file] = assert.fail()] = folderWith(rows).files
+  const answersOf = (node: Process): unknown[] =>
+    terms.map((term) => node.answer(textSearch(TERMS, TEXT, term, where(''))))
+  const expected = answersOf(new Process().load([upsert(rows)]))
+  const outcomes = new Set<boolean>()
+  for (const seed of range(15 * SEEDS)) {
+    const random = createSimRandom(seed)
+    const folder = new MemoryPostingsFolder()
+    folder.files.set(
+      name,
+      withPayloads(file, (payloads) => {
+        for (const _ of range(random.pick([1, 1, 2, 4]))) mutateBlock(payloads, random)
+      }),
+    )
+    const node = new Process(folder).load([upsert(rows)]).step()
+    const answers = answersOf(node)
+    outcomes.add(node.warnings > 0)
+    if (node.warnings > 0) assert.deepEqual(answers, expected, `seed ${seed}`)
+    assert.doesNotMatch(inspect(answers, { depth: null }), /NaN|Infinity/, `seed ${seed}`)
+    // A changed term is well-formed. Any other change that the reader accepts would make the next file invalid.
+    node
+      .apply(upsert(stored(1)))
+      .step()
+      .stop()
+    const next = new Process(folder).load([upsert(rows), upsert(stored(1))]).step()
+    assert.deepEqual([next.warnings, next.count('stored')], [0, 1], `seed ${seed}`)
+  }
+  assert.equal(outcomes.size, 2, 'some files are accepted, and some rejected')
+})
+
+test('postings that contradict their documents or each other are rejected', () => {
+  const rows = [
+    { id: 'k', text: 'a a' },
+    { id: 'l', text: 'a' },
+  ]
+  const [[name, file] = assert.fail()] = folderWith(rows).files
+  const term = [2, 97, 0]
+  for (const [what, runs, warnings] of [
+    ['valid', [2, ...term, 1, 2, 2], 0],
+    ['a missing posting', [1, ...term, 1, 2], 1],
+    ['an unknown document', [3, ...term, 1, 2, 2, 2], 1],
+    ['a repeated document', [3, ...term, 0, 0, 2], 1],
+    ['too high a frequency', [2, ...term, 1, 3, 2], 1],
+    ['runs out of order', [1, ...term, 2, 1, ...term, 1, 2], 1],
+  ] as const) {
+    const folder = new MemoryPostingsFolder()
+    folder.files.set(
+      name,
+      withPayloads(file, (payloads) => payloads.splice(2, 1, Buffer.from([...runs, 0]))),
+    )
+    const node = new Process(folder).load([upsert(rows)])
+    assert.deepEqual([node.count('a'), node.warnings], [2, warnings], what)
+  }
+})

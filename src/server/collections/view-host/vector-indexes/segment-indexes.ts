@@ -45,7 +45,7 @@ import { OpenIndex } from './open-index.ts'
 import { RebuildGate } from './rebuild-gate.ts'
 import { RowPace } from './row-pace.ts'
 import { SourceIndexes } from './source-indexes.ts'
-import { baseOf, graphOf, indexOf, placeOf, type Tracked } from './tracked-indexes.ts'
+import { baseOf, graphOf, hasMostRowsOf, indexOf, placeOf, type Tracked } from './tracked-indexes.ts'
 
 /**
  * The thresholds at which an index is worth building and using. Costs are in units of the time to scan one vector component,
@@ -141,6 +141,7 @@ export class SegmentIndexes {
       graphs,
       ready: new Map(),
       waiting,
+      isLoaded: false,
       source: hasSource
         ? new SourceIndexes(this.#folder, this.#logger, view, prefix, hexOfShard(origin))
         : null,
@@ -169,6 +170,7 @@ export class SegmentIndexes {
   /** Call after the last stored record. */
   finishLoad(shard: ByteString): void {
     const tracked = this.#activate(shard)
+    if (tracked !== undefined) tracked.isLoaded = true
     if (!tracked?.source) return
     tracked.source.isLoaded = true
     this.#inherit(tracked)
@@ -225,7 +227,7 @@ export class SegmentIndexes {
     const { view } = tracked
     tracked.waiting = tracked.waiting.filter((file) => {
       if ('start' in file) {
-        if (view.sequence < file.sequence) return true
+        if (view.sequence < file.sequence && !(isIdle && hasMostRowsOf(tracked, file))) return true
         this.#start(tracked, this.#adopt(tracked, file, view.segmentStarts.indexOf(file.start), null))
         return false
       }

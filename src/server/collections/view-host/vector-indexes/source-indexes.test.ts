@@ -10,6 +10,7 @@ import { DataType } from '../../../../collections/schema.ts'
 import { shardId } from '../../../../collections/shard/shard-records.ts'
 import type { ShardDefinition } from '../../view-messages.ts'
 import { ViewHost } from '../view-host.ts'
+import { formatIndexFile, hexOfShard, parseIndexFile } from './index-file-name.ts'
 import { SegmentIndexes } from './segment-indexes.ts'
 
 const SOURCE = shardId({ collection: 7, number: 0 })
@@ -117,4 +118,15 @@ test('a restored shard builds its own index if listing the files fails', async (
   await host.finishLoad(TARGET)
   await settle()
   assert.equal(world.added, 100)
+})
+
+test('a copied file serves a loaded view that stays below the sequence in its name', async () => {
+  const { world, folder, host, write, settle } = await begin(false)
+  const [name = ''] = world.files
+  const file = parseIndexFile(name) ?? assert.fail()
+  folder.link(name, formatIndexFile({ ...file, shard: hexOfShard(TARGET), start: 0, sequence: 150 }))
+  host.open(TARGET, { ...PLAIN, mayHaveCopiedFiles: true })
+  await Promise.all([write(TARGET, 0, 100), host.finishLoad(TARGET)])
+  await settle()
+  assert.deepEqual([world.added, world.files.size, world.openCount], [0, 2, 2])
 })

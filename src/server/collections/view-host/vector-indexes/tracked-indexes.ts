@@ -4,10 +4,13 @@ import type { Metric } from '../../../../collections/distance/metric.ts'
 import type { Field } from '../../../../collections/schema.ts'
 import type { ShardView } from '../../../../collections/view/shard-view.ts'
 import type { Graph } from '../../view-messages.ts'
-import type { IndexFile } from './index-file-name.ts'
+import type { CurrentIndexFile, IndexFile } from './index-file-name.ts'
 import type { OpenIndex } from './open-index.ts'
 import type { RowPace } from './row-pace.ts'
 import type { SourceIndexes } from './source-indexes.ts'
+
+/** With fewer of its rows, a file would be rebuilt as soon as it is open. */
+const LOADED_SHARE_MIN = 2 / 3
 
 /** An open index, and the number of its segment. */
 type Ready = { readonly number: number; readonly index: OpenIndex }
@@ -19,6 +22,8 @@ export type Tracked = {
   readonly ready: Map<string, Ready>
   /** Index files from before the restart whose rows are not all loaded yet. */
   waiting: readonly IndexFile[]
+  /** The view has the last stored record. */
+  isLoaded: boolean
   /** Null unless this node has index files of the collection that the rows came from. */
   readonly source: SourceIndexes | null
   readonly pace: RowPace
@@ -44,6 +49,15 @@ export function indexOf(
 ): OpenIndex | null {
   const index = ready.get(placeOf(segment, field.id))?.index
   return index?.file.metric === metric ? index : null
+}
+
+/**
+ * Whether a waiting file is worth opening although the view has not reached its sequence. A preloaded view does not reach it until the
+ * takeover if compaction has removed the shard's last records.
+ */
+export function hasMostRowsOf({ view, isLoaded }: Tracked, { start, count }: CurrentIndexFile): boolean {
+  const rows = view.segments[view.segmentStarts.indexOf(start)]?.aliveCount ?? 0
+  return isLoaded && rows >= LOADED_SHARE_MIN * count
 }
 
 /** The index that the segment's next build extends. */
