@@ -5,12 +5,14 @@ import type * as Holdfast from '../../src/index.ts'
 
 /** `location` is the node's URL for `connect`, and the data directory for `open`. */
 export type Setup = { readonly name: 'open' | 'connect'; readonly root: string; readonly location: string }
-export type CallName = 'get' | 'getBy' | 'query' | 'insert' | 'update' | 'transaction'
+export type CallName = 'get' | 'getBy' | 'query' | 'search' | 'insert' | 'update' | 'transaction'
 /** Runs until it has reached both `calls` and `ms`. The reply is the calls per second. */
 export type Task = { readonly call: CallName; readonly calls?: number; readonly ms?: number }
 
 const ROWS = 10_000
 const TEAMS = 100
+/** So few that the path of a search dominates its cost. */
+const POINTS = 16
 const PAGE_ROWS = 20
 /** Coprime with `ROWS`, so the calls visit every row. */
 const STRIDE = 7_919
@@ -26,6 +28,8 @@ const users = await db.collections.create('users', {
 })
 const userOf = (id: number) => ({ id, email: `${id}@example.com`, team: id % TEAMS, joined: id, visits: 0 })
 await users.insert(Array.from({ length: ROWS }, (_, id) => userOf(id)))
+const points = await db.collections.create('points', { dimension: 2, metric: 'L2' })
+await points.insert(Array.from({ length: POINTS }, (_, id) => ({ id, vector: [id, 0] })))
 let nextId = ROWS
 let visitedId = 0
 
@@ -39,6 +43,7 @@ const CALLS: Record<CallName, (id: number) => Promise<unknown>> = {
       PAGE_ROWS,
     )
   },
+  search: async (id) => assert.equal((await points.search([id % POINTS, 0], { fields: [] }))[0]?.id, id % POINTS),
   insert: () => users.insert([userOf(nextId++)]),
   update: async (id) => assert.equal(await users.update([id], { visits: increment(1) }), 1),
   transaction: (id) =>
