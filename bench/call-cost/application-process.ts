@@ -43,7 +43,8 @@ const CALLS: Record<CallName, (id: number) => Promise<unknown>> = {
       PAGE_ROWS,
     )
   },
-  search: async (id) => assert.equal((await points.search([id % POINTS, 0], { fields: [] }))[0]?.id, id % POINTS),
+  search: async (id) =>
+    assert.equal((await points.search([id % POINTS, 0], { fields: [] }))[0]?.id, id % POINTS),
   insert: () => users.insert([userOf(nextId++)]),
   update: async (id) => assert.equal(await users.update([id], { visits: increment(1) }), 1),
   transaction: (id) =>
