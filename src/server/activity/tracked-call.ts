@@ -124,6 +124,11 @@ export class TrackedCall {
     this.#planShape = planShape
   }
 
+  /** The gateway runs the read itself. Its requests then give the shape, so an invalid read has none. */
+  onDeclined(): void {
+    this.#planShape = undefined
+  }
+
   onAnswered(
     collection: Collection,
     { shapeKey, count, rowsExamined }: Extract<ViewReply, { kind: 'answered' }>,

@@ -48,6 +48,7 @@ const SEARCH: ReadKind<SearchArguments> = {
     return flatten(collection, prepared.plan, reply, mayPack)
   },
   async runOnGateway(call, collection, [, options, query, mayPack]) {
+    call.tracked?.onDeclined()
     const { hits, prepared } = await searchCollection(
       call,
       collection,
