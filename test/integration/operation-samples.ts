@@ -52,9 +52,7 @@ export function sampleCalls(
     count: [collection, {}],
     aggregate: [collection, { sum: 'id' }],
     countBy: [collection, 'id', {}],
-    search: [collection, [1, 2], { limit: 1, ef: 10 }],
-    searchMany: [collection, [[1, 2]], { limit: 1 }],
-    hybridSearch: [collection, [[1, 2]], { weights: [1] }],
+    ...searchCalls(collection),
     createIndex: [collection, 'note'],
     listIndexes: [collection],
     explain: [collection, { filter: 'id > 0' }],
@@ -81,6 +79,16 @@ export function sampleCalls(
     rename: [collection, collection, { keepAlias: false }],
     delete: [collection, [1]],
     drop: [collection],
+  }
+}
+
+function searchCalls(collection: string): {
+  readonly [Name in 'search' | 'searchMany' | 'hybridSearch']: Parameters<Operations[Name]>
+} {
+  return {
+    search: [collection, [1, 2], { limit: 1, ef: 10 }],
+    searchMany: [collection, [[1, 2]], { limit: 1 }],
+    hybridSearch: [collection, [[1, 2]], { weights: [1] }],
   }
 }
 
