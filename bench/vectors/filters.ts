@@ -49,6 +49,7 @@ const CONDITIONS: Readonly<Record<string, (n: number) => Condition>> = {
   'integer, in a list': (n) => ['year', { in: [1950 + n, 0] }, `$ in [${1950 + n}, 0]`],
   'number, range': (n) => ['price', { gte: n, lt: n + 1 }, `${n} <= $ < ${n + 1}`],
   boolean: () => ['pinned', true, '$ == true'],
+  // This `where` has no value, so the node caches its result too.
   'not null': () => ['note', { ne: null }, '$ is not null'],
   'array, contains': (n) => ['tags', { contains: `tag-${n}` }, `array_contains($, "tag-${n}")`],
 }
