@@ -14,7 +14,7 @@ import { CACHED_SHARE_MIN, relax } from './long-value-filter.ts'
 import type { SegmentColumn } from './segment-column.ts'
 
 /** A filter, and the columns that it reads, with empty placeholders for long values. */
-export type BoundFilter = { readonly filter: Filter; readonly rows: IndexedRows }
+type BoundFilter = { readonly filter: Filter; readonly rows: IndexedRows }
 
 type Columns = ReadonlyMap<number, SegmentColumn>
 
