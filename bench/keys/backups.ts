@@ -2,7 +2,7 @@
  * The cost of a full backup, of incremental backups after 1% of the data has changed, and of a restore, through `open()` and to a
  * directory. The values are 1,000 random base64 characters, in keys or in the rows of a table.
  *
- *   node bench/keys/backups.ts [--kind keys|rows] [--megabytes 200] [--release 0.9.0]
+ *   node bench/keys/backups.ts [--kind keys|rows] [--megabytes 100] [--release 0.9.0]
  */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -24,7 +24,7 @@ const IDLE_MS = 500
 const { values } = parseArgs({
   options: {
     kind: { type: 'string', default: 'keys' },
-    megabytes: { type: 'string', default: '200' },
+    megabytes: { type: 'string', default: '100' },
     release: { type: 'string', default: join(import.meta.dirname, '../..') },
   },
 })
