@@ -29,7 +29,7 @@ export function openNativeGraph(kernels: NativeKernels, file: string, shape: Ind
     queries: readonly GraphQuery[],
     wanted: number,
     threads: number,
-    ...among: [] | [Uint32Array]
+    ...among: Uint32Array[]
   ): Neighbours[] => {
     const matrix =
       queries.length === 1 ? bytesOf(queries[0] as GraphQuery) : Buffer.concat(queries.map(bytesOf))

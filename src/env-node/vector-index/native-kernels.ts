@@ -32,7 +32,7 @@ export type NativeKernels = {
     labels: Uint32Array,
     distances: Float32Array,
     threads: number,
-    ...among: [] | [Uint32Array]
+    ...among: Uint32Array[]
   ): number | undefined
   /** Takes the arguments of `estimate` in kernel.wat, whose addresses are offsets in `memory`. */
   estimate(memory: Uint8Array, ...args: number[]): number | undefined
