@@ -111,11 +111,11 @@ function vectorReader(type: DataType, values: Uint8Array, width: number): (row: 
   if (type === DataType.int8Vector) return (row) => [...new Int8Array(bytes(row))]
   if (type !== DataType.floatVector) return (row) => new Uint8Array(bytes(row))
   const view = new DataView(values.buffer, values.byteOffset, values.length)
+  // Copying one array costs less than growing one for each row. `new Array(length)` is holey, which V8 clones several times slower.
+  const vector: number[] = []
   return (row) => {
-    // oxlint-disable-next-line unicorn/no-new-array -- growing the array costs more than filling it
-    const vector = new Array<number>(width / 4)
-    for (let at = 0; at < vector.length; at++) vector[at] = view.getFloat32(row * width + 4 * at, true)
-    return vector
+    for (let at = 0; at < width / 4; at++) vector[at] = view.getFloat32(row * width + 4 * at, true)
+    return vector.slice()
   }
 }
 
