@@ -78,6 +78,30 @@ test('each call counts once under its shape, alone or in a batch, until it expir
     assert.deepEqual(await activity.collect(), { running: [], queries: [], buckets: [], missingNodes: [] })
   }))
 
+test('a search counts under its filter whether or not it is forwarded, and an invalid one under none', () =>
+  runConnected({ seed: 'searches', nodes: 1 }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    const notes = await db.tables.create('notes', { dimension: 2, schema: { body: 'string' } })
+    // The view encodes the hits of the short rows, and leaves that of the long row to the gateway.
+    await notes.insert(['a', 'a', 'x'.repeat(20_000)].map((body, id) => ({ id, body, vector: [1, id] })))
+    await wait(2_000)
+    const where = { body: 'a' }
+    await notes.search([1, 0], { where })
+    await notes.search([1, 0], { where, limit: 1 })
+    await notes.searchMany([[1, 0]], { where })
+    await notes.search([1, 0], { filter: 'id > 1' })
+    await assert.rejects(notes.search([1], { where }), /dimensions/)
+    const { queries } = await nodeOf(cluster).activity.collect()
+    const totals = queries
+      .filter(({ operation }) => operation === 'search')
+      .map(({ shape, calls, rowsReturned }) => [shape, { calls, rowsReturned }])
+    assert.deepEqual(Object.fromEntries(totals), {
+      'where body == ?': { calls: 3, rowsReturned: 5 },
+      'where id > ?': { calls: 1, rowsReturned: 1 },
+      '': { calls: 1, rowsReturned: 0 },
+    })
+  }))
+
 test('transactions count their conflicts, and sharded tables their buckets', () =>
   runConnected({ seed: 'conflicts', nodes: 1 }, async ({ cluster, connect }) => {
     const db = await connect()

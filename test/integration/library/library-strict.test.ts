@@ -44,6 +44,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
         () => users.aggregate({ where }),
         () => users.countBy('email', { where }),
         () => users.search([1, 0], { where }),
+        () => users.searchMany([[1, 0]], { where }),
         () => users.hybridSearch([[1, 0]], { where }),
         () => users.update({ where }, { email: 'b' }),
         () => users.delete({ where }),
