@@ -5,6 +5,7 @@
  * callback can end the work with an error.
  */
 import type { Logger } from '../../../env/logger.ts'
+import { removeRun } from '../../../storage/backup/backup-objects.ts'
 import type { FileUpload } from '../../../storage/backup/create-backup.ts'
 import { indexFilesOf } from '../../../storage/backup/manifest.ts'
 import { verifyRuns } from '../../../storage/backup/verify-backup.ts'
@@ -88,10 +89,7 @@ export async function uploadIndexes(
     const readers = (await Promise.all(opening)).filter((reader) => reader !== null)
     try {
       for (const reader of readers) {
-        const file = await uploadFile(upload, reader).catch(async (error: unknown) => {
-          await upload.beforeChunk()
-          return logFailure(logger, reader, error)
-        })
+        const file = await uploadFile(upload, reader, logger)
         failures = file === null ? failures + 1 : 0
         if (file !== null) stored.push(file)
         if (failures === FAILURES_MAX) break
@@ -103,11 +101,28 @@ export async function uploadIndexes(
   return stored
 }
 
-async function uploadFile(upload: FileUpload, reader: IndexReader): Promise<StoredFile | null> {
-  const run = await writeBlocks({ ...upload, id: upload.nextRunId(), isResumed: false }, reader.blocks())
-  if (run === null) return null
-  if (upload.verifies !== 'none') await verifyRuns(upload, [run], upload.beforeChunk)
-  return { name: reader.name, sizeBytes: reader.sizeBytes, run }
+async function uploadFile(
+  upload: FileUpload,
+  reader: IndexReader,
+  logger: Logger,
+): Promise<StoredFile | null> {
+  const id = upload.nextRunId()
+  try {
+    const run = await writeBlocks({ ...upload, id, isResumed: false }, reader.blocks())
+    if (run === null) return null
+    if (upload.verifies !== 'none') await verifyRuns(upload, [run], upload.beforeChunk)
+    return { name: reader.name, sizeBytes: reader.sizeBytes, run }
+  } catch (error) {
+    // The chunks may have filled the store, and garbage collection runs only after the manifest is written.
+    await removeRun(upload.store, id, new Set()).catch((cause: unknown) =>
+      logger.info('a partly stored index file could not be removed', {
+        file: reader.name,
+        reason: String(cause),
+      }),
+    )
+    await upload.beforeChunk()
+    return logFailure(logger, reader, error)
+  }
 }
 
 /** The garbage collection of an earlier release, in another cluster or in the CLI, removes the runs of index files. */

@@ -98,6 +98,15 @@ test('a store that refuses index files fails no upload, but a cancellation does'
   assert.deepEqual(await uploadIndexes(upload, offers, logger), [])
 })
 
+test('an upload that fills the store frees the space again, so that the manifest fits', async (t) => {
+  const offers = await createDirectory({ [POSTINGS]: 'terms'.repeat(400_000) }).directory.offers('')
+  const upload = createUpload()
+  const put = t.mock.method(upload.store, 'put')
+  put.mock.mockImplementationOnce(() => Promise.reject(new Error('quota exceeded')), 2)
+  assert.deepEqual(await uploadIndexes(upload, offers, logger), [])
+  assert.deepEqual(await upload.store.list(''), [])
+})
+
 test('no unsafe name, wrong size or malformed entry of a manifest reaches the disk', async () => {
   const upload = createUpload()
   const { directory } = createDirectory({ [POSTINGS]: 'terms', '../identity': 'secret' })
