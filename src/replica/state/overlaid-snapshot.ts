@@ -20,7 +20,12 @@ export function overlayEngineSnapshot(base: EngineSnapshot, changes: Changes): E
   }
 }
 
-async function readRange(base: EngineSnapshot, changes: Changes, range: EngineRange): Promise<KeyValue[]> {
+/** Ignores `takeValue`, because the changes shift the positions of the stored records. */
+async function readRange(
+  base: EngineSnapshot,
+  changes: Changes,
+  { takeValue: _, ...range }: EngineRange,
+): Promise<KeyValue[]> {
   const { limit, bytesMax = Number.POSITIVE_INFINITY } = range
   const records: KeyValue[] = []
   let bytes = 0
