@@ -7,6 +7,7 @@ import { sleep } from '../../env/clock.ts'
 import { partitionOf } from '../../kv/record-keys.ts'
 import { WholeState } from '../../replica/state/whole-state.ts'
 import { verifyState } from '../../storage/backup/verify-backup.ts'
+import { readState } from '../../storage/objects/run-reader.ts'
 import { examineBackups } from '../diagnosis/examine-backups.ts'
 
 test('a backup reads only the changed records, and scans after a restart', async (t) => {
@@ -36,6 +37,25 @@ test('a backup reads only the changed records, and scans after a restart', async
   }
   await shared.restart(site)
   assert.deepEqual([await isScanned(), await isScanned()], [true, false])
+})
+
+test('a change that keeps its record hash is backed up after a failed backup', async (t) => {
+  const shared = new SharedStore()
+  const site = await shared.start({ archives: false })
+  const client = await connectScenarioClient(site.scenario, site.scenario.cluster.nodes[0] ?? assert.fail())
+  // The words have the same CRC32, as do all values of one length that end with their own.
+  const [before, after] = ['plumless'.repeat(40), 'buckeroo'.repeat(40)]
+  await client.call(`MSET ${Array.from({ length: 500 }, (_, at) => `key${at} ${Math.sin(at)}`).join(' ')}`)
+  await client.call(`SET long ${before}`)
+  await shared.backUp(site)
+  await shared.backUp(site)
+  await client.call(`SET long ${after}`)
+  const read = t.mock.method(WholeState.prototype, 'getFirst', () => Promise.reject(new Error('a fault')))
+  await assert.rejects(shared.backUp(site))
+  read.mock.restore()
+  const manifest = (await shared.backups(await shared.backUp(site))).at(-1)
+  const records = await Array.fromAsync(readState(shared.source, manifest?.groups[1]?.runs ?? []))
+  assert(records.flat().some(({ value }) => value.includes(after)))
 })
 
 for (const [isAdaptive, gapMs, finding] of [
