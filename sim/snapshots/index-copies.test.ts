@@ -103,6 +103,22 @@ for (const isLost of [false, true])
     await checkNothingRemains(world)
   })
 
+test('a restored collection does not wait for index files that the store stops sending', async () => {
+  const world = await createIndexed('stall', 3)
+  const { cluster, user, settle, bucket } = world
+  const { ref, rows } = await settle('a snapshot', user.snapshot())
+  await cluster.run(5_000)
+  const indexObjects = bucket.names().filter((name) => /runs\/[0-9a-f]{8}00000001/.test(name))
+  bucket.setFaults(({ name }) => (indexObjects.includes(name) ? { kind: 'stall' } : null))
+  await settle(
+    'a restore',
+    user.insist((api) => api.restore({ kind: 'snapshot', ...ref }, ref, 'replace')),
+  )
+  await cluster.run(3 * BUILD_MS)
+  assertWarm(world)
+  await settle('the rows', user.checkRows(user.collection, rows))
+})
+
 test('a replaced node copies the indexes at the copy rate, through its own crash and that of each peer', async () => {
   const world = await createIndexed('replica', 3, { copyRate: 500 })
   const { cluster } = world

@@ -99,8 +99,13 @@ export class IndexCopies {
     shards: readonly ByteString[],
     open: () => Promise<readonly (readonly IndexOffer[])[]>,
     signal: AbortSignal,
+    onProgress: () => void,
   ): Promise<void> {
     const prefixes = shards.map(hexOfShard)
+    const report = (): void => {
+      signal.throwIfAborted()
+      onProgress()
+    }
     return this.#withShards(
       prefixes,
       () => signal.aborted,
@@ -111,7 +116,7 @@ export class IndexCopies {
           if (offers.length === 0) continue
           // After a restart, the node may have some of the files.
           const { wanted } = planCopy(await this.#directory.offers(prefix), offers, false)
-          await this.#install(wanted, 'object store', () => signal.throwIfAborted())
+          await this.#install(wanted, 'object store', report)
         }
       },
     )

@@ -8,6 +8,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { isActive } from '../../../collections/jobs/job.ts'
 import { parseShardId } from '../../../collections/shard/shard-records.ts'
 import type { RestoreJob } from '../../../collections/snapshot/snapshot-state.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { IndexCopies } from '../index-copies/index-copies.ts'
 import type { IndexOffer } from '../index-copies/index-offer.ts'
 import { openInput } from './restore-input.ts'
@@ -16,6 +17,8 @@ import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
 /** This node may learn of a job's end before it learns of the collection that the job has published. */
 const PUBLISH_LAG_MS = 2_000
+/** Once the rows are copied, every view waits for its download. That is abandoned after a whole such interval without progress. */
+const STALL_MS = 10_000
 
 export class RestoreIndexes {
   readonly #context: SnapshotContext
@@ -61,7 +64,20 @@ export class RestoreIndexes {
       const input = await openInput(this.#context, job.source, signal)
       return shards.map((shard) => input.shards[parseShardId(shard).number]?.indexes ?? [])
     }
-    await copies.restore(shards, open, signal)
+    const { catalog, clock, logger } = this.#context
+    let hasProgressed = false
+    const watchdog = startPeriodicTask(clock, STALL_MS, () => {
+      const current = catalog.known.jobs.find(({ id }) => id === job.id)
+      const isAwaited = current === undefined || !isActive(current) || current.replaces?.isStaged === true
+      const isStalled = isAwaited && !hasProgressed
+      hasProgressed = false
+      if (isStalled) logger.warning('the download of index files has stalled; abandoning it', { job: job.id })
+      if (isStalled || current?.state === 'Failed') scope.abort()
+    })
+    await copies.restore(shards, open, signal, () => {
+      hasProgressed = true
+    })
+    watchdog.cancel()
     scope.abort()
   }
 }
