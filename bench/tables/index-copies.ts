@@ -59,6 +59,10 @@ async function start(id: string, ...flags: string[]): Promise<NodeProcess> {
   return node
 }
 
+function holdfast(...words: string[]): Promise<unknown> {
+  return promisify(execFile)(process.execPath, [PROGRAM, ...words])
+}
+
 /** The CPU time in seconds that all nodes and commands use during `work`, without that of this process. */
 async function cpuTimeOf(what: string, work: () => Promise<unknown>): Promise<number> {
   const read = (): number => {
@@ -144,15 +148,15 @@ function save(node: NodeProcess, name: string): Promise<void> {
 }
 
 async function measureUndo(node: NodeProcess, db: Database): Promise<void> {
-  // The node does not load a table that is restored under a new name.
-  const copy = await cpuTimeOf('undo, rows', () =>
-    db.snapshots.restore({ table: TABLE, snapshot: 'without_indexes' }, 'rows'),
-  )
+  const restore = (...words: string[]): Promise<unknown> =>
+    holdfast('snapshot', 'restore', TABLE, ...words, '--data-dir', node.directory)
+  // Unlike the library, the CLI does not load a table that it restores under a new name.
+  const copy = await cpuTimeOf('undo, rows', () => restore('without_indexes', '--to=rows'))
   const table = await db.tables.get(TABLE)
   for (const ids of batchesOf(0, size.rows)) await table.delete(ids)
   await until(() => globSync(join(node.directory, 'indexes/*.index')).length === 0)
   const total = await cpuTimeOf('undo', async () => {
-    await db.snapshots.restore({ table: TABLE, snapshot: 'with_indexes' }, TABLE, { replace: true })
+    await restore('with_indexes', '--replace')
     await warm(node)
   })
   await compare('undo', total, copy, node)
@@ -160,17 +164,7 @@ async function measureUndo(node: NodeProcess, db: Database): Promise<void> {
 
 async function measureRestore(): Promise<NodeProcess> {
   const restore = (backup: string, id: string): Promise<unknown> =>
-    promisify(execFile)(process.execPath, [
-      PROGRAM,
-      'backup',
-      'restore',
-      '--from',
-      at(backup),
-      '--data-dir',
-      at(id),
-      '--node-id',
-      id,
-    ])
+    holdfast('backup', 'restore', '--from', at(backup), '--data-dir', at(id), '--node-id', id)
   const copy = await cpuTimeOf('restore, rows', () => restore('without_indexes', 'rows'))
   const total = await cpuTimeOf('restore', async () => {
     await restore('with_indexes', 'n1')

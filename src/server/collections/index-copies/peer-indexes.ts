@@ -19,11 +19,12 @@ import type { IndexDirectory } from './index-directory.ts'
 import { copyableOf, type IndexEntry, type IndexOffer, type IndexReader, positionOf } from './index-offer.ts'
 
 const Step = { list: 1, open: 2, read: 3, close: 4 } as const
-const TIMEOUT_MS = 2_000
+const TIMEOUT_MS = 5_000
 /** A read waits for its turn under the copy rate. */
 const READ_TIMEOUT_MS = 30_000
-/** The sender closes all files after this long without a request, and the least recently read one beyond the limit. */
-const IDLE_MS = 2 * READ_TIMEOUT_MS
+/** The sender closes all files after this long without a read. An upload opens a peer's files early, and may send others first. */
+const IDLE_MS = 15 * 60_000
+/** Beyond this, the sender closes the file that was read least recently. */
 const OPEN_FILES_MAX = 64
 const HANDLE_BYTES = 8
 
