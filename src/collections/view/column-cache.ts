@@ -1,13 +1,15 @@
 /**
- * The columns that filters keep while memory is free: whole copies of columns with long values, so that a scan reads no file, and
- * derived columns (derived-columns.ts), so that it parses no JSON. Both are redundant, and can be evicted at any time.
+ * The columns that filters keep while memory is free: whole copies of columns with long values, so that a scan reads no file,
+ * derived columns (derived-columns.ts), so that it parses no JSON, and hash indexes (hash-indexes.ts), so that it skips most rows.
+ * All are redundant, and can be evicted at any time.
  *
  * A full cache admits no further column, because scans that alternate between columns would evict each other's. The exception is that
- * a derived column displaces whole copies, which save far less time per byte.
+ * a derived column displaces whole copies and hash indexes, which save far less time per byte.
  */
 
 import { type Column, rangeBytes } from '../column.ts'
 import { ColumnBuffer, type ColumnType } from '../column-buffer.ts'
+import { DataType } from '../schema.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 
 /** A scan of a cached column yields only between blocks of several rows, so larger values would stall other reads. */
@@ -22,7 +24,7 @@ type Entry = { readonly copy: ColumnBuffer; readonly isDerived?: true; bytes: nu
 
 export class ColumnCache {
   readonly #bytesMax: (cachedBytes: number) => number
-  /** By the column that was copied or the handle of a derived column, oldest first. */
+  /** By the column that was copied or the handle of a derived column or hash index, oldest first. */
   readonly #entries = new Map<object, Entry>()
   #bytes = 0
 
@@ -53,7 +55,7 @@ export class ColumnCache {
     const growth = bytes - entry.bytes
     // A copy that outgrows its array needs a second one for a moment.
     const neededBytes = bytes > (entry.copy.column as TextColumn).values.length ? bytes : growth
-    if (neededBytes > 0 && this.#bytes + neededBytes > this.#bytesMax(this.#bytes)) {
+    if (neededBytes > 0 && !this.hasRoomFor(neededBytes)) {
       this.evict(column)
       return null
     }
@@ -62,6 +64,25 @@ export class ColumnCache {
     this.#bytes += growth
     this.#entries.set(column, entry)
     return entry.copy
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return this.#bytes + bytes <= this.#bytesMax(this.#bytes)
+  }
+
+  getWords(handle: object): Int32Array | undefined {
+    const column = this.get(handle)
+    return column?.kind === 'numbers' ? (column.values as Int32Array) : undefined
+  }
+
+  /** Replaces the handle's array with a copy of `values`, if that fits. */
+  setWords(handle: object, values: Int32Array): void {
+    if (!this.hasRoomFor(values.byteLength)) return
+    this.evict(handle)
+    const copy = new ColumnBuffer({ type: DataType.int32, elementType: null, dimension: 0 })
+    copy.append({ kind: 'numbers', length: values.length, validity: null, values })
+    this.#entries.set(handle, { copy, bytes: copy.memoryBytes, wasUsed: true })
+    this.#bytes += copy.memoryBytes
   }
 
   /** Whether the derived column is cached, or worth building. */
@@ -102,7 +123,7 @@ export class ColumnCache {
     return freeBytes
   }
 
-  /** Evicts whole copies, oldest first, until the cache is within `bytesMax`. */
+  /** Evicts whole copies and hash indexes, oldest first, until the cache is within `bytesMax`. */
   #evictCopies(bytesMax: number): void {
     for (const [column, { isDerived }] of this.#entries) {
       if (this.#bytes <= bytesMax) return
@@ -115,7 +136,7 @@ export class ColumnCache {
     this.#entries.delete(column)
   }
 
-  /** Evicts whole copies, and then derived columns, until the cache is within its current limit. */
+  /** Evicts whole copies and hash indexes, and then derived columns, until the cache is within its current limit. */
   shrink(): void {
     if (this.#bytes === 0) return
     const bytesMax = this.#bytesMax(this.#bytes)

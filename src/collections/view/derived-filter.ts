@@ -14,7 +14,7 @@ import { CACHED_SHARE_MIN, relax } from './long-value-filter.ts'
 import type { SegmentColumn } from './segment-column.ts'
 
 /** A filter, and the columns that it reads, with empty placeholders for long values. */
-type BoundFilter = { readonly filter: Filter; readonly rows: IndexedRows }
+export type BoundFilter = DerivedPlan & { readonly rows: IndexedRows }
 
 type Columns = ReadonlyMap<number, SegmentColumn>
 
@@ -68,7 +68,7 @@ export class DerivedFilter {
       // A scan that would justify caching the whole JSON column completes the derived columns instead.
       yield* this.#extend(candidates / CACHED_SHARE_MIN)
     }
-    return this.#bind()
+    return this.bind()
   }
 
   /** Binds the filter for a test of `testedCount` rows. */
@@ -83,7 +83,7 @@ export class DerivedFilter {
       Math.ceil((SELECTION_BYTES_MAX * count) / bytes),
     )
     if (testedCount >= BUILDING_ROWS_MIN || this.#covers(count - rowsMax)) yield* this.#extend(rowsMax)
-    return this.#bind()
+    return this.bind()
   }
 
   #columnOf(derivation: Derivation): Column | undefined {
@@ -113,7 +113,7 @@ export class DerivedFilter {
   }
 
   /** Uses the derived columns that cover all rows. Their arrays stay valid for the read even if the cache evicts them. */
-  #bind(): BoundFilter {
+  bind(): BoundFilter {
     const { rows } = this.#plain
     const complete = new Map<string, Column>()
     for (const derivation of this.#plan.derivations) {
@@ -129,6 +129,6 @@ export class DerivedFilter {
     const columns = new Map<number, Column>()
     for (const { id, key } of derivations) columns.set(id, complete.get(key) as Column)
     for (const [id, column] of rows.columns) if (filter.fields.includes(id)) columns.set(id, column)
-    return { filter, rows: { ...rows, columns } }
+    return { filter, derivations, rows: { ...rows, columns } }
   }
 }

@@ -31,7 +31,7 @@ export class FilterResults {
     return this.#results.has(filter) || (this.#uncachedUses.get(filter) ?? 0) >= UNCACHED_USES_MAX
   }
 
-  /** Records that a search is using `filter` through `Segment.select`. */
+  /** Records a use of `filter` whose result is not cached. */
   countUse(filter: Filter): void {
     this.#uncachedUses.set(filter, (this.#uncachedUses.get(filter) ?? 0) + 1)
   }

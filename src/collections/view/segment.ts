@@ -12,7 +12,7 @@ import type { VectorStorage } from '../distance/vector-storage.ts'
 import { VectorTable } from '../distance/vector-table.ts'
 import type { DerivedPlan } from '../filter/derived-plan.ts'
 import { evaluateInSteps, fieldsOf } from '../filter/evaluate-filter.ts'
-import { type Filter, matchedFields } from '../filter/plan.ts'
+import type { Filter } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../record-batch.ts'
@@ -23,6 +23,8 @@ import type { Choice } from './choice.ts'
 import { DerivedFilter } from './derived-filter.ts'
 import { EarlyColumns } from './early-columns.ts'
 import { FilterResults } from './filter-results.ts'
+import { isLookup, scanFilter } from './filter-scan.ts'
+import { HashIndexes } from './hash-indexes.ts'
 import { LongValueFilter } from './long-value-filter.ts'
 import { batchesOf, SegmentColumn } from './segment-column.ts'
 
@@ -69,6 +71,8 @@ export class Segment {
   #deadBytes = 0
   readonly #early = new EarlyColumns()
   readonly filterResults: FilterResults = new FilterResults()
+  /** A schema change replaces them, so that a running read cannot index the values from before a backfill. */
+  #hashIndexes = new HashIndexes(undefined)
   /** The open snapshots, oldest first. */
   readonly #snapshots: SegmentSnapshot[] = []
   #isFreed = false
@@ -86,6 +90,8 @@ export class Segment {
       else if (this.#early.has(field.id)) this.#tableOf(field)
     for (const field of backfills) this.#scalarsOf(field).backfill(field, this.#early.revisions(this.#count))
     for (const { id } of schema.dropped ?? []) this.#dropColumn(id)
+    this.#hashIndexes.close()
+    this.#hashIndexes = new HashIndexes(this.#storage?.columnCache)
     this.#early.prune(schema)
     this.#updateIndexes(schema)
   }
@@ -395,32 +401,22 @@ export class Segment {
    * The caller must not modify the bitmap.
    */
   *passing(filter: Filter, count: number): Task<Uint8Array> {
-    const earlier = this.filterResults.get(filter)
-    if (earlier !== undefined && earlier.count >= count) return earlier.bitmap
-    const plain = { filter, rows: this.rowsWith(fieldsOf(filter)) }
-    const derived = DerivedFilter.of(plain, this.#scalars, count)
-    const { filter: bound, rows } = derived === null ? plain : yield* derived.forScan(earlier?.count ?? 0)
-    const long = LongValueFilter.of(bound, rows, this.#scalars)
-    const bitmap = yield* long?.scan(this.oldestSnapshot, earlier) ?? evaluateInSteps(bound, rows, earlier)
-    // An inverted index may not cover the rows after the read's snapshot yet.
-    const known = matchedFields(filter).length === 0 ? rows.count : count
-    for (let row = known; row < rows.count; row++) clearBit(bitmap, row)
-    this.filterResults.set(filter, { bitmap, count: known })
-    return bitmap
+    return yield* scanFilter(this, this.#scalars, this.#hashIndexes, filter, count)
   }
 
-  /** Whether a search should test `filter` through `select`. Inverted indexes and null bitmaps are cheap to read whole. */
+  /** Whether a search should test `filter` through `select`. With an inverted or hash index, or a null bitmap, the whole result is cheap. */
   prefersSelecting(filter: Filter): boolean {
     return (
       !this.filterResults.isRepeated(filter) &&
-      fieldsOf(filter).every((id) => this.#scalars.has(id) && !this.#indexes.has(id))
+      fieldsOf(filter).every((id) => this.#scalars.has(id) && !this.#indexes.has(id)) &&
+      !isLookup(this, this.#scalars, this.#hashIndexes, filter)
     )
   }
 
   /** The filter as a read would evaluate it now, for estimates of its cost. */
   currentPlanOf(filter: Filter): DerivedPlan {
-    const derived = DerivedFilter.of({ filter, rows: this.rowsWith([]) }, this.#scalars, this.#count)
-    return derived?.readyPlan ?? { filter, derivations: [] }
+    const plain = { filter, derivations: [], rows: this.rowsWith([]) }
+    return DerivedFilter.of(plain, this.#scalars, this.#count)?.readyPlan ?? plain
   }
 
   /** Those of `rows` that are visible and pass the filter, in the same order. The cost is proportional to their number. */
@@ -429,7 +425,8 @@ export class Segment {
     const { alive } = snapshot
     let { filter } = choice
     let short = this.rowsWith(filter?.fields ?? [])
-    const derived = filter && DerivedFilter.of({ filter, rows: short }, this.#scalars, rows.length)
+    const derived =
+      filter && DerivedFilter.of({ filter, derivations: [], rows: short }, this.#scalars, rows.length)
     if (derived !== null) ({ filter, rows: short } = yield* derived.forSelection(rows.length))
     const long = filter && LongValueFilter.of(filter, short, this.#scalars)
     if (long !== null)
@@ -510,6 +507,7 @@ export class Segment {
     if (this.#snapshots.length > 0) return
     for (const { table } of this.#vectors.values()) table.free()
     for (const column of this.#scalars.values()) column.free()
+    this.#hashIndexes.close()
     this.#vectors.clear()
     this.#scalars.clear()
     this.#indexes.clear()
