@@ -1,8 +1,12 @@
 /** Index files of three segments on their way to a restored collection, a new replica and the target of a move. */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { slotOfShard } from '../../src/base/buckets.ts'
+import { sleep } from '../../src/env/clock.ts'
+import { IndexCopies } from '../../src/server/collections/index-copies/index-copies.ts'
+import { IndexDirectory } from '../../src/server/collections/index-copies/index-directory.ts'
 import {
   formatIndexFile,
   hexOfShard,
@@ -11,6 +15,7 @@ import { isWarm } from '../../src/server/collections/warmth/warmth.ts'
 import type { SimClusterOptions } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { deleteRequest, indexRequest } from '../workloads/rows/row-messages.ts'
+import { SIM_SNAPSHOTS } from '../workloads/snapshot-user.ts'
 import { checkNothingRemains, createSnapshotWorld, type SnapshotWorld } from './snapshot-world.ts'
 
 const WRITES = 24
@@ -117,6 +122,52 @@ test('a restored collection does not wait for index files that the store stops s
   await cluster.run(3 * BUILD_MS)
   assertWarm(world)
   await settle('the rows', user.checkRows(user.collection, rows))
+})
+
+test('a slow download of index files does not make an undo time out', async (t) => {
+  const world = await createIndexed('slow', 3, { snapshots: { ...SIM_SNAPSHOTS, restoreTimeoutMs: 8_000 } })
+  const { user, settle, clock } = world
+  const snapshot = await settle('a snapshot', user.snapshot())
+  t.mock.method(IndexDirectory.prototype, 'install', async (_: unknown, onBlock: (bytes: number) => void) => {
+    for (;;) await sleep(clock, 100).then(() => onBlock(1))
+  })
+  const { ref } = snapshot
+  const job = await settle(
+    'a restore',
+    user.insist((api) => api.restore({ kind: 'snapshot', ...ref }, ref, 'replace')),
+  )
+  assert.equal((await settle('the job', user.checkRestore(job, snapshot))).state, 'Completed')
+})
+
+test('if space is short, a restore downloads the index files after the rows', async (t) => {
+  t.mock.method(IndexCopies.prototype, 'fitsBeside', () => false)
+  const world = await createIndexed('space', 3)
+  const { cluster, user, settle, bucket } = world
+  const snapshot = await settle('a snapshot', user.snapshot())
+  await cluster.run(5_000)
+  const fileCounts = (): number[] => cluster.nodes.map(({ indexes }) => indexes.length)
+  bucket.setFaults(({ name }) => (/runs\/[0-9a-f]{8}00000000/.test(name) ? { kind: 'stall' } : null))
+  await settle('a restore', user.restore(snapshot))
+  await cluster.run(3_000)
+  assert.deepEqual(fileCounts(), [3, 3, 3])
+  bucket.setFaults(null)
+  bucket.releaseStalls()
+  await cluster.run(5_000)
+  assert.deepEqual(fileCounts(), [6, 6, 6])
+})
+
+test('the loading percentage never falls after a copy', async () => {
+  const world = await createIndexed('percentage', 3)
+  const node = replaceNode(world)
+  await world.cluster.runUntil('a file has arrived', () => node.indexes.length > 0, 60_000)
+  for (let before = 0; before < 100; await world.cluster.run(0.25)) {
+    const groups = node.running?.status().groups ?? assert.fail()
+    const percent = Math.min(
+      ...groups.map(({ local }) => (local?.views?.total === 1 ? local.views.loadedPercent : 100)),
+    )
+    assert(percent >= before && (percent < 100 || before >= 50), `${before}%, then ${percent}%`)
+    before = percent
+  }
 })
 
 test('a replaced node copies the indexes at the copy rate, through its own crash and that of each peer', async () => {

@@ -57,10 +57,12 @@ export async function restoreNode(world: RestoreWorld, request: RestoreRequest):
   const { source, manifest, replay = null, onProgress } = request
   refuseNewerBackup(manifest)
   const identity = await beginRestore(world, request.nodeId)
-  const state = new RestoredState(world, source, onProgress, world)
+  const state = new RestoredState(world, source, onProgress)
   try {
     await state.load(manifest)
     if (replay !== null) await state.replay(replay)
+    // The index files come last, because they must not take the space of any record.
+    await state.loadIndexes(manifest, world)
     await finishRestore(world, state, identity, request.logSegmentBytes)
   } finally {
     await state.close()

@@ -37,8 +37,10 @@ const OVERLAY_BYTES = 64 * MIB
 const FULL_MEMORY_BYTES = 2_048 * MIB
 /** The number of records per flush. It is larger than on a serving node, because no client waits for the event loop. */
 const FLUSH_RECORDS = 20_000
+/** The part of the disk that index files leave free, so that the restored node accepts writes. */
+const HEADROOM = { share: 1 / 5, bytesMax: 4_096 * MIB }
 
-/** Counts the records of the backup, then the share of its index files, and then the objects of the archive. */
+/** Counts the records of the backup, the share of its index files, or the objects of the archive. */
 export type RestoreProgress = {
   readonly phase: 'backup' | 'indexes' | 'archive'
   readonly done: number
@@ -114,14 +116,18 @@ export class RestoredState {
       const saved = { applied: appliedOf(backup), partitionOf: partitionerOf(group), batches }
       checkState(this.#source, manifest, backup, await loadGroup(await this.#engineOf(group), saved))
     }
-    if (this.#indexTarget !== null) await this.#loadIndexes(manifest, this.#indexTarget)
+    if (this.#indexTarget !== null) await this.loadIndexes(manifest, this.#indexTarget)
     this.#base = manifest
     this.#isIntact = true
   }
 
-  async #loadIndexes(manifest: Manifest, { disk, logger }: IndexTarget): Promise<void> {
+  /** Replaces the target's index files with the backup's. `load` does so if the constructor was given a target. */
+  async loadIndexes(manifest: Manifest, { disk, logger }: IndexTarget): Promise<void> {
     await disk.removeDirectory(INDEX_DIRECTORY)
-    const directory = new IndexDirectory(disk, async () => (await disk.freeSpace()).freeBytes)
+    const directory = new IndexDirectory(disk, this.#world.clock, async () => {
+      const { freeBytes, totalBytes } = await disk.freeSpace()
+      return freeBytes - Math.min(HEADROOM.bytesMax, HEADROOM.share * totalBytes)
+    })
     await installIndexes(directory, storedOffers(this.#source, manifest), logger, (done) =>
       this.#onProgress({ phase: 'indexes', done, total: 1 }),
     )

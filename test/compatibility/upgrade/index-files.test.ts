@@ -45,5 +45,6 @@ test('0.9.0 restores the rows of a snapshot with index files, and of a backup of
   await until('the new node builds its indexes', () => indexPaths(at('new')).length === 2)
   assert.doesNotMatch(joined.err(), /index file/)
   await withNode(at('new'), (db) => db.backup({ to: at('backup') }))
+  // A backup has index files only from cluster version 10, whose records 0.9.0 refuses with or without them.
   await runOld('backup', 'restore', '--from', at('backup'), '--data-dir', at('restored'))
 })

@@ -93,6 +93,8 @@ export class ShardFeed {
   #run = 0
   #isLoaded = false
   #loadedShare = 0
+  /** The part of the load's progress that a copy of index files has made: at most half. */
+  #copiedShare = 0
   /** Null until the stored records are in the view. */
   #indexes: IndexProgress | null = null
   /** 'stale': the replica has installed a snapshot since the last fetch. */
@@ -168,7 +170,8 @@ export class ShardFeed {
 
   get stage(): ViewStage {
     if (this.#shortage !== null) return { kind: 'outOfMemory' }
-    if (this.#indexes === null) return { kind: 'loading', share: this.#loadedShare }
+    if (this.#indexes === null)
+      return { kind: 'loading', share: this.#copiedShare + (1 - this.#copiedShare) * this.#loadedShare }
     return this.isCold ? { kind: 'indexing', pendingRows: this.#indexes.pendingRows } : { kind: 'warm' }
   }
 
@@ -414,6 +417,7 @@ export class ShardFeed {
     if (run !== this.#run) return
     this.#shortage = null
     this.#unloadedBytes = 0
+    this.#copiedShare = 0
     if (this.#preload === null) this.#serve(head)
     else this.#preload.head ??= head
     const hasVectors = this.#definition.graphs.length > 0 && head.rows > 0
@@ -428,7 +432,7 @@ export class ShardFeed {
       return false
     this.#isReading = false
     const isCancelled = (): boolean => run !== this.#run
-    const onProgress = (share: number): number => (this.#loadedShare = share)
+    const onProgress = (share: number): number => (this.#copiedShare = Math.max(this.#copiedShare, share / 2))
     void indexCopies
       .fetch(this.shard, { mayBeStale: this.#indexFiles === 'stale', isCancelled, onProgress })
       .then(() => {
@@ -603,7 +607,7 @@ export class ShardFeed {
     return {
       ...this.#definition,
       clockOffsetMs: this.#clockOffsetMs,
-      mayHaveCopiedFiles: this.#indexFiles === 'fetched',
+      mayHaveCopiedFiles: this.#world.indexCopies?.hasCopied(this.shard) === true,
     }
   }
 

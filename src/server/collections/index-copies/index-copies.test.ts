@@ -22,6 +22,7 @@ const logger = createSimLog(createScheduler()).logger('node')
 const random = createSimRandom(1)
 const instantClock: Clock = {
   ...createSimClock(createScheduler()),
+  monotonicMs: () => 0,
   setTimer: (_delayMs, run) => {
     queueMicrotask(run)
     return { cancel: () => {} }
@@ -41,7 +42,7 @@ function createDirectory(contents: Record<string, string> = {}, availableBytes =
     Object.entries(contents).map(([name, text]) => [name, Buffer.from(text)]),
   )
   const disk = createIndexDisk(files, instantClock, random, () => 0)
-  return { files, directory: new IndexDirectory(disk, async () => availableBytes) }
+  return { files, disk, directory: new IndexDirectory(disk, instantClock, async () => availableBytes) }
 }
 
 function createUpload(): FileUpload {
@@ -151,4 +152,20 @@ test('a replica copies only the files that it lacks, and never mixes the segment
   const other = offerOf(6, 900)
   assert.deepEqual(plan([first, other]), [[], []])
   assert.deepEqual(plan([other]), [[first, second], [other]])
+})
+
+test('the shards of a large directory share one listing, which includes later copies', async (t) => {
+  const shards = Array.from({ length: 300 }, (_, at) => String(at).padStart(SHARD.length, '0'))
+  const { disk, directory } = createDirectory(
+    Object.fromEntries(shards.map((shard) => [POSTINGS.replace(SHARD, shard), 'terms'])),
+  )
+  const list = t.mock.method(disk, 'list')
+  assert.equal((await Promise.all(shards.map((shard) => directory.offers(shard)))).flat().length, 300)
+  await installIndexes(
+    directory,
+    await createDirectory({ [POSTINGS]: 'terms' }).directory.offers(''),
+    logger,
+    () => {},
+  )
+  assert.deepEqual([(await directory.offers(SHARD)).length, list.mock.callCount()], [1, 1])
 })

@@ -4,10 +4,12 @@
  *
  * Failure model: no method rejects. The view builds the indexes whose files have not arrived.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
 import { Latches } from '../../../env/latches.ts'
+import { STORED_COST_FACTOR } from '../../../storage/space/space-budget.ts'
 import { hexOfShard } from '../view-host/vector-indexes/index-file-name.ts'
 import type { ShardDefinition } from '../view-messages.ts'
 import { installIndexes } from './copy-indexes.ts'
@@ -54,12 +56,16 @@ export class IndexCopies {
   readonly #peers: PeerIndexes
   /** By shard, in hexadecimal. */
   readonly #latches = new Latches()
+  /** The shards for which this process has copied files, in hexadecimal. */
+  readonly #copied = new Set<string>()
   #cleaned: Promise<void> = Promise.resolve()
 
   constructor(sources: IndexCopySources) {
     this.#sources = sources
     this.#thresholds = { ...THRESHOLDS, ...sources.storage }
-    this.#directory = new IndexDirectory(sources.storage.disk, async () => sources.availableBytes())
+    this.#directory = new IndexDirectory(sources.storage.disk, sources.clock, async () =>
+      sources.availableBytes(),
+    )
     this.#peers = new PeerIndexes(sources, this.#directory)
   }
 
@@ -75,6 +81,15 @@ export class IndexCopies {
   isWorthFetching({ graphs, schema }: ShardDefinition, rows: number): boolean {
     const hasIndexes = graphs.length > 0 || schema.fields.some((field) => field.analyzerParams !== undefined)
     return hasIndexes && rows >= this.#thresholds.rowsMin
+  }
+
+  hasCopied(shard: ByteString): boolean {
+    return this.#copied.has(hexOfShard(shard))
+  }
+
+  /** Whether the files fit on the disk beside rows that are still to be written. */
+  fitsBeside(offers: readonly IndexOffer[], rowBytes: number): boolean {
+    return totalBytes(offers) + STORED_COST_FACTOR * rowBytes <= this.#sources.availableBytes()
   }
 
   /** Waits for the files of a restore, and then copies those that this node lacks from the peer that has the most. */
@@ -161,6 +176,7 @@ export class IndexCopies {
     const [first] = offers
     if (first === undefined) return true
     const about = { shard: shardOf(first), from, files: offers.length, bytes: totalBytes(offers) }
+    this.#copied.add(about.shard)
     logger.info('copying index files', about)
     const isComplete = await installIndexes(this.#directory, offers, logger, onProgress)
     if (isComplete) logger.info('index files copied', about)

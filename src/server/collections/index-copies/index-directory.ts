@@ -3,15 +3,28 @@
  *
  * Failure model: a copy gets its name only once it is complete. It is not synced, because a view verifies every file that it opens.
  */
+
 import type { Buffer } from 'node:buffer'
+import type { Clock } from '../../../env/clock.ts'
 import { type Disk, DiskFault, type DiskFile } from '../../../env/disk.ts'
-import { copyableOf, type IndexOffer, type IndexReader, isCopyable, positionOf } from './index-offer.ts'
+import {
+  copyableOf,
+  type IndexOffer,
+  type IndexReader,
+  isCopyable,
+  positionOf,
+  shardOf,
+} from './index-offer.ts'
 
 export const INDEX_DIRECTORY = 'indexes'
 /** One block is one peer message, which delays the Raft messages behind it. */
 const BLOCK_BYTES = 256 * 1024
 /** Not `.tmp`: the views' thread removes such files when it starts, which may be during a copy. */
 const PARTIAL_SUFFIX = '.part'
+/** At startup, every shard on every peer asks for its files. They share one listing of a directory with this many names, for this long. */
+const SHARED_LISTING = { namesMin: 256, lifeMs: 1_000 }
+
+type Listing = { readonly byShard: Map<string, string[]>; readonly untilMs: number }
 
 export type IndexDisk = Pick<Disk, 'list' | 'rename' | 'remove' | 'makeDirectory'> & {
   open(path: string, mode: 'create' | 'read'): Promise<Pick<DiskFile, 'read' | 'write' | 'size' | 'close'>>
@@ -20,17 +33,20 @@ export type IndexDisk = Pick<Disk, 'list' | 'rename' | 'remove' | 'makeDirectory
 export class IndexDirectory {
   readonly #disk: IndexDisk
   readonly #availableBytes: () => Promise<number>
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  #listing: Promise<Listing | null> = Promise.resolve(null)
 
-  constructor(disk: IndexDisk, availableBytes: () => Promise<number>) {
+  constructor(disk: IndexDisk, clock: Pick<Clock, 'monotonicMs'>, availableBytes: () => Promise<number>) {
     this.#disk = disk
+    this.#clock = clock
     this.#availableBytes = availableBytes
   }
 
-  /** The files whose names start with `prefix`. */
-  async offers(prefix: string): Promise<IndexOffer[]> {
+  /** The files of a shard, given in hexadecimal, or of all shards if it is empty. */
+  async offers(shard: string): Promise<IndexOffer[]> {
     const offers: IndexOffer[] = []
-    for (const listed of await this.#disk.list(INDEX_DIRECTORY)) {
-      if (!listed.startsWith(prefix) || !isCopyable(listed)) continue
+    const names = await (shard === '' ? this.#disk.list(INDEX_DIRECTORY) : this.#namesOf(shard))
+    for (const listed of names.filter(isCopyable)) {
       const reader = await this.open(listed).catch(nullIfMissing)
       if (reader === null) continue
       await reader.close()
@@ -60,6 +76,8 @@ export class IndexDirectory {
       try {
         await this.#write(path + PARTIAL_SUFFIX, reader, onBlock)
         await this.#disk.rename(path + PARTIAL_SUFFIX, path)
+        const listed = (await this.#listing)?.byShard
+        listed?.set(shardOf(reader), [...(listed.get(shardOf(reader)) ?? []), reader.name])
       } catch (error) {
         await this.#disk.remove(path + PARTIAL_SUFFIX).catch(nullIfMissing)
         throw error
@@ -77,6 +95,21 @@ export class IndexDirectory {
   async removePartial(): Promise<void> {
     for (const name of await this.#disk.list(INDEX_DIRECTORY))
       if (name.endsWith(PARTIAL_SUFFIX)) await this.#disk.remove(`${INDEX_DIRECTORY}/${name}`)
+  }
+
+  async #namesOf(shard: string): Promise<readonly string[]> {
+    const listing = this.#listing.then(async (last): Promise<Listing> => {
+      if (last !== null && this.#clock.monotonicMs() < last.untilMs) return last
+      const names = await this.#disk.list(INDEX_DIRECTORY)
+      const lifeMs = names.length < SHARED_LISTING.namesMin ? 0 : SHARED_LISTING.lifeMs
+      return {
+        byShard: Map.groupBy(names, (name) => shardOf({ name })),
+        untilMs: this.#clock.monotonicMs() + lifeMs,
+      }
+    })
+    // This call reports a failure, and the next one lists again.
+    this.#listing = listing.catch(() => null)
+    return (await listing).byShard.get(shard) ?? []
   }
 
   async #open(name: string): Promise<IndexReader> {

@@ -43,7 +43,7 @@ export function isCopyable(name: string): boolean {
 }
 
 /** In hexadecimal. */
-export function shardOf({ name }: IndexEntry): string {
+export function shardOf({ name }: Pick<IndexEntry, 'name'>): string {
   return name.slice(0, SHARD_DIGITS)
 }
 

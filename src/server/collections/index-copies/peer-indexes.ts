@@ -60,7 +60,7 @@ export class PeerIndexes {
     })
   }
 
-  /** The peer's files whose names start with `prefix`. */
+  /** The peer's files of one shard, or of all if `prefix` is empty. */
   async offers(peer: ReplicaId, prefix: string): Promise<IndexOffer[]> {
     const listed = await this.#ask(peer, Step.list, prefix, (body) => {
       const entries: IndexEntry[] = []

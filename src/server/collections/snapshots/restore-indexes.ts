@@ -4,6 +4,7 @@
  *
  * Failure model: a process tries once for each job. A replica that gets no files asks its peers when it loads the shard.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
 import { isActive } from '../../../collections/jobs/job.ts'
 import { parseShardId } from '../../../collections/shard/shard-records.ts'
@@ -11,6 +12,7 @@ import type { RestoreJob } from '../../../collections/snapshot/snapshot-state.ts
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { IndexCopies } from '../index-copies/index-copies.ts'
 import type { IndexOffer } from '../index-copies/index-offer.ts'
+import { pause } from '../jobs/workers.ts'
 import { openInput } from './restore-input.ts'
 import { awaitedExport } from './restore-jobs.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
@@ -19,6 +21,7 @@ import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 const PUBLISH_LAG_MS = 2_000
 /** Once the rows are copied, every view waits for its download. That is abandoned after a whole such interval without progress. */
 const STALL_MS = 10_000
+const SPACE_POLL_MS = 100
 
 export class RestoreIndexes {
   readonly #context: SnapshotContext
@@ -60,19 +63,31 @@ export class RestoreIndexes {
     this.#keptUntilMs.set(job.collectionId, Number.POSITIVE_INFINITY)
     const scope = new AbortController()
     const signal = AbortSignal.any([this.#stopping, scope.signal])
+    const { catalog, clock, logger, options } = this.#context
+    const current = (): RestoreJob | undefined => catalog.known.jobs.find(({ id }) => id === job.id)
+    let hasProgressed = false
     const open = async (): Promise<(readonly IndexOffer[])[]> => {
       const input = await openInput(this.#context, job.source, signal)
-      return shards.map((shard) => input.shards[parseShardId(shard).number]?.indexes ?? [])
+      const offers = shards.map((shard) => input.shards[parseShardId(shard).number]?.indexes ?? [])
+      const files = offers.flat()
+      // If space may be short, the rows go first and the files get what is left.
+      while (files.length > 0 && isCopyingRows(current()) && !copies.fitsBeside(files, input.rowBytesMax)) {
+        await pause(clock, SPACE_POLL_MS, signal)
+        hasProgressed = true
+      }
+      return offers
     }
-    const { catalog, clock, logger } = this.#context
-    let hasProgressed = false
-    const watchdog = startPeriodicTask(clock, STALL_MS, () => {
-      const current = catalog.known.jobs.find(({ id }) => id === job.id)
-      const isAwaited = current === undefined || !isActive(current) || current.replaces?.isStaged === true
-      const isStalled = isAwaited && !hasProgressed
+    const intervalMs = Math.min(STALL_MS, options.restoreTimeoutMs / 4)
+    let switchDelayMs = 0
+    const watchdog = startPeriodicTask(clock, intervalMs, () => {
+      const known = current()
+      const isAwaited = !isCopyingRows(known)
+      // The control leader cannot see this download, so a replacement that waits for it makes no progress and would time out.
+      if (isAwaited && known !== undefined && isActive(known)) switchDelayMs += intervalMs
+      const isTooSlow = (isAwaited && !hasProgressed) || switchDelayMs >= options.restoreTimeoutMs / 2
       hasProgressed = false
-      if (isStalled) logger.warning('the download of index files has stalled; abandoning it', { job: job.id })
-      if (isStalled || current?.state === 'Failed') scope.abort()
+      if (isTooSlow) logger.warning('the download of index files is too slow; abandoning it', { job: job.id })
+      if (isTooSlow || known?.state === 'Failed') scope.abort()
     })
     await copies.restore(shards, open, signal, () => {
       hasProgressed = true
@@ -80,4 +95,8 @@ export class RestoreIndexes {
     watchdog.cancel()
     scope.abort()
   }
+}
+
+function isCopyingRows(job: RestoreJob | undefined): boolean {
+  return job !== undefined && isActive(job) && job.replaces?.isStaged !== true
 }

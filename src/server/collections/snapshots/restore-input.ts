@@ -16,7 +16,7 @@ import { readManifest } from '../../../storage/backup/backup-objects.ts'
 import { checkKey, type Manifest } from '../../../storage/backup/manifest.ts'
 import { backupError } from '../../../storage/objects/backup-error.ts'
 import { type RunSource, readRun } from '../../../storage/objects/run-reader.ts'
-import type { RunRecord } from '../../../storage/objects/run-records.ts'
+import type { Run, RunRecord } from '../../../storage/objects/run-records.ts'
 import { openBackupShard, readBackupCollections, readClockOffsetMs } from '../../backup/backup-collections.ts'
 import { storedOffers } from '../index-copies/copy-indexes.ts'
 import type { IndexOffer } from '../index-copies/index-offer.ts'
@@ -26,6 +26,7 @@ import {
   asSnapshotError,
   checkSnapshotKey,
   readSnapshotManifest,
+  runsOf,
   type Segment,
   snapshotDirectory,
 } from './snapshot-manifest.ts'
@@ -57,6 +58,8 @@ export type RestoreInput = {
   readonly clock: InputClock
   readonly descriptor: CollectionDescriptor
   readonly shards: readonly InputShard[]
+  /** An upper bound on the size of the rows. For a backup, it includes all other data. */
+  readonly rowBytesMax: number
 }
 
 type BackupSelection = QualifiedName & { readonly backup: string }
@@ -110,6 +113,7 @@ async function snapshotInput(
   return {
     clock: { createdMs, offsetMs: clockOffsetMs, isOwn: clusterId === ownClusterId },
     descriptor,
+    rowBytesMax: plainBytesOf(runsOf(stored.manifest)),
     shards: shards.map(({ cut, segments }, at) => ({
       cut,
       segments: segments.map(toInput),
@@ -141,7 +145,11 @@ async function backupInput(
   }
   const offsetMs = await readClockOffsetMs(source, manifest)
   const clock = { createdMs: manifest.madeMs, offsetMs, isOwn: manifest.clusterId === ownClusterId }
-  return { clock, descriptor, shards }
+  return { clock, descriptor, shards, rowBytesMax: plainBytesOf(manifest.groups.flatMap(({ runs }) => runs)) }
+}
+
+function plainBytesOf(runs: readonly Run[]): number {
+  return runs.reduce((sum, { plainBytes }) => sum + plainBytes, 0)
 }
 
 export async function findInBackup(
