@@ -214,6 +214,7 @@ function createNode(
     },
   }
   const log = createSimLog(scheduler)
+  const trackers = { awaited: new AwaitedLoads(() => feed), crashes: new ViewCrashes(clock) }
   const reader = new ShardReader({
     supportsWarmReads: () => true,
     readSnapshots: { serve: async () => null },
@@ -231,11 +232,7 @@ function createNode(
         return { kind: 'count', count: number, ...(here?.plan && { plan: here.plan }) }
       },
     } as unknown as CollectionViews,
-    feeds: {
-      feedOf: () => feed,
-      awaited: new AwaitedLoads(() => feed),
-      crashes: new ViewCrashes(clock),
-    } as unknown as ShardFeeds,
+    feeds: { feedOf: () => feed, ...trackers } as unknown as ShardFeeds,
     router: {
       ask: async () => formatHead({ isDropped: false, next: NEXT, time: 1n, rows: 0 }),
     } as unknown as ShardRouter,
