@@ -48,6 +48,20 @@ test('an unreachable node is reported', () => {
   assert.equal(only(examine(nodes)), 'critical node n2: unreachable: refused')
 })
 
+test('the first finding of a lost quorum names the recovery, whether the nodes are down or empty', () => {
+  const groups = WHOLE.groups.map((group) => ({ ...group, leader: null }))
+  const withoutLeader = (at: number): Examined => cluster(at, { groups })[at] as Examined
+  const down = (at: number): Examined => ({ ...withoutLeader(at), answer: null, silence: 'refused' })
+  const empty = (at: number): Examined => cluster(at, { clusterId: null, groups: [] })[at] as Examined
+  for (const lost of [down, empty]) {
+    const [first] = examine([withoutLeader(0), lost(1), lost(2)])
+    assert.equal(first?.what, 'quorum lost in group 1; unreachable or empty nodes: n2, n3')
+    assert.match(first.action, /restore a backup.*unsafe-recover/)
+    const duringElection = examine([withoutLeader(0), withoutLeader(1), lost(2)])
+    assert.doesNotMatch(JSON.stringify(duringElection), /unsafe-recover/)
+  }
+})
+
 test('two running nodes without a connection are reported as a partition', () => {
   const state = 'unreachable'
   const nodes = NODES.map((node) => (node.id === 'n3' ? { ...node, state } : node) as NodeSummary)

@@ -58,6 +58,7 @@ export function examine(
   const statuses = nodes.flatMap(({ answer }) => answer?.status ?? [])
   const found = [
     ...clusterIdMismatch(nodes),
+    ...lostQuorum(nodes),
     ...nodes.flatMap(silent),
     ...disconnected(nodes),
     ...groupsOf(nodes).flatMap((group) => examineGroup(group, dataNodes)),
@@ -126,6 +127,26 @@ function clusterIdMismatch(nodes: readonly Examined[]): readonly Finding[] {
       what: `cluster ID mismatch: ${sides.join('; ')}`,
       action:
         'These clusters hold different data. Stop the nodes of the unwanted one, move their data directories aside, and start them with --members or --join. Their writes are not merged.',
+    },
+  ]
+}
+
+/** Precedes the findings about single nodes, because replacing a node needs a quorum. A node without a cluster ID is empty. */
+function lostQuorum(nodes: readonly Examined[]): readonly Finding[] {
+  const missing = nodes.filter(({ answer }) => !answer?.status.clusterId).map(({ node }) => node.id)
+  const lost = groupsOf(nodes).filter(({ leader, replicas }) => {
+    const voters = replicas.filter(({ role }) => role === 'voter')
+    const absent = voters.filter(({ nodeId }) => missing.some((id) => id === nodeId)).length
+    return leader === null && absent > 0 && absent * 2 >= voters.length
+  })
+  if (lost.length === 0) return []
+  return [
+    {
+      severity: 'critical',
+      about: 'cluster',
+      what: `quorum lost in ${lost.map(({ gid }) => `group ${gid}`).join(', ')}; unreachable or empty nodes: ${missing.join(', ')}`,
+      action:
+        'Start these nodes with their data, which loses no write. If their data is permanently lost, restore a backup, or stop every node and run holdfast cluster unsafe-recover on a survivor: see docs/operations/quorum-loss.md.',
     },
   ]
 }
