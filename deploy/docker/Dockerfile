@@ -5,6 +5,10 @@ RUN apt-get update && apt-get install -y --no-install-recommends libatomic1
 WORKDIR /opt/holdfast
 COPY . .
 RUN npm ci && npm prune --omit=dev --omit=peer --ignore-scripts && rm -rf node_modules/.cache
+# Remove what a node never loads: addons for other platforms and for the Bare runtime, C sources, types and source maps.
+RUN find node_modules/*/prebuilds -mindepth 1 -maxdepth 1 ! -name "linux-$(node --print process.arch)" -exec rm -r {} + \
+    && find node_modules -type f -regextype posix-extended -regex '.*\.(bare|[ch](pp)?|d\.[cm]?ts|[cm]?[jt]s\.map)' -delete \
+    && find node_modules -type d -empty -delete
 
 FROM node:24-bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 ca-certificates \
