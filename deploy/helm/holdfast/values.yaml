@@ -45,7 +45,21 @@ rollout:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 256Mi }
 
+# Fills a new release from a backup. Has no effect once any data pod has data.
+restore:
+  # The backup location, such as s3://company-backups/orders.
+  from: ''
+  # The flags --at, --name and --cluster of `holdfast backup restore`. Default: the latest state.
+  at: ''
+  name: ''
+  cluster: ''
+
+# Stops every node, but keeps the data pods and all volumes, for offline commands such as `cluster unsafe-recover`.
+maintenance: false
+
 storageClass: ''
+# Gives each volume to user 1000 in an init container that runs as root. For volumes that ignore fsGroup, such as hostPath.
+chownVolume: false
 clusterDomain: cluster.local
 
 ports:
@@ -66,10 +80,15 @@ config: {}
 # For example, object store credentials or HOLDFAST_BACKUP_KEY from a Secret.
 env: []
 envFrom: []
+# For example, a backup directory that all pods share.
+extraVolumes: []
+extraVolumeMounts: []
+# They run before a restore. The node's volume is named `data`.
+initContainers: []
 
 probes:
   startup: { periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300 }
-  liveness: { periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3 }
+  liveness: { periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3, terminationGracePeriodSeconds: 2 }
   readiness: { periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2 }
 
 drain:

@@ -1,6 +1,7 @@
 /**
  * Replaces the outdated pods of the data StatefulSet, one at a time, each when `holdfast cluster can-stop` allows it.
- * Runs in the chart's rollout Job, and exits when every pod is up to date and ready.
+ * Runs in the chart's rollout Job, and exits when every pod is up to date and ready. In maintenance mode it replaces all
+ * pods at once, and exits when they run.
  *
  * Kubernetes' own rolling update cannot do this: with Parallel pod management it restarts the highest pod even while a
  * lower one is down. Every step starts from the current state, so the Job can be interrupted and repeated.
@@ -57,6 +58,7 @@ async function request(method, path, body) {
 
 const isReady = ({ status }) => status.conditions?.some((one) => one.type === 'Ready' && one.status === 'True')
 const isRunning = ({ status }) => status.containerStatuses?.some((one) => one.name === 'holdfast' && one.state.running)
+const isInMaintenance = ({ metadata }) => metadata.annotations?.['holdfast/maintenance'] === 'true'
 
 /** Returns what it did or waits for, or null when the rollout is complete. */
 async function step() {
@@ -67,6 +69,12 @@ async function step() {
   const found = await Promise.all(names.toReversed().map((name) => request('GET', `${PODS_PATH}/${name}`)))
   const pods = found.filter((pod) => pod !== null && pod.metadata.deletionTimestamp === undefined)
   const outdated = pods.filter(({ metadata }) => metadata.labels['controller-revision-hash'] !== set.status.updateRevision)
+  if (isInMaintenance(set.spec.template)) {
+    if (outdated.length > 0) return deletePods(outdated, 'maintenance begins')
+    const starting = names.filter((name) => !pods.some((pod) => pod.metadata.name === name && isRunning(pod)))
+    return starting.length > 0 ? `waiting for ${starting.join(', ')} to enter maintenance` : null
+  }
+  if (outdated.some(isInMaintenance)) return deletePods(outdated.filter(isInMaintenance), 'maintenance ends')
   hasSeenService ||= pods.some(isReady)
   firstReadMs ??= performance.now()
   const observedMs = performance.now() - firstReadMs
@@ -86,7 +94,7 @@ async function step() {
   // An earlier pod of this Job may have seen the cluster serve.
   if ((await request('GET', JOB_PATH)).status.failed > 0) return refusal
   // The outage began before this rollout. A single new pod would have no quorum, and would never become ready.
-  return (await Promise.all(outdated.map((pod) => deletePod(pod, 'no pod is ready')))).join('\n')
+  return deletePods(outdated, 'no pod is ready')
 }
 
 function findRefusal(pod, asked) {
@@ -117,6 +125,10 @@ async function deletePod({ metadata: { name, uid, resourceVersion } }, reason) {
   return `replacing ${name}: ${reason}`
 }
 
+async function deletePods(pods, reason) {
+  return (await Promise.all(pods.map((pod) => deletePod(pod, reason)))).join('\n')
+}
+
 // PID 1 ignores a signal without a handler, so this Job would run beside the one that replaces it.
 process.on('SIGTERM', () => process.exit(143))
 
@@ -132,4 +144,4 @@ for (let reported = '', deniedMs = 0; ; await sleep(POLL_MS)) {
   if (state !== reported) process.stdout.write(`${state}\n`)
   reported = state
 }
-process.stdout.write('every pod is up to date and ready\n')
+process.stdout.write('every pod is up to date\n')

@@ -51,6 +51,24 @@ annotations:
 {{- end -}}
 {{- end -}}
 
+{{/*
+The cluster version that an upgrade from a chart before 0.10 holds; otherwise empty. A rollback runs the hooks of its target,
+and those charts do not check the version, so a rollback to them must stay safe. Release 0.N has cluster version N.
+*/}}
+{{- define "holdfast.automaticHold" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-data" (include "holdfast.name" .)) -}}
+{{- $release := dig "metadata" "labels" "app.kubernetes.io/version" "" $installed -}}
+{{- if and (regexMatch `^0\.[1-9]\.\d+$` $release) (not (hasKey (default dict .Values.config) "hold-cluster-version")) -}}
+{{ (semver $release).Minor }}
+{{- end -}}
+{{- end -}}
+
+{{- define "holdfast.config" -}}
+{{- $config := deepCopy (default dict .Values.config) -}}
+{{- with include "holdfast.automaticHold" . }}{{ $config = set $config "hold-cluster-version" (int .) }}{{ end -}}
+{{ toYaml $config }}
+{{- end -}}
+
 {{- define "holdfast.podSettings" -}}
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
@@ -65,13 +83,51 @@ securityContext:
   seccompProfile: { type: RuntimeDefault }
 {{- end -}}
 
+{{- define "holdfast.image" -}}
+{{ printf "%s:%v" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) }}
+{{- end -}}
+
 {{- define "holdfast.containerSettings" -}}
-image: {{ printf "%s:%v" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+image: {{ include "holdfast.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{- define "holdfast.nodeVariables" -}}
+- name: HOLDFAST_NODE_ID
+  valueFrom: { fieldRef: { fieldPath: metadata.name } }
+# Empty, and ignored, unless Kubernetes copies the label from the pod's node.
+- name: HOLDFAST_ZONE
+  valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+- { name: HOLDFAST_IDLE_WHEN_REMOVED, value: 'true' }
+- { name: HOLDFAST_ADVERTISE_HOST, value: "$(HOLDFAST_NODE_ID).{{ include "holdfast.peerDomain" $ }}" }
+- { name: HOLDFAST_MEMBERS, value: {{ include "holdfast.members" $ | quote }} }
+- { name: HOLDFAST_CONFIG, value: /etc/holdfast/config/holdfast.yaml }
+- { name: HOLDFAST_PASSWORD_FILE, value: /etc/holdfast/auth/password }
+- { name: HOLDFAST_DRAIN_TIMEOUT, value: "{{ $.Values.drain.timeoutSeconds }}s" }
+{{- range $port, $number := $.Values.ports }}
+- { name: HOLDFAST_{{ upper $port }}_PORT, value: {{ $number | quote }} }
+{{- end }}
+{{- if $.Values.peerTlsSecret }}
+- { name: HOLDFAST_PEER_TLS_DIR, value: /etc/holdfast/peers }
+{{- end }}
+{{- include "holdfast.clientTlsVariables" $ | nindent 0 }}
+{{- with $.Values.env }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end -}}
+
+{{- define "holdfast.nodeMounts" -}}
+- { name: data, mountPath: /var/lib/holdfast }
+- { name: tmp, mountPath: /tmp }
+- { name: config, mountPath: /etc/holdfast/config, readOnly: true }
+- { name: auth, mountPath: /etc/holdfast/auth, readOnly: true }
+{{- if $.Values.peerTlsSecret }}
+- { name: peers, mountPath: /etc/holdfast/peers, readOnly: true }
+{{- end }}
+{{- include "holdfast.clientTlsMounts" $ | nindent 0 }}
+{{- with $.Values.extraVolumeMounts }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end -}}
 
 {{- define "holdfast.clientTlsVariables" -}}
@@ -119,5 +175,10 @@ It holds versions, not contents, because more users can read a pod than a Secret
 {{- if eq (empty .Values.auth.existingSecret) (empty .Values.auth.password) }}{{ fail "set exactly one of auth.existingSecret and auth.password" }}{{ end -}}
 {{- if or (lt (int .Values.bootstrapReplicas) 1) (lt (int .Values.data.replicas) (int .Values.bootstrapReplicas)) }}{{ fail "bootstrapReplicas must be from 1 to data.replicas" }}{{ end -}}
 {{- if not (has .Values.antiAffinity (list "required" "preferred")) }}{{ fail "antiAffinity must be required or preferred" }}{{ end -}}
+{{- if not (kindIs "bool" (default false .Values.maintenance)) }}{{ fail "maintenance must be true or false" }}{{ end -}}
+{{- range $key, $value := .Values.restore -}}
+{{- if not (has $key (list "from" "at" "name" "cluster")) }}{{ fail (printf "restore.%s is unknown: use from, at, name or cluster" $key) }}{{ end -}}
+{{- if and $value (not $.Values.restore.from) }}{{ fail (printf "restore.%s requires restore.from" $key) }}{{ end -}}
+{{- end -}}
 {{- if gt (int .Values.drain.timeoutSeconds) 60 }}{{ fail "drain.timeoutSeconds must be at most 60" }}{{ end -}}
 {{- end -}}

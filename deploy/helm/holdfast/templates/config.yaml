@@ -5,7 +5,9 @@ metadata:
   name: {{ include "holdfast.name" . }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 data:
-  holdfast.yaml: {{ toYaml .Values.config | quote }}
+  holdfast.yaml: {{ include "holdfast.config" . | quote }}
+  {{- /* Always present, because an outdated pod may run its init containers again. */}}
+  restore.mjs: {{ .Files.Get "files/restore.mjs" | quote }}
 {{- if .Values.auth.password }}
 ---
 apiVersion: v1

@@ -2,7 +2,14 @@
 {{- range $component := list "data" "gateway" }}
 {{- $nodes := get $.Values $component }}
 {{- if gt (int $nodes.replicas) 0 }}
+{{- $isIdle := and $.Values.maintenance (eq $component "data") }}
+{{- $restores := and ($.Values.restore).from (eq $component "data") (not $isIdle) }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "holdfast.selector" $) $component }}
+{{- $resources := deepCopy (default dict $nodes.resources) }}
+{{- $memory := dig "requests" "memory" "" $resources }}
+{{- if and $memory $.Values.limitMemory (not (dig "max-memory" "" (default dict $.Values.config))) }}
+{{- $resources = merge $resources (dict "limits" (dict "memory" $memory)) }}
+{{- end }}
 {{- /* The API server normalises quantities, so only integers with the same unit are compared. It refuses other changes itself. */}}
 {{- $set := printf "%s-%s" $name $component }}
 {{- range dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set) }}
@@ -31,7 +38,7 @@ metadata:
   labels: {{- include "holdfast.labels" $ | nindent 4 }}
 spec:
   serviceName: {{ $name }}-peers
-  replicas: {{ $nodes.replicas }}
+  replicas: {{ if and $.Values.maintenance (eq $component "gateway") }}0{{ else }}{{ $nodes.replicas }}{{ end }}
   # Bootstrap, and recovery from a full stop, need several pods before any is ready.
   podManagementPolicy: Parallel
   minReadySeconds: 5
@@ -45,8 +52,12 @@ spec:
     metadata:
       labels: {{- $selector | nindent 8 }}
       annotations:
-        checksum/config: {{ list $.Values.config $.Values.auth | toJson | sha256sum | quote }}
+        kubectl.kubernetes.io/default-container: holdfast
+        checksum/config: {{ list (include "holdfast.config" $) $.Values.auth | toJson | sha256sum | quote }}
         checksum/secrets: {{ include "holdfast.secretVersions" $ | sha256sum | quote }}
+        {{- if $isIdle }}
+        holdfast/maintenance: 'true'
+        {{- end }}
         {{- if $.Values.istio.enabled }}
         # Nodes detect a crashed peer by its closed connection, which a sidecar would delay.
         traffic.sidecar.istio.io/excludeInboundPorts: {{ $.Values.ports.peer | quote }}
@@ -77,63 +88,74 @@ spec:
                 labelSelector:
                   matchLabels: {{- $selector | nindent 20 }}
             {{- end }}
+      {{- if or $.Values.chownVolume $.Values.initContainers $restores }}
+      initContainers:
+        {{- if $.Values.chownVolume }}
+        - name: chown-volume
+          image: {{ include "holdfast.image" $ | quote }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          command: [chown, '1000:1000', /var/lib/holdfast]
+          securityContext:
+            runAsNonRoot: false
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL], add: [CHOWN] }
+          resources: {{ toJson $resources }}
+          volumeMounts: [{ name: data, mountPath: /var/lib/holdfast }]
+        {{- end }}
+        {{- with $.Values.initContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if $restores }}
+        - name: restore
+          {{- include "holdfast.containerSettings" $ | nindent 10 }}
+          command: [node, /etc/holdfast/config/restore.mjs]
+          args:
+            {{- range $flag, $value := $.Values.restore }}
+            {{- if $value }}
+            - {{ printf "--%s=%v" $flag $value | quote }}
+            {{- end }}
+            {{- end }}
+          env:
+            - { name: RESTORE_STATEFUL_SET, value: {{ $set }} }
+            - { name: RESTORE_REPLICAS, value: {{ $nodes.replicas | quote }} }
+            - { name: RESTORE_PEER_DOMAIN, value: {{ include "holdfast.peerDomain" $ }} }
+            {{- include "holdfast.nodeVariables" $ | nindent 12 }}
+          envFrom: {{ toJson $.Values.envFrom }}
+          resources: {{ toJson $resources }}
+          volumeMounts: {{- include "holdfast.nodeMounts" $ | nindent 12 }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: holdfast
           {{- include "holdfast.containerSettings" $ | nindent 10 }}
-          args: [start{{ if eq $component "gateway" }}, --gateway-only{{ end }}]
-          env:
-            - name: HOLDFAST_NODE_ID
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # Empty, and ignored, unless Kubernetes copies the label from the pod's node.
-            - name: HOLDFAST_ZONE
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            - { name: HOLDFAST_IDLE_WHEN_REMOVED, value: 'true' }
-            - { name: HOLDFAST_ADVERTISE_HOST, value: "$(HOLDFAST_NODE_ID).{{ include "holdfast.peerDomain" $ }}" }
-            - { name: HOLDFAST_MEMBERS, value: {{ include "holdfast.members" $ | quote }} }
-            - { name: HOLDFAST_CONFIG, value: /etc/holdfast/config/holdfast.yaml }
-            - { name: HOLDFAST_PASSWORD_FILE, value: /etc/holdfast/auth/password }
-            - { name: HOLDFAST_DRAIN_TIMEOUT, value: "{{ $.Values.drain.timeoutSeconds }}s" }
-            {{- range $port, $number := $.Values.ports }}
-            - { name: HOLDFAST_{{ upper $port }}_PORT, value: {{ $number | quote }} }
-            {{- end }}
-            {{- if $.Values.peerTlsSecret }}
-            - { name: HOLDFAST_PEER_TLS_DIR, value: /etc/holdfast/peers }
-            {{- end }}
-            {{- include "holdfast.clientTlsVariables" $ | nindent 12 }}
-            {{- with $.Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          env: {{- include "holdfast.nodeVariables" $ | nindent 12 }}
           envFrom: {{ toJson $.Values.envFrom }}
           ports:
             {{- range $port, $number := $.Values.ports }}
             - { name: {{ $port }}, containerPort: {{ $number }} }
             {{- end }}
+          {{- if $isIdle }}
+          # The pod stays unready, and the data directory is free for offline commands.
+          command: [sh, -c, 'trap "exit 0" TERM; echo "maintenance mode: the node is stopped"; sleep infinity & wait']
+          {{- else }}
+          args: [start{{ if eq $component "gateway" }}, --gateway-only{{ end }}]
           # Startup and liveness ignore quorum: a restart cannot restore it.
           startupProbe:
             httpGet: { path: /livez, port: livez }
             {{- toYaml $.Values.probes.startup | nindent 12 }}
           livenessProbe:
             httpGet: { path: /livez, port: livez }
-            {{- toYaml $.Values.probes.liveness | nindent 12 }}
-          readinessProbe:
-            httpGet: { path: /readyz, port: http }
-            {{- toYaml $.Values.probes.readiness | nindent 12 }}
+            {{- /* A stalled process cannot drain. The default is here for upgrades with --reuse-values. */}}
+            {{- merge (dict) (default dict $.Values.probes.liveness) (dict "terminationGracePeriodSeconds" 2) | toYaml | nindent 12 }}
           lifecycle:
             preStop:
               exec: { command: [sleep, {{ $.Values.drain.delaySeconds | quote }}] }
-          {{- $resources := deepCopy (default dict $nodes.resources) }}
-          {{- $memory := dig "requests" "memory" "" $resources }}
-          {{- if and $memory $.Values.limitMemory (not (dig "max-memory" "" (default dict $.Values.config))) }}
-          {{- $resources = merge $resources (dict "limits" (dict "memory" $memory)) }}
           {{- end }}
+          readinessProbe:
+            httpGet: { path: /readyz, port: http }
+            {{- toYaml $.Values.probes.readiness | nindent 12 }}
           resources: {{ toJson $resources }}
-          volumeMounts:
-            - { name: data, mountPath: /var/lib/holdfast }
-            - { name: tmp, mountPath: /tmp }
-            - { name: config, mountPath: /etc/holdfast/config, readOnly: true }
-            - { name: auth, mountPath: /etc/holdfast/auth, readOnly: true }
-            {{- if $.Values.peerTlsSecret }}
-            - { name: peers, mountPath: /etc/holdfast/peers, readOnly: true }
-            {{- end }}
-            {{- include "holdfast.clientTlsMounts" $ | nindent 12 }}
+          volumeMounts: {{- include "holdfast.nodeMounts" $ | nindent 12 }}
       volumes:
         - { name: tmp, emptyDir: {} }
         - { name: config, configMap: { name: {{ $name }} } }
@@ -142,6 +164,7 @@ spec:
         - { name: peers, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
         {{- end }}
         {{- include "holdfast.clientTlsVolumes" $ | nindent 8 }}
+        {{- with $.Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

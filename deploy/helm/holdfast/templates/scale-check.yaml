@@ -10,6 +10,10 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $changesImage := false }}
+{{- range dig "spec" "template" "spec" "containers" list $installed }}
+{{- if eq .name "holdfast" }}{{ $changesImage = ne .image (include "holdfast.image" $) }}{{ end }}
+{{- end }}
 {{- if include "holdfast.hasRollout" . }}
 apiVersion: batch/v1
 kind: Job
@@ -17,7 +21,8 @@ metadata:
   name: {{ $name }}-scale-check
   labels: {{- include "holdfast.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: pre-rollback{{ if $surplus }},pre-upgrade{{ end }}
+    helm.sh/hook: pre-rollback{{ if or $surplus $changesImage }},pre-upgrade{{ end }}
+    helm.sh/hook-output-log-policy: hook-failed
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     argocd.argoproj.io/hook: Skip
 spec:
