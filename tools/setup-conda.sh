@@ -6,6 +6,7 @@ cd "$(dirname "$0")/.."
 
 declare -A specs=(
   [actionlint]='actionlint'
+  [coredns]='coredns'
   [helm]='kubernetes-helm=4'
   [kubernetes]='kubernetes-server=1.34 kubernetes-client=1.34 etcd'
   [kvrocks]='kvrocks'

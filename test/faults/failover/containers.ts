@@ -18,21 +18,14 @@ import { temporaryDirectory } from '../../integration/holdfast-process.ts'
 
 export type ContainerSpec = {
   readonly hostName: string
-  /** Replaces the entry point and its arguments. */
-  readonly command?: readonly string[]
-  readonly args?: readonly string[]
   readonly environment: Readonly<Record<string, string>>
-  /** By mount path: the files that the volume starts with. */
-  readonly volumes: Readonly<Record<string, Readonly<Record<string, string>>>>
+  readonly mountPaths: readonly string[]
 }
 
 export type Container = {
   readonly address: string
   start(): void
-  /** The output of all processes that the container has run. */
-  output(): string
-  /** Resolves with the exit code. Signal 0 only waits. */
-  stop(signal: NodeJS.Signals | 0): Promise<number | null>
+  kill(): Promise<void>
   /** As `docker exec`; resolves with the standard output. */
   exec(words: readonly string[]): Promise<string>
   /** Polls until `check` is true. Fails with the container's output if it exits first. */
@@ -52,13 +45,13 @@ export function imageCommand(instruction: 'ENTRYPOINT' | 'CMD' | 'HEALTHCHECK' |
   return JSON.parse(found?.[1] ?? assert.fail(`the Dockerfile has no ${instruction}`)) as string[]
 }
 
-/** Returns a function that creates a container with one of the host names. Containers of one name share their volumes. */
+/** Returns a function that creates a container with one of the host names. */
 export async function createContainerEngine(
   t: TestContext,
   hostNames: readonly string[],
 ): Promise<(spec: ContainerSpec) => Container> {
   const containers: Container[] = []
-  t.after(() => Promise.all(containers.map((container) => container.stop('SIGKILL'))))
+  t.after(() => Promise.all(containers.map((container) => container.kill())))
   const root = await temporaryDirectory(t)
   const addressOf = (index: number): string => `127.0.7.${index + 1}`
   writeFileSync(
@@ -78,14 +71,10 @@ export async function createContainerEngine(
 
 function createContainer(root: string, spec: ContainerSpec, address: string): Container {
   const home = join(root, address)
-  for (const [mountPath, files] of Object.entries(spec.volumes)) {
-    mkdirSync(join(home, mountPath), { recursive: true })
-    for (const [name, text] of Object.entries(files))
-      writeFileSync(join(home, mountPath, name), text, { mode: 0o640 })
-  }
+  for (const mountPath of spec.mountPaths) mkdirSync(join(home, mountPath), { recursive: true })
   const env: Record<string, string> = { PATH: `${root}:${dirname(process.execPath)}:${process.env['PATH']}` }
   const onHost = (value: string): string => {
-    const isMounted = Object.keys(spec.volumes).some((mountPath) => `${value}/`.startsWith(`${mountPath}/`))
+    const isMounted = spec.mountPaths.some((mountPath) => `${value}/`.startsWith(`${mountPath}/`))
     assert(isMounted || !value.startsWith('/'), `${value} is outside every volume`)
     return isMounted ? join(home, value) : value.replace(/^0\.0\.0\.0$/, address)
   }
@@ -101,20 +90,15 @@ function createContainer(root: string, spec: ContainerSpec, address: string): Co
   return {
     address,
     start: () => {
-      const words = spec.command?.map(onHost) ?? [
-        ...imageCommand('ENTRYPOINT'),
-        ...(spec.args ?? imageCommand('CMD')),
-      ]
+      const words = [...imageCommand('ENTRYPOINT'), ...imageCommand('CMD')]
       child = spawn('unshare', inNamespace(words), { env, stdio: ['ignore', 'pipe', 'pipe'] })
       exited = once(child, 'close')
       for (const stream of [child.stdout, child.stderr])
         stream?.on('data', (chunk) => (output += String(chunk)))
     },
-    output: () => output,
-    stop: async (signal) => {
-      child?.kill(signal)
+    kill: async () => {
+      child?.kill('SIGKILL')
       await exited
-      return child?.exitCode ?? null
     },
     exec: async (words) => (await promisify(execFile)('unshare', inNamespace(words), { env })).stdout,
     until: async (check) => {

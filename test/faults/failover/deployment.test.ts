@@ -26,6 +26,8 @@ const OPTIONAL = {
   clientCaSecret: 'clients',
   serviceMonitor: { enabled: true },
   istio: { enabled: true },
+  restore: { from: 's3://backups', at: '2026-12-17T03:00:00Z' },
+  chownVolume: true,
 }
 
 const HELM = join(PROJECT_ROOT, '.programs/helm/bin/helm')
@@ -83,6 +85,9 @@ test('the chart passes helm lint, its selectors match its pods, and bad values a
   assert.throws(() => render({ image: REQUIRED.image }), /auth.existingSecret/)
   assert.throws(() => render({ auth: REQUIRED.auth }), /image.repository/)
   assert.throws(() => render({ ...REQUIRED, data: { replicas: 2 } }), /bootstrapReplicas/)
+  assert.throws(() => render({ ...REQUIRED, restore: { at: '2026-12-17' } }), /requires restore.from/)
+  assert.throws(() => render({ ...REQUIRED, restore: { from: '/a', time: 'b' } }), /restore.time is unknown/)
+  assert.throws(() => render({ ...REQUIRED, maintenance: 'false' }), /true or false/)
 })
 
 test('the memory limit defaults to the memory request, and only the rollout Job replaces data pods', () => {
@@ -130,7 +135,7 @@ test('the services of the Compose file form a cluster, pass the health check and
         HOLDFAST_PEER_PORT: peer,
       },
     },
-    volumes: Object.fromEntries(volumes.map((volume: string) => [volume.split(':')[1], {}])),
+    mountPaths: volumes.map((volume: string) => volume.split(':')[1]),
   }))
   const services = specs.map(await createContainerEngine(t, Object.keys(compose.services)))
   const isHealthy = (service: Container): Promise<boolean> =>
