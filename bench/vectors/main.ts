@@ -54,6 +54,7 @@ const { values, positionals } = parseArgs({
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
     reuse: { type: 'boolean', default: false },
+    'default-ef': { type: 'boolean', default: false },
     profile: { type: 'string' },
     results: { type: 'string' },
   },
@@ -63,7 +64,8 @@ const rounds = numberOption('--rounds', values.rounds)
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
 const headlineMs = numberOption('--headline-seconds', values['headline-seconds'] ?? values.seconds) * 1_000
 const timeoutSeconds = numberOption('--timeout', values.timeout)
-const results = values.results ?? (values.rows === undefined ? RESULTS : SMOKE_RESULTS)
+const results =
+  values.results ?? (values.rows === undefined && !values['default-ef'] ? RESULTS : SMOKE_RESULTS)
 
 type Sweep = Required<Pick<SearchFigures, 'sweep' | 'defaults'>>
 
@@ -184,7 +186,7 @@ async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): 
   const figures = figuresOf(run, store.name) ?? assert.fail()
   const { sweep: points, target, rounds: measured } = figures[scope] ?? assert.fail()
   const { effort } = points.find(({ recall }) => recall >= target) ?? assert.fail()
-  const searches = { effort, scope, measureMs, searchesMin: 1 }
+  const searches = { effort: values['default-ef'] ? null : effort, scope, measureMs, searchesMin: 1 }
   const oneMs = ['library', 'zvec'].includes(store.name) ? headlineMs : measureMs
   const one = (await store.search({ ...searches, measureMs: oneMs, clients: 1 })).cost
   const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
