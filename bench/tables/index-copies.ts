@@ -100,13 +100,17 @@ async function withDatabase<Result>(
   use: (db: Database) => Promise<Result>,
 ): Promise<Result> {
   const db = await connect(`holdfast://${redis.host}:${redis.port}`)
-  return use(db).finally(() => db.close())
+  try {
+    return await use(db)
+  } finally {
+    await db.close()
+  }
 }
 
 /** A node that scanned a part of the table would examine more rows than the source. */
 function searchOn(node: NodeProcess): Promise<{ quality: string; texts: unknown }> {
   return withDatabase(node, async (db) => {
-    const table = await db.tables.get(TABLE)
+    const table = db.tables.get(TABLE)
     let [found, examined] = [0, 0]
     for (const { vector, nearest } of queries) {
       found += (await table.search(vector, { limit: HITS })).filter(({ id }) =>
@@ -152,7 +156,7 @@ async function measureUndo(node: NodeProcess, db: Database): Promise<void> {
     holdfast('snapshot', 'restore', TABLE, ...words, '--data-dir', node.directory)
   // Unlike the library, the CLI does not load a table that it restores under a new name.
   const copy = await cpuTimeOf('undo, rows', () => restore('without_indexes', '--to=rows'))
-  const table = await db.tables.get(TABLE)
+  const table = db.tables.get(TABLE)
   for (const ids of batchesOf(0, size.rows)) await table.delete(ids)
   await until(() => globSync(join(node.directory, 'indexes/*.index')).length === 0)
   const total = await cpuTimeOf('undo', async () => {

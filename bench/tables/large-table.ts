@@ -57,7 +57,11 @@ export async function withDatabase<Result>(
   use: (db: Database) => Promise<Result>,
 ): Promise<Result> {
   const db = await connect(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
-  return use(db).finally(() => db.close())
+  try {
+    return await use(db)
+  } finally {
+    await db.close()
+  }
 }
 
 /** Creates the table, named after its kind, and inserts the rows below `count` that it lacks. */

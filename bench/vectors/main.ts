@@ -213,7 +213,11 @@ for (const name of choose('data set', positionals.join(',') || DATA_SET_NAMES.jo
   await prepareVectors(data)
   for (const storeName of values.reuse ? only : []) {
     const store = new RunningStore(storeName, data, undefined)
-    await store.buildOnce(timeoutSeconds * 1_000).finally(() => store.destroy())
+    try {
+      await store.buildOnce(timeoutSeconds * 1_000)
+    } finally {
+      await store.destroy()
+    }
   }
   for (const scope of scopesOf(data)) readTruth(data, scope)
   if (!values.prepare) await compare(name, data)

@@ -51,7 +51,11 @@ export class RunningStore {
     const owner = guestOf ?? copyOf
     if (owner !== undefined) {
       const store = new RunningStore(owner, this.#data, undefined)
-      return store.buildOnce(timeoutMs).finally(() => store.destroy())
+      try {
+        return await store.buildOnce(timeoutMs)
+      } finally {
+        await store.destroy()
+      }
     }
     const { source, rows } = this.#data
     const cached = cachePath(`${source}-${rows}-${STORES[this.name].title.match(/[\w.]+/g)?.join('-')}`)

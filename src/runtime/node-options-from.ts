@@ -6,7 +6,7 @@ import type { Address } from '../env/network.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { parseObjectUrl } from '../env-node/object-store/object-url.ts'
 import { processMemory } from '../env-node/process-memory.ts'
-import { NO_SCHEDULE } from '../server/backup/backup-options.ts'
+import { type BackupOptions, NO_SCHEDULE } from '../server/backup/backup-options.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import type { NodeOptions } from '../server/node-options.ts'
 import type { BackupKey } from '../storage/objects/backup-key.ts'
@@ -91,16 +91,20 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
       keepDroppedMs: values['snapshot-keep-dropped'],
       restoreTimeoutMs: values['restore-timeout'],
     },
-    backup: {
-      to: values['backup-to'],
-      intervalMs: values['backup-interval'] ?? NO_SCHEDULE.intervalMs,
-      isAdaptive: values['backup-interval'] === null,
-      keepMs: values['backup-keep'],
-      verifies: values['backup-verify'],
-      omitsIndexes: values['backup-skip-indexes'],
-      key: bound.backupKey,
-      ...(values['archive-interval'] !== null && { archive: { intervalMs: values['archive-interval'] } }),
-    },
+    backup: backupOptionsFrom(values, bound.backupKey),
+  }
+}
+
+function backupOptionsFrom(values: OptionValues, key: BackupKey | null): BackupOptions {
+  return {
+    to: values['backup-to'],
+    intervalMs: values['backup-interval'] ?? NO_SCHEDULE.intervalMs,
+    isAdaptive: values['backup-interval'] === null,
+    keepMs: values['backup-keep'],
+    verifies: values['backup-verify'],
+    omitsIndexes: values['backup-skip-indexes'],
+    key,
+    ...(values['archive-interval'] !== null && { archive: { intervalMs: values['archive-interval'] } }),
   }
 }
 

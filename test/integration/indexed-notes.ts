@@ -27,7 +27,11 @@ export async function withNode<Result>(
 ): Promise<Result> {
   const { redis } = await readEndpointsJson(directory)
   const db = await connect(`holdfast://${redis.host}:${redis.port}`)
-  return use(db).finally(() => db.close())
+  try {
+    return await use(db)
+  } finally {
+    await db.close()
+  }
 }
 
 export async function createNotes(db: Database): Promise<void> {
@@ -40,7 +44,7 @@ export async function createNotes(db: Database): Promise<void> {
 }
 
 export async function checkNotes(db: Database, name = 'notes'): Promise<void> {
-  const notes = await db.tables.get(name)
+  const notes = db.tables.get(name)
   assert.equal(await notes.count(), NOTE_COUNT)
   for (const query of ['note7', noteOf(7).vector]) assert.equal((await notes.search(query))[0]?.id, 7)
 }

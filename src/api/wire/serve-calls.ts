@@ -5,7 +5,6 @@
  */
 
 import { Buffer } from 'node:buffer'
-import type { Principal } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
@@ -15,14 +14,13 @@ import { shardKeyOf } from '../../collections/sharding.ts'
 import { commandKeys } from '../../kv/command-keys.ts'
 import { isError } from '../../kv/reply.ts'
 import { needsLua } from '../../kv/script/script-names.ts'
-import { rightsOf } from '../../milvus/rbac/rights.ts'
 import type { CallHandlerFactory } from '../../redis/call-handler.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
 import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
 import { internalCommand } from '../../redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import { CollectionReplaced } from '../../server/collections/commits/await-replacement.ts'
-import type { AwaitedLoad } from '../../server/collections/feeds/awaited-loads.ts'
+import { visibleLoads } from '../../server/collections/feeds/awaited-loads.ts'
 import { type Action, describedCollection, type OfCollection } from '../../server/collections/service/call.ts'
 import type { AuthenticatedContext } from '../../server/collections/service/call-dispatcher.ts'
 import type { RunningNode } from '../../server/node-options.ts'
@@ -78,7 +76,8 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
           })
         else if (operation === 'hello') result = { ...hello(wallMs()), clusterVersion: node.clusterVersion() }
         else if (operation === 'probe') result = await probe(node)
-        else if (operation === 'loads') result = visibleLoads(node, database, principal)
+        else if (operation === 'loads')
+          result = visibleLoads(node.awaitedLoads(), database || DEFAULT_DATABASE, principal)
         else if (operation === 'placement')
           result = await placementOf(node, database, decodeArguments(chunks, bytes)[0], { principal, origin })
         else throw unknownOperation(operation)
@@ -145,21 +144,6 @@ async function probe(node: RunningNode): Promise<number> {
     throw storageError('groupUnavailable', { message: 'the node cannot reach a quorum', cause })
   })
   return node.clusterVersion()
-}
-
-function visibleLoads(node: RunningNode, database: string, { status, permissions }: Principal): string[] {
-  const isVisible = (load: AwaitedLoad): boolean =>
-    load.database === (database || DEFAULT_DATABASE) &&
-    (permissions.isAdmin ||
-      (['Query', 'Search'] as const).some((privilege) =>
-        rightsOf(permissions).allows(privilege, load.database, load.table),
-      ))
-  return status === 'active'
-    ? node
-        .awaitedLoads()
-        .filter(isVisible)
-        .map(({ text }) => text)
-    : []
 }
 
 function placementOf(

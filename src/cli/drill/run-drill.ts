@@ -65,7 +65,11 @@ async function runStandby(
   await cluster.bootstrap(standby === 'hot' ? 3 : 1, standby === 'hot' && plan.target === 'gateway' ? 2 : 0)
   const preloaded = new FailoverLoad()
   print(`loading ${plan.keys} keys and ${plan.vectors} vectors`)
-  await preloaded.preload(cluster.url(), plan.keys, plan.vectors).finally(() => preloaded.close())
+  try {
+    await preloaded.preload(cluster.url(), plan.keys, plan.vectors)
+  } finally {
+    await preloaded.close()
+  }
   const rounds: Round[] = []
   while (rounds.length < plan.rounds) {
     const round = await runRound(standby, { plan, cluster, load: new FailoverLoad() })

@@ -7,13 +7,13 @@
  */
 
 import type { Rows } from '../column.ts'
+import { listedKeys } from '../filter/listed-keys.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Condition } from '../filter/plan.ts'
 import { toPredicate } from '../filter/to-predicate.ts'
 import { DataType, type Schema } from '../schema.ts'
 import { affectsReads, type Predicate, type Reads } from '../shard/predicates.ts'
 import { hashesOf, matchesAny, type Watch, type Watches } from '../shard/watches.ts'
-import { listedKeys } from '../view/access-paths.ts'
 import type { RowOperation } from './program.ts'
 
 /** A draft that has read more values than this conflicts with every write to the shard. */

@@ -2,8 +2,8 @@
 
 import type { Column } from '../column.ts'
 import { indexableSuperset } from '../filter/caseless.ts'
+import { listedKeys } from '../filter/listed-keys.ts'
 import type { Condition } from '../filter/plan.ts'
-import { wideValuesOf } from '../filter/value-sets.ts'
 import { isIndexable, type KeyColumn } from '../scalar-index/key-column.ts'
 import { type IndexTarget, rangesOf, targetOf } from '../scalar-index/key-ranges.ts'
 import {
@@ -137,21 +137,4 @@ export function isEquality(condition: Condition): boolean {
   return condition.kind === 'textOrder'
     ? condition.operator === '=='
     : 'set' in condition || condition.kind === 'isNull'
-}
-
-/** The values of an `==` or `in` condition. */
-export function listedKeys(condition: Condition): Column | null {
-  if (condition.kind === 'textMember') {
-    const { size, offsets, bytes } = condition.set
-    return { kind: 'texts', length: size, validity: null, offsets, values: bytes }
-  }
-  if (condition.kind === 'textOrder' && condition.operator === '==') {
-    const { text } = condition
-    return { kind: 'texts', length: 1, validity: null, offsets: Int32Array.of(0, text.length), values: text }
-  }
-  if (condition.kind === 'longRange' && condition.low === condition.high)
-    return { kind: 'longs', length: 1, validity: null, values: BigInt64Array.of(condition.low) }
-  if (condition.kind !== 'wideMember') return null
-  const values = wideValuesOf(condition.set, 'longs') as BigInt64Array
-  return { kind: 'longs', length: values.length, validity: null, values }
 }

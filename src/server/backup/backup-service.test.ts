@@ -54,8 +54,9 @@ test('a change that keeps its record hash is backed up after a failed backup', a
   await assert.rejects(shared.backUp(site))
   read.mock.restore()
   const manifest = (await shared.backups(await shared.backUp(site))).at(-1)
-  const records = await Array.fromAsync(readState(shared.source, manifest?.groups[1]?.runs ?? []))
-  assert(records.flat().some(({ value }) => value.includes(after)))
+  const records = []
+  for await (const page of readState(shared.source, manifest?.groups[1]?.runs ?? [])) records.push(...page)
+  assert(records.some(({ value }) => value.includes(after)))
 })
 
 for (const [isAdaptive, gapMs, finding] of [

@@ -190,6 +190,11 @@ function createWorld(here: readonly (Here | null)[]) {
   return { scheduler, nodes }
 }
 
+function createRouter(): ShardRouter {
+  const ask = async () => formatHead({ isDropped: false, next: NEXT, time: 1n, rows: 0 })
+  return { ask } as unknown as ShardRouter
+}
+
 function createNode(
   scheduler: Scheduler,
   handlers: Map<string, RequestHandler>,
@@ -233,9 +238,7 @@ function createNode(
       },
     } as unknown as CollectionViews,
     feeds: { feedOf: () => feed, ...trackers } as unknown as ShardFeeds,
-    router: {
-      ask: async () => formatHead({ isDropped: false, next: NEXT, time: 1n, rows: 0 }),
-    } as unknown as ShardRouter,
+    router: createRouter(),
     storedCounts: { ask: async () => null },
     isLoaded: () => isLoaded,
     holdersOf: (_shard: ByteString) =>

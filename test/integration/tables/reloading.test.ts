@@ -22,7 +22,10 @@ const batchFrom = (from: number) => Array.from({ length: BATCH_ROWS }, (_, at) =
 test("a crash loop of the views' thread is reported, and the table loads whole once its cause is gone", async (t) => {
   const dataDir = await mkdtemp(join(tmpdir(), 'holdfast-reloading-'))
   let db = await open({ dataDir })
-  t.after(() => db.close().finally(() => rm(dataDir, { recursive: true })))
+  t.after(async () => {
+    await db.close()
+    await rm(dataDir, { recursive: true })
+  })
   const written = await openNotes(db)
   for (let from = 0; from < ROWS; from += BATCH_ROWS) await written.insert(batchFrom(from))
   await db.close()

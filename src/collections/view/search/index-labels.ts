@@ -16,7 +16,6 @@ import { type Field, vectorBytes } from '../../schema.ts'
 import type { Task } from '../../task.ts'
 import { NO_ROW } from '../key-index.ts'
 import type { Segment } from '../segment.ts'
-import type { ScannedRows } from './search-segment.ts'
 
 export const ROW_ID_WORDS = 2
 /** The labels, rows and vector bytes that one step of `matchLabels` hashes. */
@@ -98,6 +97,18 @@ function invert(labels: IndexLabels): Uint32Array {
     if (rows[label] !== NO_ROW) inverse[rows[label] as number] = label
   labelsByRow.set(labels, inverse)
   return inverse
+}
+
+/** The rows of a segment among which a search chooses. */
+export type ScannedRows = {
+  /** The number of rows in the read's snapshot. */
+  readonly count: number
+  /** The rows that may be returned, ascending, if a scalar index has listed them. `allowed` is then unused. */
+  readonly listed: Uint32Array | null
+  /** Rows that may be returned; null: all. */
+  readonly allowed: Uint8Array | null
+  /** The number of listed or allowed rows. */
+  readonly allowedCount: number
 }
 
 /** The labels of the listed or allowed rows, as a new array. */

@@ -19,6 +19,7 @@ import type { Bm25Parameters, TermStatistics } from '../../text/bm25.ts'
 import type { Choice } from '../choice.ts'
 import { bitsOfRows } from '../index-lookup.ts'
 import type { Segment } from '../segment.ts'
+import type { ScannedRows } from './index-labels.ts'
 import { byteScanCost, isScanCheaper, planCodeScan, ROW_COST, type ScanRequest } from './scan-costs.ts'
 
 export type SearchRequest = Choice &
@@ -80,7 +81,6 @@ export type Proposer = {
  * tell them from many others. A scanner is valid only until the search yields.
  */
 export type ByteScanner = (vector: Uint8Array, limit: number, among: ScannedRows) => Proposal | null
-export type ScannedRows = Pick<SearchedSegment, 'listed' | 'allowed' | 'allowedCount' | 'count'>
 
 /** The arguments of a call of `Proposer.propose`. */
 export type Lookup = {
@@ -122,19 +122,11 @@ const NOTHING: Hits = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 /** The hits among the first `covered` rows of a segment. */
 type PrefixHits = { readonly near: Hits; readonly covered: number }
 
-export type SearchedSegment = {
+export type SearchedSegment = ScannedRows & {
   readonly segment: Segment
   readonly number: number
-  /** The number of rows in the read's snapshot. */
-  readonly count: number
-  /** The rows that may be returned, ascending, if a scalar index has listed them. `allowed` is then unused. */
-  readonly listed: Uint32Array | null
   /** Records rows that the search reads. `isScan`: they are all rows of the segment. */
   readonly examine: (rowCount: number, isScan: boolean) => void
-  /** Rows that may be returned; null: all. */
-  readonly allowed: Uint8Array | null
-  /** The number of listed or allowed rows. */
-  readonly allowedCount: number
   /** Breaks ties between equal scores: the lower primary key comes first. */
   readonly compareRows: RowOrder
 }

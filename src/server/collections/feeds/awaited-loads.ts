@@ -1,12 +1,29 @@
 /** Tracks the collections whose load keeps calls waiting, so that a timeout can name them and their progress. */
 
+import type { Principal } from '../../../auth/access.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { rightsOf } from '../../../milvus/rbac/rights.ts'
 import type { ShardFeed } from './shard-feed.ts'
 
 /** `text` is a clause such as "the table 'orders' is loading (42%)". */
 export type AwaitedLoad = { readonly database: string; readonly table: string; readonly text: string }
+
+/** The texts of the loads in `database` whose tables the user may query or search. */
+export function visibleLoads(
+  loads: readonly AwaitedLoad[],
+  database: string,
+  { status, permissions }: Principal,
+): string[] {
+  if (status !== 'active') return []
+  const mayRead = (table: string): boolean =>
+    permissions.isAdmin ||
+    (['Query', 'Search'] as const).some((privilege) =>
+      rightsOf(permissions).allows(privilege, database, table),
+    )
+  return loads.filter((load) => load.database === database && mayRead(load.table)).map(({ text }) => text)
+}
 
 export class AwaitedLoads {
   readonly #feedOf: (shard: ByteString) => ShardFeed | null

@@ -37,7 +37,6 @@ function shiftOf({
     },
     {
       clock: { createdMs: NOON * 1_000, offsetMs, isOwn },
-      rowBytesMax: 0,
       shards: cuts.map((cut) => ({ cut, segments: [], indexes: [] })),
     },
   )

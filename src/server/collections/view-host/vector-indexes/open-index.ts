@@ -10,8 +10,9 @@ import {
   labelsAmong,
   matchLabels,
   renumberLabels,
+  type ScannedRows,
 } from '../../../../collections/view/search/index-labels.ts'
-import type { Proposal, ScannedRows } from '../../../../collections/view/search/search-segment.ts'
+import type { Proposal } from '../../../../collections/view/search/search-segment.ts'
 import type { Segment } from '../../../../collections/view/segment.ts'
 import type { NearestIndex } from '../../../../env/nearest-index.ts'
 import type { Graph } from '../../view-messages.ts'
