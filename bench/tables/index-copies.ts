@@ -26,6 +26,7 @@ const PROGRAM = join(import.meta.dirname, '../../dist/cli/main.js')
 const QUERIES = 100
 const HITS = 10
 const POLL_MS = 200
+const IDLE = { windowMs: 4_000, cpuShareMax: 0.05 }
 const HANG_MS = 3_600_000
 
 const { values } = parseArgs({
@@ -157,13 +158,29 @@ async function measureUndo(node: NodeProcess, db: Database): Promise<void> {
   // Unlike the library, the CLI does not load a table that it restores under a new name.
   const copy = await cpuTimeOf('undo, rows', () => restore('without_indexes', '--to=rows'))
   const table = db.tables.get(TABLE)
-  for (const ids of batchesOf(0, size.rows)) await table.delete(ids)
-  await until(() => globSync(join(node.directory, 'indexes/*.index')).length === 0)
-  const total = await cpuTimeOf('undo', async () => {
-    await restore('with_indexes', '--replace')
-    await warm(node)
+  // An undo right after the delete runs beside the compaction of the deleted rows, whose CPU time then counts too.
+  for (const what of ['undo after compaction', 'undo at once']) {
+    await idle(node)
+    for (const ids of batchesOf(0, size.rows)) await table.delete(ids)
+    await until(() => globSync(join(node.directory, 'indexes/*.index')).length === 0)
+    if (what !== 'undo at once') {
+      const seconds = await cpuTimeOf('compaction', () => idle(node))
+      report.push(['compaction of the deleted rows', '', `${seconds.toFixed(1)} s`])
+    }
+    const total = await cpuTimeOf(what, async () => {
+      await restore('with_indexes', '--replace')
+      await warm(node)
+    })
+    await compare(what, total, copy, node)
+  }
+}
+
+async function idle({ pid }: NodeProcess): Promise<void> {
+  await until(async () => {
+    const before = cpuMicroseconds([pid])
+    await sleep(IDLE.windowMs)
+    return (cpuMicroseconds([pid]) - before) / 1_000 < IDLE.cpuShareMax * IDLE.windowMs
   })
-  await compare('undo', total, copy, node)
 }
 
 async function measureRestore(): Promise<NodeProcess> {
