@@ -90,6 +90,12 @@ export const SELF_RECALL_MIN = 0.99
 /** Best first, by the approximate scores. */
 export type Candidates = { readonly rows: Uint32Array; readonly scores: Float32Array }
 
+/**
+ * No omitted label has a better exact score than `boundary`, which is null if none was omitted. A clipped vector seems nearer than it
+ * is, so the labels include the nearest only if enough of their exact scores reach the boundary.
+ */
+export type Shortlist = { readonly labels: Uint32Array; readonly boundary: number | null }
+
 export const NO_CANDIDATES: Candidates = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
 /** The code that searches vectors: native kernels for an instruction set, or usearch and WebAssembly. */
@@ -138,10 +144,10 @@ export interface NearestIndex {
     threads: number,
   ): Candidates[]
   /**
-   * Scans the 8-bit codes of `labels` without the graph. Returns a few of them, which include the `limit` nearest despite rounding
-   * errors. Returns null if the index cannot scan, or its codes cannot tell the nearest from many others.
+   * Scans the 8-bit codes of `labels` without the graph, for the `limit` nearest. Returns null if the index cannot scan, or its codes
+   * cannot tell the nearest from many others. An IP index never scans, because clipping can hide its best matches.
    */
-  searchAmong?(query: Float32Array, limit: number, labels: Uint32Array): Uint32Array | null
+  searchAmong?(query: Float32Array, limit: number, labels: Uint32Array): Shortlist | null
   /** Releases the file. No search may follow. */
   close(): void
 }

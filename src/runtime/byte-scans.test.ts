@@ -20,6 +20,7 @@ import { ViewHost } from '../server/collections/view-host/view-host.ts'
 
 const SHARD = shardId({ collection: 5, number: 0 })
 const [ROWS, DIMENSION, LATENT_DIMENSION] = [6_000, 500, 10]
+const OUTLIERS = 25
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const VECTOR = makeField(101, 'vector', DataType.floatVector, { dimension: DIMENSION })
 const GRAPH = { field: VECTOR, metric: 'L2', isAutomatic: true } as const
@@ -37,21 +38,28 @@ function vectorsOf(count: number): Uint8Array {
   )
 }
 
+const nearest = createUsearchIndexes()
+const builder: IndexBuilder = {
+  build: async (path, shape, next) => {
+    // The quantiser's sample has no outliers, like that of an index which was extended after they arrived.
+    const sample = {
+      rows: new Uint32Array(200),
+      vectors: new Float32Array(vectorsOf(200).buffer),
+      isSample: true,
+    }
+    const batches: VectorBatch[] = [sample]
+    for (let batch = next(); batch !== null; batch = next()) batches.push(batch)
+    return nearest.build(path, shape, batches, {
+      isQuantized: true,
+      settings: { connectivity: 8, expansionAdd: 24 },
+    })
+  },
+  close: async () => {},
+}
+
 /** The graph costs too much and one-bit codes get no memory, so only an 8-bit scan rescores rows. */
 function createShard(t: TestContext) {
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-byte-scans-'))
-  const nearest = createUsearchIndexes()
-  const builder: IndexBuilder = {
-    build: async (path, shape, next) => {
-      const batches: VectorBatch[] = []
-      for (let batch = next(); batch !== null; batch = next()) batches.push(batch)
-      return nearest.build(path, shape, batches, {
-        isQuantized: true,
-        settings: { connectivity: 8, expansionAdd: 24 },
-      })
-    },
-    close: async () => {},
-  }
   const pathOf = (name: string): string => join(directory, name)
   const files = {
     pathOf,
@@ -70,11 +78,11 @@ function createShard(t: TestContext) {
     rmSync(directory, { recursive: true })
   })
   let sequence = 0
-  const write = (kind: 'rows' | 'deletion', from: number, count: number): void => {
+  const write = (kind: 'rows' | 'deletion', from: number, count: number, values = vectorsOf(count)): void => {
     const ids = Array.from({ length: count }, (_, at) => BigInt(from + at))
     const columns = new Map<number, Column>([[KEY.id, makeColumn(KEY, ids)]])
     const vectors = { kind: 'vectors', length: count, validity: null, width: 4 * DIMENSION } as const
-    if (kind === 'rows') columns.set(VECTOR.id, { ...vectors, values: vectorsOf(count) })
+    if (kind === 'rows') columns.set(VECTOR.id, { ...vectors, values })
     const batch = encodeRecordBatch({ kind, partition: 1, rows: { count, columns } })
     host.apply(SHARD, [extractBatch(++sequence, u64Bytes(1n) + batch)])
   }
@@ -107,12 +115,19 @@ function createShard(t: TestContext) {
 
 test('an 8-bit scan returns the hits of an exact scan', { skip: nativeKernels() === null }, async (t) => {
   const { host, indexes, write, usesCodes } = createShard(t)
-  write('rows', 0, ROWS)
+  // Each outlier equals the query except in one huge component, which its code clips.
+  const query = vectorsOf(1)
+  const outlier = new Uint8Array(new Float32Array(query.buffer).with(0, 100).buffer)
+  for (let id = 0; id < OUTLIERS; id++) write('rows', id, 1, outlier)
+  write('rows', OUTLIERS, ROWS - OUTLIERS)
   assert(!usesCodes(''))
   for (let poll = 0; poll < 100 && indexes.proposerOf(SHARD) === null; poll++) {
     indexes.poll()
     await nextIteration()
   }
+  assert(!usesCodes('', { queries: query }))
+  assert(usesCodes(`id >= ${OUTLIERS}`, { queries: query }))
+  write('deletion', 0, OUTLIERS)
   const listed = `id in [${Array.from({ length: 2_500 }, (_, at) => ROWS - at).join()}]`
   const check = (): void => {
     for (const filter of ['', 'id % 4 != 0', listed])

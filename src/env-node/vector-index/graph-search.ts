@@ -6,6 +6,7 @@ import {
   type IndexShape,
   type NearestIndex,
   NO_CANDIDATES,
+  type Shortlist,
 } from '../../env/nearest-index.ts'
 import type { EncodedQuery, ScalarQuantizer } from './scalar-quantizer.ts'
 
@@ -73,7 +74,7 @@ export function searchesOf(
     search: (query, limit, expansion) => searchEach([query], limit, expansion, 1)[0] as Candidates,
     searchEach,
     searchAmong: (query, limit, labels) => {
-      const encoded = encode(query)
+      const encoded = metric === 'IP' ? null : encode(query)
       return encoded && scanCodes(graph, encoded, limit, labels)
     },
     close: () => {
@@ -89,14 +90,21 @@ function scanCodes(
   query: EncodedQuery,
   limit: number,
   among: Uint32Array,
-): Uint32Array | null {
+): Shortlist | null {
   if (graph.scan === undefined || query.isClipped) return null
   const wanted = SCANNED_PER_HIT * limit + SCANNED_SURPLUS
-  if (among.length <= wanted) return among
+  if (among.length <= wanted) return { labels: among, boundary: null }
   const { labels, distances } = graph.scan(query.codes, wanted, among)
   if (labels.length < wanted) return null
   const lastHit = distances[limit - 1] as number
   const cutoff = lastHit + query.roundingMarginAt(lastHit)
   const end = distances.findIndex((distance) => distance > cutoff)
-  return end === -1 ? null : labels.slice(0, Math.max(end, RETURNED_PER_HIT_MIN * limit))
+  if (end === -1) return null
+  const length = Math.max(end, RETURNED_PER_HIT_MIN * limit)
+  const omitted = distances[length] as number
+  // The margin covers the errors of two distances, and the caller compares the boundary with an exact score.
+  return {
+    labels: labels.slice(0, length),
+    boundary: query.scoreOf(omitted - query.roundingMarginAt(omitted) / 2),
+  }
 }

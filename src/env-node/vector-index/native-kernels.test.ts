@@ -75,17 +75,12 @@ function isClose(actual: number | undefined, expected: number | undefined): bool
 
 function exactDistance(metric: IndexMetric, query: Float32Array, vector: Float32Array): number {
   if (metric === 'L2') return product(vector, vector) - 2 * product(query, vector)
-  return -product(query, vector) / (metric === 'IP' ? 1 : Math.sqrt(product(vector, vector)))
+  return -product(query, vector) / Math.sqrt(product(vector, vector))
 }
 
 function openCodes(t: TestContext, shape: IndexShape, vectors: Float32Array) {
   const quantizer = ScalarQuantizer.train(shape, vectors)
-  const { graph } = buildGraph(
-    t,
-    KINDS[shape.metric === 'IP' ? 1 : 0],
-    shape.dimension,
-    quantizer.encodeRows(vectors),
-  )
+  const { graph } = buildGraph(t, KINDS[0], shape.dimension, quantizer.encodeRows(vectors))
   return searchesOf(graph, shape, quantizer)
 }
 
@@ -171,7 +166,7 @@ describe(`the graph kernels (seed ${SEED})`, { skip: nativeKernels() === null },
 })
 
 describe(`the 8-bit scan (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
-  for (const metric of ['L2', 'IP', 'COSINE'] as const)
+  for (const metric of ['L2', 'COSINE'] as const)
     it(`returns every nearest row by ${metric}, or declines among too many near-duplicates`, (t) => {
       const [dimension, count] = [67, 1_800]
       for (const setSize of [1, 40, 300]) {
@@ -186,13 +181,17 @@ describe(`the 8-bit scan (seed ${SEED})`, { skip: nativeKernels() === null }, ()
         let answered = 0
         for (let round = 0; round < 10; round++) {
           const query = vectorOf(below(count)).map((value) => 0.9 * value + 0.05 * (random.next() - 0.5))
-          const found = searchAmong(query, 10, labels)
-          if (found === null) continue
+          const shortlist = searchAmong(query, 10, labels)
+          if (shortlist === null) continue
+          const found = shortlist.labels
           answered += 1
           const ranked = Array.from(labels, (label) => ({
             label,
             distance: exactDistance(metric, query, vectorOf(label)),
           })).sort((left, right) => left.distance - right.distance)
+          const { distance: omitted } = ranked.find(({ label }) => !found.includes(label)) ?? assert.fail()
+          const [boundary, squares] = [shortlist.boundary ?? assert.fail(), product(query, query)]
+          assert(omitted >= (metric === 'L2' ? boundary - squares : -boundary * Math.sqrt(squares)))
           assert(found.length < 64 && found.every((label) => labels.includes(label)))
           assert(ranked.slice(0, 10).every(({ label }) => found.includes(label)))
         }

@@ -124,8 +124,6 @@ export class ProductSpace {
         this.#accepts(query)
           ? this.#restore(graph.search(this.#pad(query), limit, expansion), query)
           : NO_CANDIDATES,
-      // A scan follows no links, so it suits every query.
-      searchAmong: (query, limit, labels) => graph.searchAmong(this.#pad(query), limit, labels),
       searchEach: (queries, limit, expansion, threads) => {
         const accepted = queries.filter((query) => this.#accepts(query))
         const found = graph.searchEach(

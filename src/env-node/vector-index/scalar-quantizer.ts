@@ -44,7 +44,7 @@ export type EncodedQuery = {
   readonly codes: Int8Array
   /** Clipping has moved the query by more than one code step. */
   readonly isClipped: boolean
-  /** A vector whose usearch distance exceeds `distance` by this margin is almost certainly farther than a vector at `distance`. */
+  /** A vector whose squared code distance exceeds `distance` by this margin is almost certainly farther than a vector at `distance`. */
   roundingMarginAt(distance: number): number
   /** Converts a usearch distance between codes to an approximate score. */
   scoreOf(distance: number): number
@@ -144,12 +144,8 @@ export class ScalarQuantizer {
     return {
       codes,
       isClipped: shift > 1,
-      roundingMarginAt: (distance) => {
-        // The error of a product grows with the lengths of both codes, and that of a squared distance with the distance.
-        const slope =
-          metric === 'IP' ? CODE_MAX * Math.sqrt(codes.length) : 2 * Math.sqrt(distance + codes.length)
-        return MARGIN_DEVIATIONS * ROUNDING_NOISE * slope
-      },
+      roundingMarginAt: (distance) =>
+        MARGIN_DEVIATIONS * ROUNDING_NOISE * 2 * Math.sqrt(distance + codes.length),
       scoreOf: (distance) => {
         if (metric === 'IP') return (1 - distance) * unit
         return metric === 'COSINE' ? 1 - (distance * unit) / 2 : distance * unit

@@ -86,7 +86,7 @@ function searchAndClose(random: SimRandom, index: NearestIndex, sample: Sample):
       ...queries.map((query) => index.search(query, limit, expansion)),
       ...(index.searchEach?.(queries, limit, expansion, 2) ?? []),
       ...queries.map((query) => ({
-        rows: index.searchAmong?.(query, limit, labels)?.subarray(0, limit) ?? new Uint32Array(),
+        rows: index.searchAmong?.(query, limit, labels)?.labels.subarray(0, limit) ?? new Uint32Array(),
       })),
     ]
     for (const { rows } of found) {

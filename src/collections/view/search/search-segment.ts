@@ -56,6 +56,8 @@ export type Proposal = {
   readonly covered: number
   /** Rows below `covered` that the index lacks, so that every search must score them. */
   readonly skipped?: Uint32Array
+  /** No row that an 8-bit scan has omitted has a better score than this. */
+  readonly boundary?: number | null
 }
 
 export type Proposer = {
@@ -183,9 +185,12 @@ function searchBytes(
     return null
   const proposal = proposer.scannerOf?.(number, field, metric)?.(vector, limit, searched) ?? null
   if (proposal === null) return null
-  const { rows, covered, skipped } = proposal
-  if (trace !== undefined) trace.rowsRescored += rows.length
+  const { rows, covered, skipped, boundary = null } = proposal
   const near = table.nearestAmong(rows, metric, vector, limit, null, compareRows)
+  // Outliers have clipped codes and seem nearer than they are, so they can displace the true hits.
+  const last = near.scores.at(-1) as number
+  if (boundary !== null && (isLargerCloser(metric) ? last < boundary : last > boundary)) return null
+  if (trace !== undefined) trace.rowsRescored += rows.length
   if (skipped === undefined) return { near, covered }
   const bits = listed === null ? allowed : bitsOfRows(listed, count)
   const others = table.nearestAmong(skipped, metric, vector, limit, bits, compareRows)

@@ -146,7 +146,7 @@ export class OpenIndex {
   proposeAmong(query: Float32Array, limit: number, among: ScannedRows): Proposal | null {
     if (this.#labels.covered > among.count) return null
     const found = this.#index.searchAmong?.(query, limit, labelsAmong(this.#labels, among)) ?? null
-    return found && this.#proposalOf(found)
+    return found && { boundary: found.boundary, ...this.#proposalOf(found.labels) }
   }
 
   /** Null if the index cannot search in parallel. */

@@ -288,7 +288,9 @@ export class SegmentIndexes {
       },
       scannerOf: (segment, field, metric) => {
         const index =
-          this.#folder.nearest.isNative === true ? indexOf(tracked, segment, { field, metric }) : null
+          this.#folder.nearest.isNative === true && metric !== 'IP'
+            ? indexOf(tracked, segment, { field, metric })
+            : null
         if (index === null || !index.hasCodes || index.check.expansionFactor === null) return null
         return (vector, limit, among) => index.proposeAmong(toNumbers(field.type, vector), limit, among)
       },
