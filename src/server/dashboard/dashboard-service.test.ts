@@ -54,7 +54,9 @@ test('a move shows its progress, and a partitioned node still serves its view', 
     [health, ...nodes.map(({ state }) => state)],
     ['unavailable', 'serving', 'unreachable', 'unreachable'],
   )
-  assert.match(problems[0]?.what ?? '', /^unreachable: \S+ got no reply in time$/)
+  // A minority cannot tell a partition from the loss of its peers, so it must not advise a forced recovery first.
+  assert.match(problems[0]?.action ?? '', /^If these nodes run with their data, .*repair the network/)
+  assert.match(problems[1]?.what ?? '', /^unreachable: \S+ got no reply in time$/)
 })
 
 test('a node of an earlier release is listed without details, and is not a problem', () => {

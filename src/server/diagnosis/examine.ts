@@ -146,7 +146,7 @@ function lostQuorum(nodes: readonly Examined[]): readonly Finding[] {
       about: 'cluster',
       what: `quorum lost in ${lost.map(({ gid }) => `group ${gid}`).join(', ')}; unreachable or empty nodes: ${missing.join(', ')}`,
       action:
-        'Start these nodes with their data, which loses no write. If their data is permanently lost, restore a backup, or stop every node and run holdfast cluster unsafe-recover on a survivor: see docs/operations/quorum-loss.md.',
+        'If these nodes run with their data, they may still have a quorum: repair the network. Otherwise start them with their data, which loses no write. If their data is permanently lost, restore a backup, or stop every node and run holdfast cluster unsafe-recover on a survivor: see docs/operations/quorum-loss.md.',
     },
   ]
 }
