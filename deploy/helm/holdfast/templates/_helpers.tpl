@@ -178,6 +178,7 @@ It holds versions, not contents, because more users can read a pod than a Secret
 {{- if not (kindIs "bool" (default false .Values.maintenance)) }}{{ fail "maintenance must be true or false" }}{{ end -}}
 {{- range $key, $value := .Values.restore -}}
 {{- if not (has $key (list "from" "at" "name" "cluster")) }}{{ fail (printf "restore.%s is unknown: use from, at, name or cluster" $key) }}{{ end -}}
+{{- if kindIs "float64" $value }}{{ fail (printf "restore.%s must be in quotes, because YAML reads it as a number" $key) }}{{ end -}}
 {{- if and $value (not $.Values.restore.from) }}{{ fail (printf "restore.%s requires restore.from" $key) }}{{ end -}}
 {{- end -}}
 {{- if gt (int .Values.drain.timeoutSeconds) 60 }}{{ fail "drain.timeoutSeconds must be at most 60" }}{{ end -}}
