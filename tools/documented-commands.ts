@@ -15,6 +15,8 @@ const PROSE = /^(as|command|has|in|is)\b/
 const OTHER_FLAGS = [
   '--omit',
   '--no-hooks',
+  '--history-max',
+  '--reuse-values',
   '--cascade',
   '--url',
   '--expose-gc',
