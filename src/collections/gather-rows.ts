@@ -134,7 +134,7 @@ const SAMPLE_STEP = (Math.sqrt(5) - 1) / 2
 
 /** A fixed sample of the rows below `count`. Every prefix of it is evenly spread. */
 export function sampleRows(count: number, length: number): Uint32Array {
-  const rows = new Uint32Array(length)
+  const rows = pooledArray(Uint32Array, length)
   for (let at = 0; at < length; at++) {
     const turns = at * SAMPLE_STEP
     rows[at] = (turns - Math.floor(turns)) * count

@@ -31,22 +31,13 @@ export type CodeScan = {
 
 /** The table's codes must cover the rows. Returns null if the scan is abandoned, or the codes are freed between its steps. */
 export function* scanCodes(table: VectorTable, scan: CodeScan): Task<Hits | null> {
-  const { field, metric, vector, limit, firstRow, endRow, allowed, select } = scan
+  const { field, metric, vector, limit, firstRow, endRow, allowed } = scan
   const { codes } = table
   if (codes === null) return null
   const query = toNumbers(field.type, vector)
   const ranking = new Ranking(metric, limit, endRow - firstRow, null, scan.compareRows)
   const batchRows = Math.ceil(STEP_BYTES / vectorBytes(field))
-  function* rescore(candidates: Uint32Array): Task<boolean> {
-    const rows = select(candidates)
-    if (rows === null) return false
-    for (let from = 0; from < rows.length; from += batchRows) {
-      if (from > 0) yield
-      const batch = rows.subarray(from, from + batchRows)
-      ranking.offer(table.scores(metric, vector, batch), batch.length, 0, batch)
-    }
-    return true
-  }
+  const rescore = (rows: Uint32Array): Task<boolean> => rescoreRows(table, scan, ranking, rows, batchRows)
   for (let from = firstRow; from < endRow; from += codes.stepRows) {
     if (from > firstRow) yield
     if (table.codes !== codes) return null
@@ -60,4 +51,22 @@ export function* scanCodes(table: VectorTable, scan: CodeScan): Task<Hits | null
     }
   }
   return ranking.finish()
+}
+
+/** Offers the selected candidates to the ranking. Returns false if the scan is abandoned. */
+function* rescoreRows(
+  table: VectorTable,
+  { metric, vector, select }: CodeScan,
+  ranking: Ranking,
+  candidates: Uint32Array,
+  batchRows: number,
+): Task<boolean> {
+  const rows = select(candidates)
+  if (rows === null) return false
+  for (let from = 0; from < rows.length; from += batchRows) {
+    if (from > 0) yield
+    const batch = rows.subarray(from, from + batchRows)
+    ranking.offer(table.scores(metric, vector, batch), batch.length, 0, batch)
+  }
+  return true
 }

@@ -1,4 +1,5 @@
 /** The values of a block of consecutive rows, in the form in which they are compared. */
+import type { NumberValues } from '../column.ts'
 import type { IndexedRows } from '../text/inverted-index.ts'
 
 /** The rows of a full block. A power of two, so that the smaller blocks of a costly filter also start on a byte boundary of a bitmap. */
@@ -17,6 +18,7 @@ export type Block = {
 }
 
 export type DoubleBlock = { readonly values: Float64Array; readonly isMissing: Missing }
+export type NumberBlock = { readonly values: NumberValues; readonly isMissing: Missing }
 export type LongBlock = { readonly values: BigInt64Array; readonly isMissing: Missing }
 /** Row i is `bytes` from `starts[i]` to `ends[i]`. */
 export type TextBlock = {

@@ -4,6 +4,7 @@
  */
 
 import { Buffer } from 'node:buffer'
+import { pooledArray } from '../../base/pooled-array.ts'
 import type { ScalarValue } from '../schema.ts'
 import { fitsInt64, INT64_MAX, INT64_MIN, toSafe } from './arithmetic.ts'
 import type { Operand } from './compile-operands.ts'
@@ -141,8 +142,8 @@ function neighbour(value: number, direction: 1 | -1): number {
   if (value === 0) return direction * Number.MIN_VALUE
   // A constant can round to infinity as a Float, and there is no value beyond it.
   if (value === direction * Infinity) return Number.NaN
-  const double = Float64Array.of(value)
-  const bits = new BigInt64Array(double.buffer)
+  const double = pooledArray(Float64Array, 1).fill(value)
+  const bits = new BigInt64Array(double.buffer, double.byteOffset, 1)
   bits[0] = (bits[0] as bigint) + BigInt(value > 0 ? direction : -direction)
   return double[0] as number
 }

@@ -16,7 +16,7 @@ import { testDoubleRange, testLongRange, testWideMember } from './number-tests.t
 import { type Condition, costOf, type Filter, type Source } from './plan.ts'
 import { testSample } from './random-sample.ts'
 import { findJson, isJsonPresent } from './read-json.ts'
-import { columnOf, loadDoubles, loadLongs, loadTexts, missingOf } from './row-blocks.ts'
+import { columnOf, loadDoubles, loadLongs, loadNumbers, loadTexts, missingOf } from './row-blocks.ts'
 import { holds } from './syntax/fold-constants.ts'
 import { testTextMatch } from './text-match.ts'
 import { compareBytes, testLike, testTextMember, testTextOrder } from './text-tests.ts'
@@ -108,7 +108,7 @@ function evaluate(condition: Condition, block: Block): Truths {
       return evaluateExists(condition, block)
     case 'doubleRange':
       return testDoubleRange(
-        loadDoubles(condition.source, block),
+        loadNumbers(condition.source, block),
         condition.low,
         condition.high,
         condition.isInside,

@@ -2,14 +2,15 @@
  * Numeric predicates. Their loops are branch-free, which halves the time on values in random order (1.4 ns
  * per row instead of 2.9).
  */
-import { BLOCK_ROWS, type DoubleBlock, type LongBlock } from './blocks.ts'
+import { pooledArray } from '../../base/pooled-array.ts'
+import { BLOCK_ROWS, type DoubleBlock, type LongBlock, type NumberBlock } from './blocks.ts'
 import { testBlockRange } from './range-kernel.ts'
 import { wordsOf } from './row-blocks.ts'
 import { combineTruths, FALSE, makeTruths, markUnknown, TRUE, type Truths } from './truth.ts'
 import { FEW_MEMBERS, findWide, type WideSet, wideValuesOf } from './value-sets.ts'
 
 export function testDoubleRange(
-  { values, isMissing }: DoubleBlock,
+  { values, isMissing }: NumberBlock,
   low: number,
   high: number,
   isInside: boolean,
@@ -18,8 +19,12 @@ export function testDoubleRange(
   if (tested !== null) return markUnknown(tested, isMissing)
   const truths = makeTruths(values.length)
   const outside = isInside ? FALSE : TRUE
-  for (let row = 0; row < values.length; row++) {
-    const value = values[row] as number
+  // The loop is fast only while it sees one type of array.
+  const doubles: Float64Array =
+    values instanceof Float64Array ? values : pooledArray(Float64Array, values.length)
+  if (doubles !== values) doubles.set(values)
+  for (let row = 0; row < doubles.length; row++) {
+    const value = doubles[row] as number
     truths[row] = ((Number(value >= low) & Number(value <= high)) * TRUE) ^ outside
   }
   return markUnknown(truths, isMissing)

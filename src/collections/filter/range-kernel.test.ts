@@ -29,6 +29,8 @@ test('the range kernel agrees with the comparison operators on extreme values an
   for (const [bounds, values] of [
     [LONGS, new BigInt64Array(BLOCK_ROWS).map((_, row) => LONGS[row % LONGS.length] as bigint)],
     [DOUBLES, new Float64Array(BLOCK_ROWS).map((_, row) => DOUBLES[row % DOUBLES.length] as number)],
+    [DOUBLES, new Float32Array(BLOCK_ROWS).map((_, row) => DOUBLES[row % DOUBLES.length] as number)],
+    [DOUBLES, new Int32Array(BLOCK_ROWS).map((_, row) => row - BLOCK_ROWS / 2)],
   ] as const)
     for (const low of bounds)
       for (const high of bounds)

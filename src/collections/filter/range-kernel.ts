@@ -5,6 +5,7 @@
  * Failure model: tables without vectors must also work on a host that lacks SIMD or the address space for a WebAssembly memory.
  * There, the caller uses its own loop.
  */
+import type { NumberValues } from '../column.ts'
 import { createKernel, type Kernel } from '../distance/region.ts'
 import { BLOCK_ROWS } from './blocks.ts'
 import { FALSE, makeTruths, TRUE, type Truths } from './truth.ts'
@@ -24,7 +25,7 @@ let scratch: Scratch | null | undefined
 
 /** The bounds are inclusive and have the type of the values. Returns null for a partial block, or without the kernel. */
 export function testBlockRange(
-  values: BigInt64Array | Float64Array,
+  values: BigInt64Array | NumberValues,
   low: bigint | number,
   high: bigint | number,
   isInside: boolean,

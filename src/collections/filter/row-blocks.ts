@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { pooledArray } from '../../base/pooled-array.ts'
 import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
 import { calculateFloat, calculateInteger, calculateSafeInteger } from './arithmetic.ts'
-import type { Block, DoubleBlock, LongBlock, Missing, TextBlock } from './blocks.ts'
+import type { Block, DoubleBlock, LongBlock, Missing, NumberBlock, TextBlock } from './blocks.ts'
 import { loadJsonDoubles, loadJsonTexts } from './load-json.ts'
 import type { Source } from './plan.ts'
 import { addInterval } from './time/interval.ts'
@@ -55,6 +55,17 @@ export function loadDoubles(source: Source, block: Block): DoubleBlock {
       )
     case 'arithmetic':
       return source.isFloat ? calculateDoubles(source, block) : toDoubles(calculateLongs(source, block))
+  }
+}
+
+/** As `loadDoubles`, but returns a numeric column in its own type, which saves a copy. */
+export function loadNumbers(source: Source, block: Block): NumberBlock {
+  const { rows, start, count } = block
+  const column = source.kind === 'column' ? columnOf(rows, source.field) : null
+  if (column?.kind !== 'numbers') return loadDoubles(source, block)
+  return {
+    values: column.values.subarray(start, start + count),
+    isMissing: missingOf(column.validity, start, count),
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { pooledArray } from '../../base/pooled-array.ts'
 import { clearBit, intersect, rowsOfBits, setBits } from '../bitmap.ts'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
@@ -435,11 +436,13 @@ export class Segment {
     for (const [id, column] of short.columns) columns.set(id, gatherColumn(column, rows))
     const gathered = { count: rows.length, columns, indexes: this.#indexes, numbers: rows }
     const passing = filter === null ? null : yield* evaluateInSteps(filter, gathered)
-    const selected = new Uint32Array(rows.length)
+    const selected = pooledArray(Uint32Array, rows.length)
+    const hasExpired = snapshot.oldestSeconds < sinceSeconds
     let count = 0
     for (let at = 0; at < rows.length; at++) {
       const row = rows[at] as number
-      if (!hasValue(passing, at) || !hasValue(alive, row) || this.secondsOf(row) < sinceSeconds) continue
+      if (!hasValue(passing, at) || !hasValue(alive, row)) continue
+      if (hasExpired && this.secondsOf(row) < sinceSeconds) continue
       if (partitions === null || partitions.has(this.partitionOf(row))) selected[count++] = row
     }
     return selected.subarray(0, count)

@@ -54,11 +54,27 @@ const TESTED_MARGIN = 4
 export type SampledSearch = (vector: Uint8Array) => Task<Hits | null>
 
 type SampledSegment = {
+  readonly segment: Segment
+  readonly number: number
+  readonly proposer: Proposer | null
   readonly table: VectorTable
   readonly count: number
   readonly request: SearchRequest
   readonly compareRows: RowOrder
   readonly allowedOf: (rows: Uint32Array) => Uint32Array
+}
+
+/** The part of a plan that all queries of a search share. */
+type Estimate = {
+  /** The share of the sampled rows that pass. */
+  readonly share: number
+  /** The number of candidates to ask the graph for. */
+  readonly size: number
+  readonly indexCost: number
+  readonly byteCost: number
+  /** The cost of evaluating the filter on one row. */
+  readonly rowCost: number
+  readonly isInMemory: boolean
 }
 
 /** Whether a search of this segment first tries sampling instead of evaluating the filter on every row. */
@@ -91,36 +107,46 @@ export function planSampledSearch(
   }
   const share = allowedOf(sampleRows(count, SAMPLE_ROWS)).length / SAMPLE_ROWS
   if (share === 0) return null
-  const sampled = { table, count, request, compareRows, allowedOf }
+  const sampled = { segment, number, proposer, table, count, request, compareRows, allowedOf }
   const size = Math.ceil(proposalSize(request, share))
   const indexCost = proposer === null ? Number.POSITIVE_INFINITY : lookupCost(proposer, request, size)
-  const weightedCost = indexCost * graphWeight(request)
   const evaluated = filter && segment.currentPlanOf(filter)
   const rowCost = filterCostPerRow(read, evaluated)
-  // Testing more candidates than this costs more than evaluating the filter on all rows.
-  const testedMax = (count * rowCost) / (rowCost + CANDIDATE_COST)
   // Candidates are tested without a yield, which reading their long values would need.
   const isInMemory = evaluated?.filter.fields.every((id) => segment.longBytesOf(id) === 0) ?? true
   const byteCost = byteCostOf({ segment, number, allowedCount: share * count }, request, proposer)
-  return function* (vector) {
-    const plan = planCodeScan(
-      segment,
-      share * count,
-      request,
-      Math.min(weightedCost, byteCost + rowCost * count),
-    )
-    const exactCost = scanCost(segment, share * count, field)
-    const fullCost = Math.min(byteCost, plan?.cost ?? exactCost) + rowCost * count
-    if (plan !== null && isInMemory && plan.covered >= count * (1 - UNINDEXED_SHARE_MAX)) {
-      const tested = plan.rescored / share + Math.max(0, count - plan.covered)
-      const cost = plan.cost + plan.skippedCost + tested * (rowCost + CANDIDATE_COST)
-      if (TESTED_MARGIN * tested < testedMax && cost < Math.min(weightedCost, fullCost))
-        return yield* filterCodeScan(sampled, vector, Math.min(count, plan.covered), testedMax)
-    }
-    if (plan === null && byteCost > exactCost ? indexCost > fullCost : weightedCost > fullCost) return null
-    const proposal = proposer?.propose(number, field, request.metric, vector, size)
-    return proposal ? filterProposal(sampled, vector, proposal) : null
+  const estimate = { share, size, indexCost, byteCost, rowCost, isInMemory }
+  return (vector) => searchSampled(sampled, estimate, vector)
+}
+
+/** Keep this generator at the top level: V8 creates a prototype and a hidden class for each instance of a nested one. */
+function* searchSampled(
+  sampled: SampledSegment,
+  { share, size, indexCost, byteCost, rowCost, isInMemory }: Estimate,
+  vector: Uint8Array,
+): Task<Hits | null> {
+  const { segment, number, count, request, proposer } = sampled
+  const { field } = request
+  const weightedCost = indexCost * graphWeight(request)
+  // Testing more candidates than this costs more than evaluating the filter on all rows.
+  const testedMax = (count * rowCost) / (rowCost + CANDIDATE_COST)
+  const plan = planCodeScan(
+    segment,
+    share * count,
+    request,
+    Math.min(weightedCost, byteCost + rowCost * count),
+  )
+  const exactCost = scanCost(segment, share * count, field)
+  const fullCost = Math.min(byteCost, plan?.cost ?? exactCost) + rowCost * count
+  if (plan !== null && isInMemory && plan.covered >= count * (1 - UNINDEXED_SHARE_MAX)) {
+    const tested = plan.rescored / share + Math.max(0, count - plan.covered)
+    const cost = plan.cost + plan.skippedCost + tested * (rowCost + CANDIDATE_COST)
+    if (TESTED_MARGIN * tested < testedMax && cost < Math.min(weightedCost, fullCost))
+      return yield* filterCodeScan(sampled, vector, Math.min(count, plan.covered), testedMax)
   }
+  if (plan === null && byteCost > exactCost ? indexCost > fullCost : weightedCost > fullCost) return null
+  const proposal = proposer?.propose(number, field, request.metric, vector, size)
+  return proposal ? filterProposal(sampled, vector, proposal) : null
 }
 
 function filterCostPerRow({ schema }: ShardRead, plan: DerivedPlan | null): number {
