@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { shapeOf } from './query-shape.ts'
+import { shapeKeyOf, shapeOf } from './query-shape.ts'
 
 const textOf = (expression: string): string => shapeOf({ expression, values: [['list', ['secret']]] }).text
 
@@ -19,6 +19,20 @@ test('a shape has the fields of a filter and none of its values', () => {
     [`name == "${'secret'.repeat(1_000)}"`, '(long filter)'],
   ] as const)
     assert.equal(textOf(expression), shape)
+})
+
+test('filters share a key if they differ only in compared numbers', () => {
+  const keyOf = (expression: string): string =>
+    shapeKeyOf({ kind: 'search', filter: { expression, values: [] } })
+  assert.equal(keyOf('(a < 9.25 or b==7) and c >= 0'), keyOf('(a < 1 or b==12) and c >= 0.5'))
+  for (const [one, other] of [
+    ['a1 < 5', 'a2 < 5'],
+    ['a < 5', 'a <= 5'],
+    ['a["(b<1)"] < 5', 'a["(b<2)"] < 5'],
+    ['a < 9', 'a < 09'],
+    ['a < 9', 'a < 99999999999999999999'],
+  ] as const)
+    assert.notEqual(keyOf(one), keyOf(other))
 })
 
 test('nested comparison chains have a short shape', () => {

@@ -31,6 +31,9 @@ const EXPRESSION_CHARS_MAX = 2_048
 const SHAPE_CHARS_MAX = 300
 const CACHED_MAX = 256
 const INDEX_COLUMNS_MAX = 3
+/** A valid decimal number that is the whole right side of a comparison with a name. */
+const COMPARED_NUMBER =
+  /(?<=[a-z_] ?(?:[<>]=?|[=!]=) ?)(?:0|[1-9]\d{0,17})(?:\.\d+)?(?=$|\)| (?:and|or|&&|\|\|) )/gi
 
 const cached = new Map<string, FilterShape>()
 
@@ -42,20 +45,27 @@ export function shapeNamed(text: string): FilterShape {
 export function shapeKeyOf({ kind, filter, orderBy }: StatementShape): string {
   return filter === undefined
     ? kind
-    : `${kind} ${orderBy ? JSON.stringify(orderBy) : ''} ${filter.expression}`
+    : `${kind} ${orderBy ? JSON.stringify(orderBy) : ''} ${expressionKeyOf(filter.expression)}`
 }
 
-/** A `where` and a filter with templates repeat their expression, so they are parsed once. */
+/** Returns one key for expressions that differ only in compared numbers. A JSON path is part of the shape, and can contain any text. */
+function expressionKeyOf(expression: string): string {
+  if (expression.length > EXPRESSION_CHARS_MAX || expression.includes('[')) return expression
+  return expression.replace(COMPARED_NUMBER, '0')
+}
+
+/** Parses an expression once for all its template values and compared numbers. */
 export function shapeOf({ expression, values }: ShapedFilter): FilterShape {
   if (expression.length > EXPRESSION_CHARS_MAX) return LONG_FILTER
-  const known = cached.get(expression)
+  const key = expressionKeyOf(expression)
+  const known = cached.get(key)
   if (known !== undefined) return known
   try {
     const syntax = parseSyntax(expression, new Map(values))
     const shape = syntax === null ? NO_FILTER : shapeNamed(`where ${show(syntax)}`.slice(0, SHAPE_CHARS_MAX))
     if (syntax !== null) collectConditions(syntax, shape)
     if (cached.size === CACHED_MAX) cached.clear()
-    cached.set(expression, shape)
+    cached.set(key, shape)
     return shape
   } catch (error) {
     // The read itself reports the error.
