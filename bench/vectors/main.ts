@@ -50,6 +50,7 @@ const { values, positionals } = parseArgs({
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1' },
     'headline-seconds': { type: 'string' },
+    'warm-up': { type: 'string' },
     timeout: { type: 'string', default: '900' },
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
@@ -63,6 +64,7 @@ const only = choose('--only', values.only, STORE_NAMES)
 const rounds = numberOption('--rounds', values.rounds)
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
 const headlineMs = numberOption('--headline-seconds', values['headline-seconds'] ?? values.seconds) * 1_000
+const warmUpSearches = values['warm-up'] === undefined ? 0 : numberOption('--warm-up', values['warm-up'])
 const timeoutSeconds = numberOption('--timeout', values.timeout)
 const results =
   values.results ?? (values.rows === undefined && !values['default-ef'] ? RESULTS : SMOKE_RESULTS)
@@ -101,8 +103,10 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
       for (const scope of scopesOf(data)) figures[scope] = planRounds(swept, store, scope)
       run.stores[store.name] = figures
     }
+    for (const scope of scopesOf(data)) for (const { store } of swept) await warmUp(run, store, scope)
     for (let round = 1; round <= rounds; round++) {
-      const order = [...swept.slice(round % swept.length), ...swept.slice(0, round % swept.length)]
+      // A store's compiler and garbage collector can run into the next turn, so no store always follows the same one.
+      const order = round % 2 === 1 ? swept : swept.toReversed()
       for (const scope of scopesOf(data)) for (const { store } of order) await measureRound(run, store, scope)
       say(`saved round ${round} in ${saveRun(results, `vectors-${name}`, run)}`)
     }
@@ -182,11 +186,22 @@ function planRounds(swept: readonly Swept[], { name }: RunningStore, scope: Scop
   return { ...own, target: commonTarget(group.map(({ sweeps }) => sweeps[scope]?.sweep ?? [])), rounds: [] }
 }
 
+function effortOf({ sweep: points, target }: SearchFigures): number | null {
+  return values['default-ef'] ? null : (points.find(({ recall }) => recall >= target) ?? assert.fail()).effort
+}
+
+/** V8 optimises a function after a number of calls, so every store gets the same number of searches, however long they take. */
+async function warmUp(run: VectorRun, store: RunningStore, scope: Scope): Promise<void> {
+  if (warmUpSearches === 0) return
+  const effort = effortOf(figuresOf(run, store.name)?.[scope] ?? assert.fail())
+  await store.search({ effort, scope, clients: 1, measureMs: 0, searchesMin: warmUpSearches })
+}
+
 async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): Promise<void> {
   const figures = figuresOf(run, store.name) ?? assert.fail()
-  const { sweep: points, target, rounds: measured } = figures[scope] ?? assert.fail()
-  const { effort } = points.find(({ recall }) => recall >= target) ?? assert.fail()
-  const searches = { effort: values['default-ef'] ? null : effort, scope, measureMs, searchesMin: 1 }
+  const planned = figures[scope] ?? assert.fail()
+  const { target, rounds: measured } = planned
+  const searches = { effort: effortOf(planned), scope, measureMs, searchesMin: 1 }
   const oneMs = ['library', 'zvec'].includes(store.name) ? headlineMs : measureMs
   const one = (await store.search({ ...searches, measureMs: oneMs, clients: 1 })).cost
   const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
