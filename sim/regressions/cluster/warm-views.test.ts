@@ -107,6 +107,7 @@ test('a slot move waits for the views of its target, shows its progress and load
   const { cluster, run, rows, holdersOf, move, untilMoved, hasMoved } = await start(2, 6)
   const finish = delayIndexes(holdersOf(2))
   const opens = holdersOf(2).map(({ views }) => t.mock.method(views, 'open').mock)
+  const loads = holdersOf(2).map(({ views }) => t.mock.method(views, 'finishLoad').mock)
   await move(2)
   await cluster.run(1_000)
   // These dead rows make a compaction due.
@@ -122,8 +123,13 @@ test('a slot move waits for the views of its target, shows its progress and load
   assert.ok(hasMoved())
   assert.equal(await run(rows.count({ where: { version: 20 } })), ROWS)
   assert.deepEqual(
-    opens.map((open) => open.callCount()),
+    loads.map((load) => load.callCount()),
     [1, 1, 1],
+  )
+  // Each view reopens once while it is still empty, to find the index files that it has fetched.
+  assert.deepEqual(
+    opens.map((open) => open.callCount()),
+    [2, 2, 2],
   )
   for (const { views } of holdersOf(1)) assert.deepEqual(await views.status(), [])
 })
