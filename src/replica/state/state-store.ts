@@ -391,6 +391,11 @@ export class StateStore {
     return this.#flushTo(this.#applied.position.index)
   }
 
+  /** Like `flushAll`, but also covers a partly applied entry, whose writes the watchers and the byte counts have already seen. */
+  flushAllWrites(): Promise<void> {
+    return this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
+  }
+
   async #flushTo(target: number): Promise<void> {
     // A flush cannot begin in the middle of an entry, so request one for its end.
     if (target > this.#applied.position.index) this.#isFlushWanted = true
@@ -430,7 +435,7 @@ export class StateStore {
 
   /** Like `snapshot`, but covers every write that watchers have seen so far, so it waits for a partly applied entry to finish. */
   async freeze(): Promise<FrozenState> {
-    await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
+    await this.flushAllWrites()
     return FrozenState.open((await this.snapshot()).view)
   }
 

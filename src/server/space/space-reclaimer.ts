@@ -156,7 +156,8 @@ export class SpaceReclaimer {
       writtenBytesMax: writtenBytes + planSpace(space.totalBytes).resumeMarginBytes / 2,
     }
     try {
-      await group.store.flushAll()
+      // Every delete in `deletedBytes` must reach the engine, because it triggers no further compaction.
+      await group.store.flushAllWrites()
       const outcome = await engineSpace.compact(groupEngineName(group.id), freeBytes)
       if (outcome === 'pinned') return
       const lackedAtBytes = outcome === 'noSpace' ? freeBytes : null

@@ -7,6 +7,7 @@ import { MIB, type SmallNode, until } from './small-node.ts'
 import type { Deletion, Workload } from './workload.ts'
 
 const WRITERS = 8
+const LOG_TAIL_CHARS = 6_000
 
 export type Restart = 'SIGTERM' | 'SIGKILL' | null
 
@@ -37,7 +38,10 @@ export class FullDiskRun {
     const storedMib = Math.round((this.#items.length * this.#workload.itemBytes) / MIB)
     const startMs = performance.now()
     await this.delete(deletion)
-    await until('a write succeeds', () => this.tryWrite())
+    await until('a write succeeds', () => this.tryWrite()).catch((cause: unknown) => {
+      const logs = this.#nodes.map(({ log }) => log.slice(-LOG_TAIL_CHARS)).join('\n')
+      throw new Error(`writes did not resume after ${deletion.name} of ${storedMib} MiB:\n${logs}`, { cause })
+    })
     const seconds = (performance.now() - startMs) / 1_000
     assert(seconds < 60, `writes resumed after ${seconds} s`)
     await until('every node is healthy', () => this.#allReport(200))
