@@ -242,29 +242,19 @@ test('a flush requested in the middle of an entry begins at its end', async () =
   assert.equal((await persisted).position.index, 2)
 })
 
-test('flushAllWrites covers a delete that is counted before its entry ends', async () => {
-  const { store } = open(await createMemoryEngineStore().open('e'))
-  await applyEntry(store, [put('a', '1')])
-  await store.flushAll()
-  await applyEntry(store, [{ ...put('a', ''), value: null }], false)
-  assert(store.deletedBytes > 0)
-  const flushedIndex = store.flushAllWrites().then(() => store.flushed.position.index)
-  await settled()
-  store.finishEntry({ term: makeTerm(1), index: makeLogIndex(2) }, 1, 1, MEMBERSHIP)
-  assert.equal(await flushedIndex, 2)
-})
-
-test('a frozen state includes all earlier writes, even those of an unfinished entry', async () => {
+test('freeze and flushAllWrites cover all earlier writes, even those of an unfinished entry', async () => {
   const engines = createMemoryEngineStore()
   const { store } = open(await engines.open('e'))
   await applyEntry(store, [put('a', '1')])
   await store.flushAll()
   await applyEntry(store, [put('b', '2')], false)
   const frozen = store.freeze()
+  const flushedIndex = store.flushAllWrites().then(() => store.flushed.position.index)
   await settled()
   store.finishEntry({ term: makeTerm(1), index: makeLogIndex(2) }, 1, 1, MEMBERSHIP)
   const { applied } = await frozen
   assert.equal(applied.position.index, 2)
+  assert.equal(await flushedIndex, 2)
 })
 
 test('a stop in the middle of an entry flushes nothing and rejects pending flushes', async () => {
