@@ -134,10 +134,9 @@ test('a support bundle contains no secrets or user data, and is written even if 
     assert.ok(!text.includes(secret), secret)
   const { findings, nodes } = JSON.parse(text)
   const [{ missing, status, health, metrics, process }] = nodes
-  assert.deepEqual(
-    [missing, status.nodeId, health.state, findings[0].about],
-    [[], 'n1', 'healthy', 'node n2'],
-  )
+  // Once the leader has stepped down, the lost quorum precedes the findings about nodes.
+  const first = findings.find(({ what }: { what: string }) => !what.startsWith('quorum lost'))
+  assert.deepEqual([missing, status.nodeId, health.state, first.about], [[], 'n1', 'healthy', 'node n2'])
   assert.ok(metrics.some((line: string) => line.startsWith('holdfast_group_commit_index')))
   assert.deepEqual(process.options.password, { value: '[redacted]', source: 'flag' })
   assert.deepEqual(process.options.heartbeat, { value: '30ms', source: 'default' })
