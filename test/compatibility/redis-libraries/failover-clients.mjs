@@ -28,16 +28,19 @@ const variablesOf = (cluster) => ({ nodes: structuredClone(cluster.endpoints), p
 
 /** The four uses of an ioredis recipe. `variables` has those that the recipe needs besides the nodes and the password. */
 function ioredisClients(route, marker, variables) {
-  const open = ({ t, cluster, report }) => {
-    const constants = runRecipe(marker, { Redis, Cluster, ...variablesOf(cluster), ...variables })
+  const open = ({ t, cluster, report }, block = marker) => {
+    const constants = runRecipe(block, { Redis, Cluster, ...variablesOf(cluster), ...variables })
     t.after(() => constants.redis.disconnect())
     constants.redis.on('error', report)
     return constants
   }
+  // The manual has the users of `Cluster` subscribe through Sentinel.
+  const subscriberMarker = route === 'Cluster' ? 'sentinels:' : marker
   return {
     [`ioredis, ${route}`]: (rig) => keyClient(rig, open(rig).redis),
     [`ioredis BLMOVE, ${route}`]: (rig) => blockingConsumer(rig, open(rig).redis, open(rig).redis),
-    [`ioredis subscriber, ${route}`]: (rig) => subscription(rig, open(rig).redis, open(rig).redis),
+    [`ioredis subscriber, ${route}`]: (rig) =>
+      subscription(rig, open(rig).redis, open(rig, subscriberMarker).redis),
     ...(route !== 'Cluster' && { [`BullMQ, ${route}`]: (rig) => bullmq(rig, open(rig).options) }),
   }
 }

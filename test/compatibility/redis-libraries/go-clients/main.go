@@ -26,7 +26,9 @@ func openGoRedis(password string, addresses []string) execute {
 		SentinelAddrs:    addresses,
 		SentinelPassword: password,
 		Password:         password,
-		DialTimeout:      time.Second,
+		Dialer:           (&net.Dialer{Timeout: time.Second}).DialContext,
+		DialTimeout:      30 * time.Second,
+		MaxRetries:       -1,
 		DialerRetries:    1,
 		ReadTimeout:      2 * time.Second,
 	})
