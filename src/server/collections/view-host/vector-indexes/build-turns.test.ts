@@ -192,7 +192,7 @@ test('small writes between pauses are indexed at a limited rate, and all of them
   assert.deepEqual([node.started.length, search()?.covered], [11, 1_100])
 })
 
-/** Three indexed replicas, whose clock stands still so that their claims tie. */
+/** Three indexed replicas, whose clock is stopped so that their claims tie. */
 async function startReplicas() {
   const ids = [1, 2, 3] as ReplicaId[]
   const handlers = new Map<ReplicaId, Parameters<Transport['handle']>[1]>()

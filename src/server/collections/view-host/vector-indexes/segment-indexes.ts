@@ -355,7 +355,7 @@ export class SegmentIndexes {
       this.#build(tracked, due)
   }
 
-  /** Of the builds that the shard may start now, the one whose index has waited longest. */
+  /** Returns the build whose index has waited longest, among those that the shard may start now. */
   #nextBuild(tracked: Tracked): Build | null {
     const { view, shard } = tracked
     const rowsPerPoll = tracked.pace.expectedWithin(1)
