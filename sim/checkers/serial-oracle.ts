@@ -14,8 +14,7 @@
 import assert from 'node:assert/strict'
 
 export type AppendOutcome =
-  | { readonly kind: 'acknowledged'; readonly length: number }
-  | { readonly kind: 'refused' | 'unknown' }
+  { readonly kind: 'acknowledged'; readonly length: number } | { readonly kind: 'refused' | 'unknown' }
 
 export class SerialOracle {
   readonly name: string

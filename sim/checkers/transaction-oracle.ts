@@ -15,9 +15,7 @@ export type Member = {
 }
 /** The three forms have different guards: a key, an equality, and any other filter. */
 export type Predicate =
-  | { readonly id: number }
-  | { readonly team: number }
-  | { readonly team: { readonly gte: number } }
+  { readonly id: number } | { readonly team: number } | { readonly team: { readonly gte: number } }
 
 export type RowStatement = { readonly table: number } & (
   | { readonly kind: 'query' | 'count' | 'aggregate' | 'delete'; readonly where: Predicate }

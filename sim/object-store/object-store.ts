@@ -265,8 +265,7 @@ class Client implements ObjectStore {
 }
 
 type Outcome<Result> =
-  | { readonly kind: 'done'; readonly result: Result }
-  | { readonly kind: 'failed'; readonly error: unknown }
+  { readonly kind: 'done'; readonly result: Result } | { readonly kind: 'failed'; readonly error: unknown }
 
 function attempt<Result>(
   call: SimStoreCall,

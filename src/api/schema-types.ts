@@ -50,9 +50,7 @@ type Values = {
 }
 
 type JsonInput =
-  | Exclude<Json, object>
-  | readonly JsonInput[]
-  | { readonly [key: string]: JsonInput | undefined }
+  Exclude<Json, object> | readonly JsonInput[] | { readonly [key: string]: JsonInput | undefined }
 
 /**
  * With the suffix `?`, a row may omit the field, which then reads as null.

@@ -9,12 +9,7 @@
 import { copyString } from '../copy-string.ts'
 
 export type PlainValue =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly PlainValue[]
-  | { readonly [key: string]: PlainValue }
+  string | number | boolean | null | readonly PlainValue[] | { readonly [key: string]: PlainValue }
 export type PlainRecord = { readonly [key: string]: PlainValue }
 
 export const REDACTED = '[redacted]'

@@ -29,15 +29,7 @@ export const TYPE_ADVICE = {
 
 /** The first word of a Redis error line; client libraries act on it. */
 export type RedisPrefix =
-  | 'ERR'
-  | 'MISCONF'
-  | 'LOADING'
-  | 'CLUSTERDOWN'
-  | 'TRYAGAIN'
-  | 'READONLY'
-  | 'OOM'
-  | 'NOPERM'
-  | 'WRONGPASS'
+  'ERR' | 'MISCONF' | 'LOADING' | 'CLUSTERDOWN' | 'TRYAGAIN' | 'READONLY' | 'OOM' | 'NOPERM' | 'WRONGPASS'
 
 export type ErrorRow = {
   readonly code: number

@@ -33,17 +33,7 @@ export type SnapshotFlags = SessionFlags & {
 }
 
 export type SnapshotAction =
-  | 'create'
-  | 'list'
-  | 'describe'
-  | 'drop'
-  | 'pin'
-  | 'unpin'
-  | 'restore'
-  | 'jobs'
-  | 'wait'
-  | 'cancel'
-  | 'gc'
+  'create' | 'list' | 'describe' | 'drop' | 'pin' | 'unpin' | 'restore' | 'jobs' | 'wait' | 'cancel' | 'gc'
 type Run = (session: SnapshotSession, args: readonly string[], flags: SnapshotFlags) => Promise<void>
 
 /** These also work on a closed data directory. The others need the store and the key that only its application configures. */

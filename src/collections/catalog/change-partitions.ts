@@ -12,8 +12,7 @@ export const PARTITIONS_MAX = 1_024
 
 type LoadChange = Extract<CollectionsChange, { readonly kind: 'load' | 'release' }>
 type PartitionChange =
-  | LoadChange
-  | Extract<CollectionsChange, { readonly kind: 'createPartition' | 'dropPartition' }>
+  LoadChange | Extract<CollectionsChange, { readonly kind: 'createPartition' | 'dropPartition' }>
 
 export function changePartitions(
   collections: Collections,

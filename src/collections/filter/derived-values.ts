@@ -34,15 +34,7 @@ import { sliceTexts } from './row-blocks.ts'
  *   json                      the value's JSON text
  */
 export type DerivedType =
-  | 'number'
-  | 'boolean'
-  | 'text'
-  | 'long'
-  | 'length'
-  | 'numberItems'
-  | 'textItems'
-  | 'presence'
-  | 'json'
+  'number' | 'boolean' | 'text' | 'long' | 'length' | 'numberItems' | 'textItems' | 'presence' | 'json'
 
 export const DERIVED_LAYOUTS: Readonly<Record<DerivedType, ColumnType>> = {
   number: layoutOf(DataType.double),

@@ -68,10 +68,7 @@ export type Boosts = {
 }
 
 export type FilterValue =
-  | ScalarValue
-  | null
-  | readonly FilterValue[]
-  | { readonly [key: string]: FilterValue }
+  ScalarValue | null | readonly FilterValue[] | { readonly [key: string]: FilterValue }
 
 export type Filter = {
   /** An empty expression matches all rows. */

@@ -29,9 +29,7 @@ type ValueTest = {
 } & ({ readonly ranges: readonly ValueRange[] } | { readonly spellings: readonly Spelling[] })
 
 export type Predicate =
-  | ValueTest
-  | { readonly and: readonly Predicate[] }
-  | { readonly or: readonly Predicate[] }
+  ValueTest | { readonly and: readonly Predicate[] } | { readonly or: readonly Predicate[] }
 
 /** What a transaction has read of a shard. */
 export type Reads = { readonly watches: readonly Watch[]; readonly predicates: readonly Predicate[] } | 'all'

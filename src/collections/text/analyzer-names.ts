@@ -18,8 +18,7 @@ export const LANGUAGES_WITH_STOP_LIST = [
 const LANGUAGES_WITHOUT_STOP_LIST = ['arabic', 'czech', 'greek', 'romanian', 'tamil', 'turkish'] as const
 
 export type Language =
-  | (typeof LANGUAGES_WITH_STOP_LIST)[number]
-  | (typeof LANGUAGES_WITHOUT_STOP_LIST)[number]
+  (typeof LANGUAGES_WITH_STOP_LIST)[number] | (typeof LANGUAGES_WITHOUT_STOP_LIST)[number]
 export type AnalyzerName = 'standard' | 'english' | 'chinese' | 'whitespace' | 'icu' | Language
 
 export const LANGUAGES: readonly Language[] = [

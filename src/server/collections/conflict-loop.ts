@@ -41,8 +41,7 @@ export type Footprint = {
 }
 export type RetryGuards = Pick<WriteGuards, 'reserve' | 'ignoresReservation' | 'waitedMs'>
 export type Attempted<Result> =
-  | { readonly result: Result }
-  | { readonly refusal: Refusal; readonly shard: ByteString }
+  { readonly result: Result } | { readonly refusal: Refusal; readonly shard: ByteString }
 
 export function leaseFor(attemptMs: number): number {
   return Math.min(LEASE_MS_MAX, LEASE_MS_MIN + Math.ceil(LEASE_FACTOR * attemptMs))

@@ -39,8 +39,7 @@ export type ShardRouterWorld = {
 
 /** `split`: the slots are in several groups. The caller must resend `command` if it now has a session tag. */
 type Sent =
-  | { readonly kind: 'reply'; readonly reply: Reply }
-  | { readonly kind: 'split'; readonly command: KvCommand }
+  { readonly kind: 'reply'; readonly reply: Reply } | { readonly kind: 'split'; readonly command: KvCommand }
 
 type Answer = { readonly reply: Reply; readonly tagged: KvCommand | undefined }
 

@@ -63,17 +63,9 @@ type CollectionsCommand = ChangeCommand | CatalogQuery
 type CollectionsReply = CatalogReply | ({ readonly kind: 'refusedChange' } & Refusal)
 
 export type ControlCommand =
-  | ClusterCommand
-  | CollectionsCommand
-  | CollectionSnapshotCommand
-  | AccessCommand
-  | HistoryCommand
+  ClusterCommand | CollectionsCommand | CollectionSnapshotCommand | AccessCommand | HistoryCommand
 export type ControlReply =
-  | ClusterReply
-  | CollectionsReply
-  | CollectionSnapshotReply
-  | AccessReply
-  | HistoryReply
+  ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply | HistoryReply
 
 const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const
 const MISDIRECTED = refused(refuse('invalid', 'a catalog read was sent as a write, or a write as a read'))

@@ -35,9 +35,7 @@ export type ForwardHeader = {
 }
 
 export type Answer<Reply> =
-  | { readonly kind: 'reply'; readonly reply: Reply }
-  | { readonly kind: 'replyTooLarge' }
-  | Failure
+  { readonly kind: 'reply'; readonly reply: Reply } | { readonly kind: 'replyTooLarge' } | Failure
 
 export type Answers<Reply> = {
   readonly term: number
