@@ -117,6 +117,7 @@ test('every error can be explained by code and by name', async () => {
   for (const name of errorNames()) {
     const byName = await run('explain', name.toUpperCase())
     assert.equal(byName.code, 0, name)
+    assert.doesNotMatch(byName.out, /\bcollections?\b/i)
     const code = /^(\d+) /.exec(byName.out)?.[1]
     assert.ok(code)
     assert.deepEqual(await run('explain', code), byName)

@@ -12,6 +12,7 @@ import {
   explainCode,
 } from '../../src/base/errors/error-catalogue.ts'
 import { ERROR_TYPES, TYPE_ADVICE } from '../../src/base/errors/error-row.ts'
+import { inLibraryTerms } from '../../src/collections/request/library-wording.ts'
 import {
   GRPC_ERRORS,
   GRPC_NAMES,
@@ -69,9 +70,9 @@ function renderError(row: Explanation): string {
   return [
     `### ${row.code} ${row.name}`,
     '',
-    row.what,
+    inLibraryTerms(row.what),
     '',
-    `${row.hint}`,
+    inLibraryTerms(row.hint),
     '',
     `Type: ${type}. Retryable: ${row.inheritsType === true ? 'as its cause' : yes(row.retryable)}. Recovers automatically: ${yes(row.healsByItself)}. Redis: \`${row.redis}\`. HTTP: ${row.httpStatus}.`,
     '',

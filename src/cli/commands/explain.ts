@@ -18,6 +18,7 @@ export function addExplainCommand(
 
 export async function explain(codeOrName: string, context: CommandContext): Promise<number> {
   const { errorNames, errorRow, explainCode } = await import('../../base/errors/error-catalogue.ts')
+  const { inLibraryTerms } = await import('../../collections/request/library-wording.ts')
   const { suggest } = await import('../../runtime/options/suggest.ts')
   const names = errorNames()
   const named = names.find((name) => name.toLowerCase() === codeOrName.toLowerCase())
@@ -31,8 +32,8 @@ export async function explain(codeOrName: string, context: CommandContext): Prom
   }
   context.write(
     `${row.code} ${row.name} (${row.type})\n\n` +
-      `  meaning      ${row.what}\n` +
-      `  remedy       ${row.hint}\n` +
+      `  meaning      ${inLibraryTerms(row.what)}\n` +
+      `  remedy       ${inLibraryTerms(row.hint)}\n` +
       `  recovery     ${row.healsByItself ? 'automatic, once the cause is resolved' : 'manual'}\n` +
       `  retryable    ${row.retryable ? 'yes' : 'no'} (${row.advice})\n` +
       `  Redis error  ${row.redis}\n` +

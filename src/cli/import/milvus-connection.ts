@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
-import { LIBRARY_WORDING_HEADER } from '../../collections/request/library-wording.ts'
+import { inLibraryTerms, LIBRARY_WORDING_HEADER } from '../../collections/request/library-wording.ts'
 import type { Address } from '../../env/network.ts'
 import type { Status } from '../../milvus/status.ts'
 import { milvusTokenOf, type NodeTarget } from '../ask-node.ts'
@@ -18,6 +18,8 @@ const SERVICES = {
   milvus: { file: 'milvus.proto', name: 'milvus.proto.milvus.MilvusService' },
   extensions: { file: 'holdfast.proto', name: 'holdfast.Extensions' },
 } as const
+/** Milvus' code for a node's own errors, such as memoryExhausted. The node sends these in the terms of Milvus to every client. */
+const INTERNAL_ERROR = 5
 const RETRY_TIMEOUT_MS = 60_000
 const RETRY_PAUSE_MS = 500
 /** The write may not have been applied, or not by every shard. */
@@ -38,9 +40,9 @@ export type ConnectionOptions = {
 export class MilvusRefusal extends StorageError {
   readonly status: Status
 
-  constructor(status: Status) {
+  constructor(status: Status, message: string) {
     super('requestRefused', 'permanent', {
-      message: status.reason,
+      message,
       hint: 'Correct the cause and run the same command again.',
     })
     this.status = status
@@ -68,8 +70,10 @@ export class MilvusConnection {
     )
     const { status: nested } = reply as { readonly status?: Status | null }
     const status = nested === undefined ? (reply as Status) : nested
-    if (status !== null && (status.code !== 0 || status.error_code !== 0)) throw new MilvusRefusal(status)
-    return reply as Reply
+    if (status === null || (status.code === 0 && status.error_code === 0)) return reply as Reply
+    const needsRewording =
+      status.code === INTERNAL_ERROR && this.#options.headers?.[LIBRARY_WORDING_HEADER] !== undefined
+    throw new MilvusRefusal(status, needsRewording ? inLibraryTerms(status.reason) : status.reason)
   }
 
   async retry<Reply = unknown>(...call: Parameters<MilvusConnection['call']>): Promise<Reply> {

@@ -1,6 +1,7 @@
 /** The text output of `holdfast snapshot`. */
 
 import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
+import { inLibraryTerms } from '../../collections/request/library-wording.ts'
 import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
 import type {
   GarbageReport,
@@ -49,7 +50,7 @@ export function renderSnapshot(snapshot: SnapshotDetails): string {
   )
   const lines = {
     name: `${snapshot.name} (id ${snapshot.id})`,
-    collection: qualified(snapshot),
+    table: qualified(snapshot),
     description: snapshot.description,
     state: stateOf(snapshot),
     created: showTime(snapshot.createdMs),
@@ -77,7 +78,7 @@ export function renderJobs(jobs: readonly RestoreInfo[]): string {
       `${job.tasks.Completed}/${Object.values(job.tasks).reduce((sum, count) => sum + count)}`,
       showTime(job.startedMs),
       showSeconds(job.elapsedMs),
-      job.reason,
+      inLibraryTerms(job.reason),
     ]),
   )
 }

@@ -168,6 +168,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   await db.backup({ to: join(files, 'backups') })
   await notes.delete({ where: { tenant: 'acme' } })
 
+  assert.match(await cli('snapshot describe notes monday'), /^table +notes$/m)
   assert.match(await cli('snapshot restore notes monday', 1), /in place with --replace/)
   const [, undo = ''] = /holdfast (.*)/.exec(await cli('snapshot restore notes monday --replace')) ?? []
   assert.equal(await notes.count(), 2)
