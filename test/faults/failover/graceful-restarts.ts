@@ -11,11 +11,13 @@ import { once } from 'node:events'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
 import { connectMilvus, connectRedis } from '../../../src/client/index.ts'
 import { numberOption } from '../../../tools/number-option.ts'
-import { connectMilvus as connectSdk, milvusAddress } from '../../integration/milvus-client.ts'
+import { milvusAddress } from '../../integration/milvus-client.ts'
 import { startTcpBalancer } from '../../integration/tcp-balancer.ts'
+import { runRecipe } from '../../support/failover-recipes.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { startCluster } from '../nemesis/real-cluster.ts'
 import { assertEachRowOnce, createNumbers, startLoad, vectorStep } from './counting-load.ts'
@@ -25,32 +27,40 @@ const CONSUMERS = 16
 const ELEMENTS_PER_RESTART = 1_000
 /** The writers pause between calls while a node starts, to leave CPU time for it. */
 const IDLE_PAUSE_MS = 400
+/** Below the recipe's socket timeout, with a margin for a busy host. */
+const BLOCK_MS = 2_000
 const END = 'end'
-const SDK_SETTINGS = {
-  maxRetries: 10,
-  retryDelay: 10,
-  channelOptions: { 'grpc.initial_reconnect_backoff_ms': 50, 'grpc.max_reconnect_backoff_ms': 500 },
-}
 
 const { values } = parseArgs({ options: { restarts: { type: 'string', default: '50' } } })
 const restarts = numberOption('--restarts', values.restarts)
 
 function connectConsumer(t: TestContext, port: number): Redis {
-  const redis = new Redis({
-    host: '127.0.0.1',
-    port,
-    maxRetriesPerRequest: null,
-    retryStrategy: (attempt) => Math.min(attempt * 20, 500),
-    reconnectOnError: (error) => (/^(TRYAGAIN|CLUSTERDOWN|LOADING)/.test(error.message) ? 2 : false),
-  })
+  const scope = { Redis, host: '127.0.0.1', port, password: '' }
+  const { redis } = runRecipe<{ redis: Redis }>('retryStrategy', scope)
   t.after(() => redis.disconnect())
-  // Error events only report lost connections; a failed command still rejects.
-  return redis.on('error', () => undefined)
+  // Error events only report lost connections; a failed command still rejects. A socket timeout can lose an element.
+  return redis.on('error', ({ message }) => {
+    if (message.startsWith('Socket timeout')) t.diagnostic(message)
+  })
+}
+
+async function connectSdk(t: TestContext, address: string): Promise<MilvusClient> {
+  const scope = { MilvusClient, address, password: '' }
+  const { milvus } = runRecipe<{ milvus: MilvusClient }>('new MilvusClient', scope)
+  t.after(() => milvus.closeConnection())
+  await milvus.connectPromise
+  return milvus
 }
 
 async function consume(redis: Redis, received: number[]): Promise<void> {
   for (;;) {
-    const [, element] = (await redis.brpop('jobs', 0)) ?? assert.fail('BRPOP returned nil')
+    const startedMs = performance.now()
+    const reply = await redis.brpop('jobs', BLOCK_MS / 1_000)
+    if (reply === null) {
+      assert(performance.now() - startedMs > BLOCK_MS / 2, 'BRPOP returned nil long before its timeout')
+      continue
+    }
+    const [, element] = reply
     if (element === END) return
     received.push(Number(element))
   }
@@ -66,7 +76,7 @@ test(`${restarts} graceful restarts lose nothing and fail no call`, {
   const nextNode = (): NodeProcess => cluster.nodes[next] as NodeProcess
   const balancer = await startTcpBalancer(() => hosts[next] as string)
   t.after(() => balancer.close())
-  const sdk = await connectSdk(t, balancer, SDK_SETTINGS)
+  const sdk = await connectSdk(t, balancer.address)
   const milvus = await connectMilvus({ hosts })
   t.after(() => milvus.closeConnection())
   const producer = await connectRedis({ hosts: cluster.endpoints.map(({ host, port }) => `${host}:${port}`) })
@@ -96,10 +106,13 @@ test(`${restarts} graceful restarts lose nothing and fail no call`, {
     next = (next + 1) % cluster.nodes.length
     for (const redis of consumers) redis.options.port = nextNode().redis.port
     await producer.lpush('jobs', ...Array.from({ length: ELEMENTS_PER_RESTART }, () => pushed++))
+    const stoppingMs = performance.now()
     const stopped = node.terminate()
     await new Promise((resolve) => consumers[0]?.once('close', resolve))
     if (received.length < pushed - CONSUMERS) busyStops++
     assert.equal((await stopped).code, 0, node.log)
+    // A pop that outlasts drain-timeout loses its element.
+    t.diagnostic(`${node.id} stopped in ${Math.round(performance.now() - stoppingMs)} ms`)
     isStarting = true
     await node.start()
     await cluster.untilSettled()
