@@ -41,21 +41,24 @@ export const FORMAT_VERSIONS = {
   collectionCatalog: 2,
   /** First byte of a shard's head record. Replicated. */
   shardRecord: 1,
-  /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */
+  /** Vector index files, including their row IDs. Derived data: a node rebuilds a file that it cannot read. */
   vectorIndex: 3,
   /** Postings files. Derived data: the version is part of their fingerprint, so a node ignores other versions. */
   postings: 1,
   /** The control group's record of collection snapshots and restore jobs. Replicated, from cluster version 2. */
   snapshotCatalog: 1,
-  /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. 2 adds analyzer revisions, and 3 and 4 the definitions of cluster versions 6 and 7. */
+  /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. 2 adds analyzer revisions, and 3 and 4 the definitions of cluster versions 6 and 7. `indexFiles` is optional, as in a backup. */
   snapshotManifest: 4,
-  /** A backup's manifest. */
+  /** A backup's manifest. The optional `indexFiles` is written from cluster version 10; each listed file has its own version. */
   backupManifest: 1,
   /** Backup chunks: the last character of their magic string. */
   backupChunk: 1,
   /** An object of the log archive. Written from cluster version 4. */
   logArchive: 1,
-  /** A node's local record of its last backup. */
+  /**
+   * A node's local record of its last backup, and the key files that it names. Their fingerprints have a length prefix, so those of 8
+   * and of 16 bytes share this version. A node that cannot read the record takes a full backup.
+   */
   lastBackup: 1,
   /** The description file of `holdfast export`. 2 adds the defaults of the library, and is written only with one. */
   export: 2,

@@ -1,0 +1,59 @@
+/** Under a hold, release 0.9.0 uses the index files of this release, and each extends the backups of the other. */
+import assert from 'node:assert/strict'
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import type { Manifest } from '../../../src/storage/backup/manifest.ts'
+import { entryPointOf, RELEASE_0_9 } from '../../../tools/previous-release.ts'
+import { runHoldfast, startNodeProcess, temporaryDirectory } from '../../integration/holdfast-process.ts'
+import { until, withNode } from '../../integration/indexed-notes.ts'
+import {
+  checkIndexesAndStop,
+  createIndexedTable,
+  indexDigests,
+  insertUnindexedRow,
+} from '../fixtures/index-files.ts'
+
+const HOLD = `--hold-cluster-version=${RELEASE_0_9.clusterVersion}`
+/** Long enough for a fingerprint of 16 bytes. */
+const longValue = (round: number): string => String(round).repeat(1_000)
+
+test('an upgrade and a rollback keep the index files, and continue the chain of backups', async (t) => {
+  const root = await temporaryDirectory(t)
+  const [data, store, restored] = [join(root, 'data'), join(root, 'store'), join(root, 'restored')]
+  const old = { main: entryPointOf(RELEASE_0_9) }
+  let node = await startNodeProcess(t, data, [HOLD])
+  await withNode(data, createIndexedTable)
+  await until('the vector index is saved', () => indexDigests(data).vectors.length === 1)
+  node.kill('SIGTERM')
+  await node.exited
+  const built = indexDigests(data)
+  assert.equal(built.postings.length, 1)
+
+  for (const [round, release] of [old, {}, old].entries()) {
+    node = await startNodeProcess(t, data, [HOLD], release)
+    await withNode(data, async (db) => {
+      if (round === 0) await insertUnindexedRow(db)
+      await db.keys.set('long', longValue(round))
+      await db.backup({ to: store })
+    })
+    await checkIndexesAndStop(data, node)
+    assert.deepEqual(indexDigests(data), built)
+  }
+
+  const manifests = globSync(join(store, 'backups/*')).map(
+    (path) => JSON.parse(readFileSync(path, 'utf8').split('\n')[0] ?? '') as Manifest,
+  )
+  assert.equal(manifests.length, 3)
+  assert.equal(new Set(manifests.map(({ fullMs }) => fullMs)).size, 1, 'only the first backup is full')
+  assert(manifests.every(({ indexFiles }) => indexFiles === undefined))
+  const { code, err } = await runHoldfast(
+    t,
+    ['backup', 'restore', '--from', store, '--data-dir', restored],
+    old,
+  )
+  assert.equal(code, 0, err)
+  node = await startNodeProcess(t, restored, [HOLD], old)
+  assert.equal(await withNode(restored, (db) => db.keys.get('long')), longValue(2))
+  await checkIndexesAndStop(restored, node)
+})
