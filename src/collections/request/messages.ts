@@ -31,6 +31,13 @@ export function aliasNotFound(name: string): Wording {
   }
 }
 
+export function partitionNotFound(table: string, name: string): Wording {
+  return {
+    message: `partition not found[partition=${name}]`,
+    libraryMessage: `table '${table}' has no partition '${name}'; check the name, or create it with a Milvus client`,
+  }
+}
+
 export function indexNotFound(table: string, name: string): Wording {
   return {
     message: `index not found[collection=${table}][index=${name}]`,

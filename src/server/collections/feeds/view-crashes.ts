@@ -40,8 +40,8 @@ export class ViewCrashes {
     this.#fault = storageError('groupUnavailable', {
       message: `${CRASH_LOOP} (${this.#count} times): ${isHeapFull ? 'its JavaScript heap is full' : "the node's log has the error"}`,
       hint: isHeapFull
-        ? 'Restart the process with a higher --max-old-space-size, or release collections. The stored rows are not affected.'
-        : 'Look for "the search thread died" in the log. Releasing the collection that causes the error lets the others load.',
+        ? 'Restart the process with a higher --max-old-space-size, or release tables. The stored rows are not affected.'
+        : 'Look for "the search thread died" in the log. Releasing the table that causes the error lets the others load.',
     })
     return backoff(DELAY_MS_MIN, DELAY_MS_MAX, this.#count - LOOP_CRASHES)
   }

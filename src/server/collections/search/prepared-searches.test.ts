@@ -61,7 +61,10 @@ test('a prepared search is reused only with the permissions and catalog on which
 test('a search that failed on a missing partition finds it once another node has created it', async () => {
   const node = createNode()
   const bounded = { consistency_level: ConsistencyLevel.bounded, partition_names: ['side'] }
-  await assert.rejects(node.call(bounded), /partition not found/)
+  await assert.rejects(node.call(bounded), {
+    message: /partition not found/,
+    libraryMessage: /^table 'blue' has no partition 'side'/,
+  })
   node.commit({ kind: 'createPartition', database, collection: 'blue', partition: 'side' })
   await node.call(bounded)
 })

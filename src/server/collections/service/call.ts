@@ -15,7 +15,7 @@ import {
   type Partition,
   partitionNamed,
 } from '../../../collections/catalog/collections.ts'
-import { databaseNotFound, tableNotFound } from '../../../collections/request/messages.ts'
+import { databaseNotFound, partitionNotFound, tableNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -169,7 +169,7 @@ export function requireVersion(
 
 export function partitionOf(collection: Collection, name: string): Partition {
   const found = partitionNamed(collection, name)
-  if (found === null) throw new RequestError('partitionNotFound', `partition not found[partition=${name}]`)
+  if (found === null) throw new RequestError('partitionNotFound', partitionNotFound(collection.name, name))
   return found
 }
 
