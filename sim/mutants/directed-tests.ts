@@ -86,6 +86,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/replica/state/state-store.test.ts',
     title: 'persist does not flush a partly applied entry',
   },
+  'forwarded-answers-change-places': {
+    file: 'src/server/routing/forwarder.test.ts',
+    title: 'each forwarded read gets its own reply',
+  },
   'frame-between-nodes-not-checked': {
     file: 'src/replica/transport/frame.test.ts',
     title: 'every bit flip is detected, and no corrupt frame is delivered',
