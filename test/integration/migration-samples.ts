@@ -292,9 +292,8 @@ export const STEP_SAMPLES: { readonly [Name in keyof Operations]: readonly Sampl
   'snapshots.cancel': [
     step(async ({ snapshots, collections, a, c }) => {
       // The job may complete first.
-      await Promise.allSettled([
-        snapshots.cancel(await snapshots.startRestore({ collection: a, snapshot: 's' }, c)),
-      ])
+      const job = await snapshots.startRestore({ collection: a, snapshot: 's' }, c)
+      await Promise.allSettled([snapshots.cancel(job)])
       await collections.drop(c)
     }, snapshot),
   ],
