@@ -45,6 +45,18 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'catch-up-outruns-compaction',
+    source: 'a follower takes old entries faster than it moves them to its log history',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/replica/group.ts',
+        'this.#compactor.isFull || this.#hasBacklogOver(backlogBytesMax)',
+        'this.#hasBacklogOver(backlogBytesMax)',
+      ),
+    ],
+  },
+  {
     name: 'repair-skips-spilled-entries',
     source: 'the new engine is behind the log, which has moved on during the copy',
     isDirectedOnly: true,
@@ -96,6 +108,10 @@ export const RECOVERY_TESTS = {
   'catch-up-without-backpressure': {
     file: 'src/replica/catching-up.test.ts',
     title: 'a follower that applies slowly catches up from the log history with bounded memory',
+  },
+  'catch-up-outruns-compaction': {
+    file: 'src/replica/catching-up.test.ts',
+    title: 'a follower that compacts slowly',
   },
   'repair-skips-spilled-entries': {
     file: 'src/replica/recovery/engine-repair.test.ts',

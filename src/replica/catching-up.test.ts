@@ -135,6 +135,37 @@ test('a follower that applies slowly catches up from the log history with bounde
   })
 })
 
+test('a follower that compacts slowly catches up with bounded memory', () => {
+  const logBytesMax = 20_000
+  const cluster = new ReplicaCluster(10, {
+    logBytesMax,
+    logKeepBytes: 5_000,
+    maxMessageBytes: 5_000,
+    maxInflightBytes: 40_000,
+  })
+  cluster.keepsHistory = true
+  return cluster.run(async () => {
+    await cluster.found(3)
+    const leader = await cluster.leader()
+    const behind = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    await cluster.execute({ kind: 'set', key: 'first', value: VALUE })
+    await cluster.stop(behind)
+    for (let at = 0; at < 600; at++) await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE })
+    await cluster.start(behind)
+    const { history, raft, store } = groupOf(behind) ?? assert.fail()
+    const save = history.save.bind(history)
+    history.save = (upTo) => cluster.wait(500).then(() => save(upTo))
+    let logBytes = 0
+    const hasCaughtUp = (): boolean => {
+      logBytes = Math.max(logBytes, raft.logBytes)
+      return store.digest() === groupOf(leader)?.store.digest()
+    }
+    await cluster.until('the follower catches up', hasCaughtUp, 30_000)
+    assert(logBytes < 6 * logBytesMax, `${logBytes} bytes were in memory`)
+    assert(!cluster.log.lines.some(({ message }) => message === 'sending a snapshot'))
+  })
+})
+
 test('the log history is held for a follower that is catching up, but not once it makes no progress', () => {
   const cluster = new ReplicaCluster(9, {
     logBytesMax: 10_000,

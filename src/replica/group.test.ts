@@ -87,7 +87,7 @@ function makeCore(isRepairing: boolean) {
   return core
 }
 
-async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | null = null) {
+async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | null = null, world = {}) {
   const core = makeCore(isRepairing)
   const clock = new CountingClock()
   const opened = await createMemoryEngineStore().open('e')
@@ -113,6 +113,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
       incarnation: 1,
       nextStream: () => 1,
       shortage: () => null,
+      ...world,
     },
     { ...DEFAULT_GROUP_OPTIONS, logBytesMax: 1_000 },
     {
@@ -260,6 +261,27 @@ test('a stale read needs neither a Raft step nor a quorum round', async () => {
   )
   clock.endTurn()
   assert.deepEqual(answers.at(-1), 'unhealthy')
+})
+
+test('a follower drops new entries while a slow compaction lets its log fill half of the spare memory', async () => {
+  let spareBytes = 10_000
+  const space = { isPaused: () => false, workingMemory: { entryBytesMax: () => spareBytes } }
+  const compaction = Promise.withResolvers<void>()
+  const { group, core, clock } = await makeGroup(false, () => compaction.promise, { space })
+  let appends = 0
+  Object.assign(core, { role: 'follower', leader: OTHER, logBytes: 3_000, step: () => appends++ })
+  const append = { kind: 'append', from: OTHER, previous: { index: 7 }, entries: [{}], commit: 7 } as never
+  group.schedule()
+  clock.endTurn()
+  group.step(append)
+  assert.equal(appends, 1)
+  spareBytes = 5_000
+  group.step(append)
+  assert.equal(appends, 1)
+  compaction.resolve()
+  await new Promise((resolve) => setImmediate(resolve))
+  group.step(append)
+  assert.equal(appends, 2)
 })
 
 test('a stalled engine blocks writes and starts a leadership transfer; stepping down fails the writes', async () => {

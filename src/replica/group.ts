@@ -157,7 +157,9 @@ export class Group<Command, Reply> {
     this.#historySender = parts.historySender
     const backlogBytesMax = CATCH_UP_BACKLOG_FACTOR * options.logBytesMax
     this.#heldAppends = new HeldAppends(2 * options.maxInflightBytes, () =>
-      this.#isFit ? this.#hasBacklogOver(backlogBytesMax) : this.#compactor.isOverflowing,
+      this.#isFit
+        ? this.#compactor.isFull || this.#hasBacklogOver(backlogBytesMax)
+        : this.#compactor.isOverflowing,
     )
     const isDegraded = (): boolean => this.health.kind === 'unfit'
     const isShort = (): boolean => isOnlyNodeLow(world, id)
@@ -251,10 +253,14 @@ export class Group<Command, Reply> {
     return this.#world.space?.isPaused(this.id) === true
   }
 
-  /** The entries that wait for apply fill half of the spare memory. The leader resends those that this follower drops. */
+  /**
+   * The entries that wait for apply or for a running compaction fill half of the spare memory. The leader resends those that this
+   * follower drops.
+   */
   get #isBacklogged(): boolean {
     const bytesMax = (this.#world.space?.workingMemory.entryBytesMax() ?? Number.POSITIVE_INFINITY) / 2
-    return this.#isFit && this.#hasBacklogOver(bytesMax)
+    if (!this.#isFit || this.raft.logBytes <= bytesMax) return false
+    return this.#compactor.isFull || this.#hasBacklogOver(bytesMax)
   }
 
   #hasBacklogOver(bytes: number): boolean {

@@ -21,8 +21,8 @@ import type { StateStore } from './state/state-store.ts'
  */
 const PAUSE_MS = 1_000
 /**
- * While a compaction runs, proposals wait once the log reaches this multiple of its size limit, because the disk cannot keep
- * up.
+ * While a compaction runs, a leader's proposals and a follower's catch-up wait once the log reaches this multiple of its size
+ * limit, because the disk cannot keep up.
  */
 const FULL_FACTOR = 3
 /**
@@ -89,7 +89,7 @@ export class LogCompactor {
   }
 
   /**
-   * Whether proposals must wait for the running compaction. Always false if none is running, so a log that cannot be
+   * Whether new entries must wait for the running compaction. Always false if none is running, so a log that cannot be
    * compacted does not block writes.
    */
   get isFull(): boolean {

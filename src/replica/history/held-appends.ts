@@ -1,7 +1,7 @@
 /**
- * Bounds the memory of a follower that is catching up. A leader can send old entries faster than a follower applies them,
- * so the follower delays those appends until its backlog has shrunk. The missing acknowledgements then close the leader's
- * in-flight window. Dropping the appends instead would make the leader send the whole window again.
+ * Bounds the memory of a follower that is catching up. A leader can send old entries faster than a follower applies and
+ * compacts them, so the follower delays those appends until its backlog has shrunk. The missing acknowledgements then close the
+ * leader's in-flight window. Dropping the appends instead would make the leader send the whole window again.
  *
  * Raft tolerates delayed and lost messages, so holding or discarding an append is always safe.
  */
