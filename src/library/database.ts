@@ -5,12 +5,12 @@
  * Failure model: a failed start leaves no thread behind. A node that has failed is replaced by the next `open()`.
  */
 
-import { rmSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { Database, Endpoints, LogEntry, OpenOptions } from '../api/api.ts'
 import { checkOptions, invalidArgument } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { realPathOf } from '../env-node/files/real-path.ts'
+import { removeTreeSync } from '../env-node/files/remove-tree.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import { createPolicy } from './handle-policy.ts'
 import { createDatabase } from './handles.ts'
@@ -134,7 +134,7 @@ function start(directory: string, options: NodeOptions, Shared: typeof SharedTra
     stopping: null,
   }
   nodes.set(directory, node)
-  // This listener runs after the exit gate's listener, so the node has stopped writing when the directory is removed.
+  // This listener runs after the exit gate's listener, so only RocksDB's own threads can still write to the directory.
   if (isTemporary && !process.listeners('exit').includes(removeTemporary)) process.on('exit', removeTemporary)
   return node
 }
@@ -145,7 +145,7 @@ function stop(node: OpenNode, keepsThread = false): Promise<void> {
     keepsThread && transport instanceof NodeThread ? releaseThread(transport) : transport.close()
   node.stopping ??= close().finally(() => {
     nodes.delete(node.directory)
-    if (node.isTemporary) remove(node)
+    if (node.isTemporary) removeTreeSync(node.directory)
   })
   return node.stopping
 }
@@ -228,9 +228,5 @@ function explain(error: unknown): unknown {
 function removeTemporary(): void {
   // Windows cannot delete the files that RocksDB still has open. The next temporary database removes the directory.
   if (process.platform === 'win32') return
-  for (const node of nodes.values()) if (node.isTemporary) remove(node)
-}
-
-function remove({ directory }: OpenNode): void {
-  rmSync(directory, { recursive: true, force: true, maxRetries: 3 })
+  for (const node of nodes.values()) if (node.isTemporary) removeTreeSync(node.directory)
 }

@@ -1,6 +1,6 @@
 /** The processes of a drill, on loopback ports that they keep across restarts. */
 import { type ChildProcess, execFile } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'
+import { removeTreeSync } from '../../env-node/files/remove-tree.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { findNotReady } from '../../server/http/http-routes.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
@@ -252,7 +253,7 @@ export class DrillCluster {
   async use<Result>(work: () => Promise<Result>): Promise<Result> {
     const remove = (): void => {
       // A node that was killed but has not exited yet can still create a file.
-      if (!this.isKept) rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
+      if (!this.isKept) removeTreeSync(this.directory)
     }
     const onExit = (): void => {
       void this.killAll()

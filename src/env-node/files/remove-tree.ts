@@ -1,0 +1,19 @@
+/** Removes a directory at exit, when the threads or processes that write to it may not have stopped yet. */
+import fs from 'node:fs'
+
+const ATTEMPTS_MAX = 10
+
+/**
+ * Starts again if a file appears during the removal. The `maxRetries` of Node.js 22 does not help there: it repeats the last
+ * `rmdir` without listing the directory again.
+ */
+export function removeTreeSync(directory: string): void {
+  for (let attempts = 1; ; attempts++) {
+    try {
+      fs.rmSync(directory, { recursive: true, force: true, maxRetries: 3 })
+      return
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOTEMPTY' || attempts === ATTEMPTS_MAX) throw error
+    }
+  }
+}
