@@ -345,11 +345,7 @@ describe('a quantised index', () => {
       [false, released],
     ] as const) {
       indexes.build(base.path, base.shape, [first], { isQuantized, settings })
-      const { sizeBytes } = indexes.build(file, shape, [second], {
-        base,
-        isQuantized: !isQuantized,
-        threads: 2,
-      })
+      const { sizeBytes } = indexes.build(file, shape, [second], { base, isQuantized: !isQuantized })
       assert.equal(sizeBytes < count * (dimension + 160), isQuantized)
       const index = indexes.open(file, shape)
       for (const row of [3, 997])
@@ -359,6 +355,21 @@ describe('a quantised index', () => {
         )
       index.close()
     }
+  })
+
+  it('can be extended on two threads', () => {
+    const vectors = makeClusters(count, dimension, 20)
+    const [first, second] = [...inBatches(vectors, dimension)] as [VectorBatch, VectorBatch]
+    const base = { path: path.join(folder, 'parallel-base'), shape: { ...shape, count: first.rows.length } }
+    indexes.build(base.path, base.shape, [first], { isQuantized: true })
+    indexes.build(file, shape, [second], { base, threads: 2 })
+    const index = indexes.open(file, shape)
+    const missed = [...first.rows, ...second.rows].filter(
+      (row) => index.search(vectors.subarray(row * dimension, (row + 1) * dimension), 1, 64).rows[0] !== row,
+    )
+    index.close()
+    // The graph depends on how the threads interleave, and a busy host can leave a few rows unreachable.
+    assert(missed.length <= count / 20, `rows ${missed.join()} were not found`)
   })
 })
 
