@@ -97,6 +97,7 @@ export class NodeContext {
     this.measuredMemory =
       memory === undefined ? null : new WorkingMemory({ clock: world.clock, memory, shrinkCaches })
     this.workingMemory = this.measuredMemory ?? UNLIMITED_LEASES
+    log.onAllocated = (bytes) => this.workingMemory.charge(bytes)
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()
     this.machines = (world.makeMachines ?? makeMachines)(

@@ -15,7 +15,7 @@ import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-entry.ts'
 import { INDEX_ZERO, TERM_ZERO } from '../../base/log-entry.ts'
 import { GroupIndex } from './group-index.ts'
-import type { GroupRecord } from './record-reader.ts'
+import { detachEntry, type GroupRecord } from './record-reader.ts'
 import type { Cause } from './shared-log.ts'
 import { type LogCorruption, type RecoveredGroup, UNKNOWN_PLACE } from './shared-log.ts'
 
@@ -104,7 +104,7 @@ export class GroupReplay {
       hardState: isBeyond ? { ...hardState, commit: index.last } : hardState,
       base: index.base,
       membership: index.membership,
-      entries,
+      entries: entries.map(detachEntry),
       corruption,
     }
     return { recovered, index }

@@ -10,7 +10,7 @@ import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { GroupIndex } from './group-index.ts'
 import type { SegmentInfo } from './log-recovery.ts'
-import { readRecords } from './record-reader.ts'
+import { detachEntry, readRecords } from './record-reader.ts'
 import type { SegmentFiles } from './segment-files.ts'
 import { readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
 import type { LogRecord } from './shared-log.ts'
@@ -31,6 +31,8 @@ export type GarbageContext = {
   readonly segments: () => SegmentInfo[]
   readonly groups: () => ReadonlyMap<number, GroupIndex>
   readonly mayCollect: () => boolean
+  /** Receives the size of each frame that was read back. */
+  readonly onRead: (bytes: number) => void
   /** Resolves when all earlier appends are durable. */
   readonly synced: () => Promise<void>
   readonly append: (records: readonly LogRecord[]) => Promise<void>
@@ -88,8 +90,11 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
   for (const index of byEntries) bytes += index.entryBytes
   if (bytes > context.rewriteBytesMax) return false
   const versions = new Map(byEntries.map((index) => [index, index.version]))
+  const isUnchanged = (index: GroupIndex): boolean => versions.get(index) === index.version
   const entries =
-    byEntries.length === 0 ? new Map<number, Map<number, Entry>>() : await readLive(context, byEntries)
+    byEntries.length === 0
+      ? new Map<number, Map<number, Entry>>()
+      : await readLive(context, byEntries, () => byEntries.some(isUnchanged))
   if (!context.mayCollect()) return false
   const records: LogRecord[] = []
   for (const index of pinned) {
@@ -101,7 +106,7 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
         records.push({ kind: 'base', group, position: base, membership, discardsTail: false })
       }
     } else {
-      if (versions.get(index) !== index.version) continue
+      if (!isUnchanged(index)) continue
       const live = [...(entries.get(group)?.values() ?? [])].sort((left, right) => left.index - right.index)
       if (live.length !== index.last - base.index) {
         context.logger.error('live log entries cannot be read back', {
@@ -121,10 +126,14 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
   return true
 }
 
-/** The live entries of `groups`, by group and index. Index and term identify an entry. */
+/**
+ * The live entries of `groups`, by group and index. Index and term identify an entry. The read ends early once `isNeeded` returns
+ * false: a group that is written to steadily would otherwise make every collection read the whole WAL for nothing.
+ */
 async function readLive(
   context: GarbageContext,
   groups: readonly GroupIndex[],
+  isNeeded: () => boolean,
 ): Promise<Map<number, Map<number, Entry>>> {
   const wanted = new Map(groups.map((index) => [index.group as number, index]))
   const numbers = new Set(groups.flatMap((index) => index.entrySegments()))
@@ -146,7 +155,10 @@ async function readLive(
       for await (const region of scanSegment(bytes, opening, segment.end)) {
         // The caller detects missing entries by counting them.
         if (region.kind === 'corrupt') segment.isCorrupt = true
-        if (region.kind === 'frame') collectEntries(region.records, wanted, found)
+        if (region.kind !== 'frame') continue
+        context.onRead(region.endOffset - region.offset)
+        if (!isNeeded()) return found
+        collectEntries(region.records, wanted, found)
       }
     } finally {
       await file.close()
@@ -166,7 +178,7 @@ function collectEntries(
     if (index === undefined) continue
     for (const entry of record.entries) {
       if (entry.index > index.base.index && index.termAt(entry.index) === entry.term) {
-        found.get(record.group)?.set(entry.index, entry)
+        found.get(record.group)?.set(entry.index, detachEntry(entry))
       }
     }
   }

@@ -2,8 +2,9 @@
  * Decodes the records of a frame with a valid checksum. Bytes that are still malformed (from another version
  * or a bug) throw `MalformedBytes`, and the caller reports the frame as corrupt.
  *
- * Payloads are views of `bytes`; copy any that must outlive it.
+ * Payloads are views of `bytes`. Pass an entry that outlives its frame to `detachEntry`.
  */
+import { Buffer } from 'node:buffer'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, EntryKind, HardState, LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
@@ -137,6 +138,15 @@ function readEntries(group: GroupId, reader: ByteReader): GroupRecord {
     })
   }
   return { kind: 'entries', group, previous, entries }
+}
+
+/**
+ * Copies the payload unless it fills most of its buffer. A frame holds the records of all groups, so one small entry could
+ * otherwise keep megabytes of compacted ones in memory.
+ */
+export function detachEntry(entry: Entry): Entry {
+  const { payload } = entry
+  return 2 * payload.length > payload.buffer.byteLength ? entry : { ...entry, payload: Buffer.from(payload) }
 }
 
 function readHardState(reader: ByteReader): HardState {

@@ -50,6 +50,8 @@ export type SegmentedLogOptions = SegmentSizes & {
 }
 
 const SPARE_WRITERS_MAX = 2
+/** A scan reads a frame into a window, and copies it from there. */
+const SCAN_COPIES = 2
 
 type OnDurable = (error?: Error) => void
 
@@ -63,6 +65,7 @@ type Frame = {
 }
 
 export class SegmentedLog implements SharedLog {
+  onAllocated?: (bytes: number) => void
   readonly #options: SegmentedLogOptions
   readonly #files: SegmentFiles
   readonly #next: NextSegment
@@ -220,6 +223,7 @@ export class SegmentedLog implements SharedLog {
       disk: this.#options.disk,
       pace: async (bytes) => {
         assertOpen()
+        this.onAllocated?.(SCAN_COPIES * bytes)
         await pace(bytes)
         assertOpen()
       },
@@ -579,6 +583,7 @@ export class SegmentedLog implements SharedLog {
         !this.#isClosing &&
         this.#readers === 0 &&
         this.#tracker.corruptGroups.size === 0,
+      onRead: (bytes) => this.onAllocated?.(SCAN_COPIES * bytes),
       synced: async () => {
         const last = this.#queue.at(-1)
         if (last !== undefined) await whenDurable(last)

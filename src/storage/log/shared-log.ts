@@ -162,6 +162,8 @@ export interface SharedLog {
    * new segment, so that one `whole` append per affected group frees the corrupt one.
    */
   verify(pace: Pace): Promise<LogCheck>
+  /** Receives the size of the temporary buffers of `verify` and `collectGarbage`, so that the node can free them in time. */
+  onAllocated?: (bytes: number) => void
   /**
    * Removes segments that no group needs. Runs in the background; safe to call often. Does nothing while any
    * group is corrupt.
