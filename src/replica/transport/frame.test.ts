@@ -80,6 +80,20 @@ test('a frame over the size limit is rejected from its header alone', () => {
   assert.throws(() => feed([tiny]), FrameError)
 })
 
+test('a small frame does not keep the large frame before it in memory', () => {
+  const small = frameOf(FrameType.raft, 'small')
+  const stream = Buffer.concat([frameOf(FrameType.raft, 'x'.repeat(1_000_000)), small, small])
+  const chunks = cut(stream, [999_000, stream.length - 3]).map((chunk) => Buffer.from(chunk))
+  const splitter = new FrameSplitter()
+  const heldBytes: number[] = []
+  for (const chunk of chunks)
+    splitter.feed(chunk, ({ body }) => heldBytes.push(body.bytes().buffer.byteLength))
+  assert.deepEqual(
+    heldBytes.map((bytes) => bytes >= 1_000_000),
+    [true, false, false],
+  )
+})
+
 test('a large frame in many chunks is concatenated once', () => {
   const body = 'x'.repeat(4 * 1024 * 1024)
   const bytes = frameOf(FrameType.raft, body)

@@ -86,7 +86,8 @@ export class FrameSplitter {
       }
       const isLast = rest.length === length
       const frame = checkFrame(isLast ? rest : rest.subarray(0, length))
-      rest = isLast ? NO_BYTES : rest.subarray(length)
+      // Later frames lie wholly in `chunk`. As views of the concatenation, their entries would keep a large frame in memory.
+      rest = isLast ? NO_BYTES : chunk.subarray(chunk.length - (rest.length - length))
       onFrame(frame)
     }
   }
