@@ -3,7 +3,6 @@ import { edit, type Mutant } from './mutant.ts'
 
 const RECEIVER = 'src/replica/snapshot/snapshot-receiver.ts'
 const TRANSFERS = 'src/replica/snapshot/resumable-transfer.test.ts'
-const ANY_SEQUENCE = { file: TRANSFERS, title: 'after any sequence of senders, changes and restarts' }
 
 export const RECOVERY_MUTANTS: readonly Mutant[] = [
   {
@@ -99,8 +98,14 @@ export const RECOVERY_TESTS = {
     file: 'sim/snapshots/index-copies.test.ts',
     title: 'an undo after all rows were deleted',
   },
-  'leftovers-survive-a-resumed-snapshot': ANY_SEQUENCE,
-  'leftovers-unchecked-after-a-restart': ANY_SEQUENCE,
+  'leftovers-survive-a-resumed-snapshot': {
+    file: TRANSFERS,
+    title: 'after any sequence of senders, changes and restarts',
+  },
+  'leftovers-unchecked-after-a-restart': {
+    file: TRANSFERS,
+    title: 'the records of an earlier sender are still checked after a stop',
+  },
   'history-with-a-gap': {
     file: 'src/storage/history/log-history.test.ts',
     title: 'a repeated compaction replaces its file, and a gap deletes the older files',

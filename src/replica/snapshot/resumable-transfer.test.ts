@@ -283,6 +283,22 @@ test('another sender is declined while the first is active, and then inherits it
     assert(rig.cost < 1.2, `cost ${rig.cost}`)
   }))
 
+for (const how of ['stop', 'crash'] as const) {
+  test(`the records of an earlier sender are still checked after a ${how} of the receiver`, () =>
+    withRig(7, null, async (rig) => {
+      assert.equal(await rig.send(0, FIRST, 5, () => rig.hasReceived(0.9)), null)
+      await rig.wire.wait(6_000)
+      const records = new Map([...FIRST].filter((_, at) => at % 7 !== 0))
+      const sent = rig.send(1, records, 6)
+      while (rig.receiver.incoming?.index !== 6) await rig.wire.wait(1)
+      await rig.until(0.2)
+      await rig.restart(how)
+      assert(!rig.hasReceived(0.6), 'unchecked records remain')
+      assert.equal(await sent, 6)
+      await rig.assertInstalls(records)
+    }))
+}
+
 test("after any sequence of senders, changes and restarts, the receiver holds exactly the last sender's records", async () => {
   for (let seed = 1; seed <= 25; seed++) {
     const random = createSimRandom(seed).fork('scenario')
