@@ -104,7 +104,7 @@ export const RECOVERY_TESTS = {
   },
   'leftovers-unchecked-after-a-restart': {
     file: TRANSFERS,
-    title: 'the records of an earlier sender are still checked after a stop',
+    title: 'the records of an earlier sender are still checked',
   },
   'history-with-a-gap': {
     file: 'src/storage/history/log-history.test.ts',
