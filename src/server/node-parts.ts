@@ -475,7 +475,9 @@ export class NodeParts implements RunningNode {
     const endMs = world.clock.monotonicMs() + options.drainTimeoutMs
     // The Redis port accepts requests during the transfer, so half of the period is reserved for them.
     await host?.handOver(Math.min(HANDOVER_MS, options.drainTimeoutMs / 2))
-    await this.#redis.service.drain(Math.max(0, endMs - world.clock.monotonicMs()))
+    const clients = await this.#redis.service.drain(Math.max(0, endMs - world.clock.monotonicMs()))
+    if (clients > 0)
+      world.logger.warning('drain-timeout expired before all Redis requests were answered', { clients })
   }
 
   #clientStatus(): NodeStatus['clients'] {

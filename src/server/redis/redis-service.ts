@@ -161,9 +161,9 @@ export class RedisService {
 
   /**
    * Stops accepting connections and requests, and closes each client once its requests are answered. Resolves
-   * when the last client is closed or the timeout expires.
+   * when the last client is closed or the timeout expires, with the number of clients that still await a reply.
    */
-  async drain(timeoutMs: number): Promise<void> {
+  async drain(timeoutMs: number): Promise<number> {
     this.#isDraining = true
     this.#idleTimer?.cancel()
     await this.#listener?.close()
@@ -181,6 +181,7 @@ export class RedisService {
       }
       await sleep(clock, DRAIN_POLL_MS)
     }
+    return [...this.#clients.values()].filter(({ protocol }) => !protocol.isQuiescent).length
   }
 
   /** Closes all connections at once, dropping pending replies. */
