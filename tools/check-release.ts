@@ -37,7 +37,7 @@ function sourceChecks(): Check[] {
     ...Object.entries(VERSION_PATTERNS).map(
       ([path, pattern]): Check => [`${path} is at release ${HOLDFAST_VERSION}`, isAtRelease(path, pattern)],
     ),
-    [`upgrades.md has the row ${upgradeRow}`, read('docs/operations/upgrades.md').includes(upgradeRow)],
+    [`cluster-versions.md has the row ${upgradeRow}`, read('docs/operations/cluster-versions.md').includes(upgradeRow)],
     [
       `${fixture} has a data directory and a backup`,
       ['data', 'backup'].every((name) => existsSync(join(PROJECT_ROOT, fixture, `${name}.tar.gz`))),

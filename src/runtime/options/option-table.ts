@@ -443,7 +443,7 @@ export const OPTIONS = {
     default: null,
     summary: 'Interval between uploads of the log to `backup-to`; enables point-in-time restore',
     detail:
-      'Try 5s. Nothing is uploaded while nothing is written. See [Backups](../operations/backups.md#continuous-backup).',
+      'Try 5s. Nothing is uploaded while nothing is written. See [Backups](../operations/continuous-backup.md).',
     section: 'Backups',
   }),
   'backup-verify': option({
