@@ -28,6 +28,26 @@ const may = {
   cli: 'client|base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|runtime|api|library',
 }
 
+/** The folders of src/replica, lowest first. Each may import only those before it. */
+const REPLICA_FOLDERS = [
+  'state',
+  'common',
+  'transport',
+  'stream',
+  'lifecycle',
+  'log',
+  'catch-up',
+  'snapshot',
+  'memory',
+  'apply',
+  'read',
+  'write',
+  'health',
+  'group',
+  'repair',
+  'host',
+]
+
 /** Node's modules that compute and do nothing else. */
 const PURE_NODE_MODULES = '^(node:)?(assert|buffer|zlib|crypto|util)(/|$)'
 
@@ -52,9 +72,28 @@ const layers = Object.entries(may).map(([layer, below]) =>
   ),
 )
 
+const replicaFolders = REPLICA_FOLDERS.map((folder, position) =>
+  ban(
+    `replica-${folder}`,
+    `replica/${folder} may know only the folders below it`,
+    from(`replica/${folder}`),
+    {
+      path: '^src/replica/',
+      pathNot: `^src/replica/(${REPLICA_FOLDERS.slice(0, position + 1).join('|')})/`,
+    },
+  ),
+)
+
 export default {
   forbidden: [
     ...layers,
+    ...replicaFolders,
+    ban(
+      'known-replica-folder',
+      'a file of src/replica belongs in one of its listed folders',
+      { path: '^src/replica/', pathNot: `^src/replica/(${REPLICA_FOLDERS.join('|')})/` },
+      {},
+    ),
     ban(
       'known-layer',
       'a new folder of src needs a row in the table of layers',

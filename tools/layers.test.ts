@@ -23,11 +23,12 @@ const VALID_FILES: Readonly<Record<string, string>> = {
     "import { readFileSync } from 'node:fs'\nimport { fc } from 'fast-check'\nimport '../env/random.ts'\nimport './raft.ts'\nexport const t = [readFileSync, fc]\n",
   'src/kv/keyspace.ts': "import { a } from '../base/ids.ts'\nexport const keys = a\n",
   'src/storage/log.ts': "import type { Clock } from '../env/clock.ts'\nexport type Log = Clock\n",
-  'src/replica/replica.ts':
-    "import { term } from '../raft/raft.ts'\nimport type { Log } from '../storage/log.ts'\nexport const r = (l: Log) => [l, term]\n",
+  'src/replica/log/persister.ts': "import '../../storage/log.ts'\n",
+  'src/replica/group/group.ts':
+    "import '../log/persister.ts'\nimport { term } from '../../raft/raft.ts'\nimport type { Log } from '../../storage/log.ts'\nexport const r = (l: Log) => [l, term]\n",
   'src/redis/resp.ts': "import { keys } from '../kv/keyspace.ts'\nexport const resp = keys\n",
   'src/server/node.ts':
-    "import { r } from '../replica/replica.ts'\nimport { resp } from '../redis/resp.ts'\nexport const node = [r, resp]\n",
+    "import { r } from '../replica/group/group.ts'\nimport { resp } from '../redis/resp.ts'\nexport const node = [r, resp]\n",
   'src/env-node/disk.ts':
     "import { readFileSync } from 'node:fs'\nimport { z } from 'zod'\nimport type { Clock } from '../env/clock.ts'\nexport const disk = (c: Clock) => [readFileSync, z, c]\n",
   'src/cli/main.ts':
@@ -47,7 +48,14 @@ const VIOLATIONS: readonly (readonly [string, string, string])[] = [
   ['layer-raft', 'src/raft/raft.ts', "{ await using log = await import('../storage/log.ts') }"],
   ['layer-kv', 'src/kv/keyspace.ts', "import '../raft/raft.ts'"],
   ['layer-storage', 'src/storage/log.ts', "import '../raft/raft.ts'"],
-  ['layer-replica', 'src/replica/replica.ts', "import '../kv/keyspace.ts'"],
+  ['layer-replica', 'src/replica/group/group.ts', "import '../../kv/keyspace.ts'"],
+  ['replica-snapshot', 'src/replica/snapshot/files/sender.ts', "import '../../group/group.ts'"],
+  [
+    'replica-state',
+    'src/replica/state/store.ts',
+    "import type { r } from '../group/group.ts'\nexport type R = typeof r",
+  ],
+  ['known-replica-folder', 'src/replica/helpers.ts', "import '../base/ids.ts'"],
   ['layer-redis', 'src/redis/resp.ts', "import '../env/random.ts'"],
   ['layer-server', 'src/server/node.ts', "import '../env-node/disk.ts'"],
   ['layer-env-node', 'src/env-node/disk.ts', "import '../kv/keyspace.ts'"],

@@ -15,7 +15,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[]
 const FILE_LINES_MAX = 600
 /** Each of these files is one cohesive state machine, which a split would only scatter. */
 const STATE_MACHINES =
-  /^src\/(redis\/redis-connection|replica\/group|server\/collections\/feeds\/shard-feed|server\/routing\/group-router|storage\/log\/segmented-log)[.]ts$/
+  /^src\/(redis\/redis-connection|replica\/group\/group|server\/collections\/feeds\/shard-feed|server\/routing\/group-router|storage\/log\/segmented-log)[.]ts$/
 const STATE_MACHINE_LINES_MAX = 900
 const FUNCTION_LINES_MAX = 70
 /** auth/access.ts and base/memory-lease.ts only declare asynchronous interfaces that the server implements. */

@@ -3,7 +3,7 @@
  * has no unknown files or orphaned records.
  */
 import type { Engine } from '../../src/env/engine.ts'
-import { emptyApplied } from '../../src/replica/open-group.ts'
+import { emptyApplied } from '../../src/replica/lifecycle/open-group.ts'
 import {
   APPLIED_KEY,
   decodeApplied,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { emptyApplied } from '../../src/replica/open-group.ts'
+import { emptyApplied } from '../../src/replica/lifecycle/open-group.ts'
 import { WALL_START_MS } from '../world/clock.ts'
 import { checkLogicalTimes } from './logical-time.ts'
 

@@ -3,7 +3,7 @@
  * groups advance. When it finds that version in its engine, its WAL or a snapshot, it must exit without serving from that
  * state.
  */
-import { encodePayload } from '../../src/replica/entry-payload.ts'
+import { encodePayload } from '../../src/replica/log/entry-payload.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { FaultContext, Injectors } from './fault-context.ts'
 

@@ -24,12 +24,18 @@ const SOLE_NODE_BUGS: readonly Mutant[] = [
   {
     name: 'logical-time-stalls',
     source: 'Holdfast: after a clock is set back, no TTL or delay ends until it catches up',
-    edits: [edit('src/replica/logical-clock.ts', 'this.decidesOffset() ? offsetMs :', 'false ? offsetMs :')],
+    edits: [
+      edit(
+        'src/replica/transport/logical-clock.ts',
+        'this.decidesOffset() ? offsetMs :',
+        'false ? offsetMs :',
+      ),
+    ],
   },
   {
     name: 'clock-correction-counts-as-elapsed',
     source: 'Correcting a clock that was behind must not expire keys',
-    edits: [edit('src/replica/logical-clock.ts', 'this.#offsetMs -= correctedMs', '')],
+    edits: [edit('src/replica/transport/logical-clock.ts', 'this.#offsetMs -= correctedMs', '')],
   },
   {
     name: 'clock-offset-lost-at-restart',

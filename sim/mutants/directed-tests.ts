@@ -34,7 +34,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is not checked against older grants',
   },
   'applied-while-a-snapshot-is-installed': {
-    file: 'src/replica/ready-runner.test.ts',
+    file: 'src/replica/group/ready-runner.test.ts',
     title: 'the applier is paused',
   },
   'atomic-grant-check-skipped': {
@@ -161,7 +161,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a local proposal with an unknown outcome is never retried',
   },
   'log-failure-taken-for-a-refusal': {
-    file: 'src/replica/group-host.test.ts',
+    file: 'src/replica/host/group-host.test.ts',
     title: 'a sole replica with a failed WAL fails writes at once, serves reads and recovers',
   },
   'log-written-again-behind-writes-that-are-under-way': {
@@ -169,11 +169,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a WAL rewrite includes the entries',
   },
   'known-damage-not-written-again': {
-    file: 'src/replica/recovery/log-repair.test.ts',
+    file: 'src/replica/log/log-repair.test.ts',
     title: 'overwritten entries do not reappear',
   },
   'loss-during-opening-untold': {
-    file: 'src/replica/recovery/repair-faults.test.ts',
+    file: 'src/replica/log/log-repair-faults.test.ts',
     title: 'a replica is notified of a WAL loss that was found while it was being opened',
   },
   'lost-log-accepted': {
@@ -185,7 +185,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a node leaves the catalog only after',
   },
   'place-of-a-stream-taken-twice': {
-    file: 'src/replica/forwarding/streams.test.ts',
+    file: 'src/replica/write/streams.test.ts',
     title: 'every command executes at most once',
   },
   'ready-before-catching-up': {
@@ -209,7 +209,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'writes only the missing shards, with the original keys',
   },
   'sent-proposal-under-a-snapshot-called-lost': {
-    file: 'src/replica/forwarding/streams.test.ts',
+    file: 'src/replica/write/streams.test.ts',
     title: 'after a snapshot, only commands that it may include',
   },
   'sequences-acknowledged-too-early': {
@@ -221,11 +221,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'keeps its deduplication sessions, so the target does not repeat a command',
   },
   'waiter-keyed-by-index-only': {
-    file: 'src/replica/proposer.test.ts',
+    file: 'src/replica/write/proposer.test.ts',
     title: 'a locally overwritten entry that another leader commits',
   },
   'skipped-entry-taken-for-lost': {
-    file: 'src/replica/proposer.test.ts',
+    file: 'src/replica/write/proposer.test.ts',
     title: 'proposals covered by a snapshot fail as unknown, and later ones complete',
   },
   'slots-stay-in-a-removed-group': {
@@ -233,7 +233,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a removed group gives up its slots',
   },
   'snapshot-acknowledged-before-installed': {
-    file: 'src/replica/ready-runner.test.ts',
+    file: 'src/replica/group/ready-runner.test.ts',
     title: 'a snapshot is acknowledged only after',
   },
   'snapshot-claims-more-than-it-holds': {

@@ -1,8 +1,8 @@
 /** Bugs in write forwarding through followers: docs/internals/design/writes-through-followers.md. */
 import { edit, type Mutant } from './mutant.ts'
 
-const SENT = 'src/replica/forwarding/sent-proposals.ts'
-const STREAMS = 'src/replica/forwarding/proposal-streams.ts'
+const SENT = 'src/replica/write/sent-proposals.ts'
+const STREAMS = 'src/replica/write/proposal-streams.ts'
 const SENDER = 'src/server/routing/proposal-sender.ts'
 
 export const FORWARDING_MUTANTS: readonly Mutant[] = [

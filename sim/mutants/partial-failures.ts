@@ -2,7 +2,7 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const DISK_WATCH = 'src/replica/health/disk-watch.ts'
-const GROUP = 'src/replica/group.ts'
+const GROUP = 'src/replica/group/group.ts'
 const BROADCAST = 'src/server/redis/pubsub/broadcast.ts'
 const SLOW_DISK = 'sim/regressions/cluster/slow-disk.test.ts'
 const HANDOVER = { file: SLOW_DISK, title: 'hands over all leadership' }

@@ -45,7 +45,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'survivor-moves-away',
     source: 'the source of a replica move deletes the only copy of the group',
     isDirectedOnly: true,
-    edits: [edit('src/cluster/recovery.ts', 'next = keepSurvivor(next, group, replica)', 'continue')],
+    edits: [edit('src/cluster/quorum-recovery.ts', 'next = keepSurvivor(next, group, replica)', 'continue')],
   },
   {
     name: 'fenced-hello-accepted',
@@ -141,13 +141,17 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'history-outlives-a-recovery',
     source: 'backups and the archive continue across two pasts of a group',
     isDirectedOnly: true,
-    edits: [edit('src/server/backup/history-owner.ts', 'if (recovery > recordedRecovery) {', 'if (false) {')],
+    edits: [
+      edit('src/server/backup/backup-history-owner.ts', 'if (recovery > recordedRecovery) {', 'if (false) {'),
+    ],
   },
   {
     name: 'claim-outlives-a-recovery',
     source: 'a running backup stores the recovered state in the former history',
     isDirectedOnly: true,
-    edits: [edit('src/server/backup/history-owner.ts', 'if (this.hasRecoveredSince(claim))', 'if (false)')],
+    edits: [
+      edit('src/server/backup/backup-history-owner.ts', 'if (this.hasRecoveredSince(claim))', 'if (false)'),
+    ],
   },
 ]
 
@@ -190,7 +194,7 @@ export const QUORUM_LOSS_TESTS = {
     title: 'a survivor that has everything still begins a new backup history',
   },
   'claim-outlives-a-recovery': {
-    file: 'src/server/backup/history-owner.test.ts',
+    file: 'src/server/backup/backup-history-owner.test.ts',
     title: 'a recovery from quorum loss voids a claim',
   },
 } as const

@@ -37,7 +37,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/replica/history/held-appends.ts',
+        'src/replica/catch-up/held-appends.ts',
         'if (!isOld || !this.#isBacklogged()) return false',
         'return false',
       ),
@@ -49,7 +49,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/replica/group.ts',
+        'src/replica/group/group.ts',
         'this.#compactor.isFull || this.#hasBacklogOver(backlogBytesMax)',
         'this.#hasBacklogOver(backlogBytesMax)',
       ),
@@ -61,7 +61,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/replica/recovery/engine-repair.ts',
+        'src/replica/repair/engine-repair.ts',
         'while (replay.index < replica.history.base)',
         'while (replay.index < 0)',
       ),
@@ -87,7 +87,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     name: 'acknowledges-after-lost-history',
     source: 'a replica counts towards a commit although no peer could apply the entry from its copy',
     isDirectedOnly: true,
-    edits: [edit('src/replica/group.ts', 'this.history.hasLostPinned || ', '')],
+    edits: [edit('src/replica/group/group.ts', 'this.history.hasLostPinned || ', '')],
   },
   {
     name: 'index-files-unpaced',
@@ -113,7 +113,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
 
 export const RECOVERY_TESTS = {
   'pinned-history-evicted': {
-    file: 'src/replica/recovery/engine-repair.test.ts',
+    file: 'src/replica/repair/engine-repair.test.ts',
     title: 'a replica under repair keeps its entries on a full disk',
   },
   'pinned-history-deleted-at-start': {
@@ -121,7 +121,7 @@ export const RECOVERY_TESTS = {
     title: 'neither the budget, a start on a full disk nor a purge deletes pinned entries',
   },
   'acknowledges-after-lost-history': {
-    file: 'src/replica/recovery/engine-repair.test.ts',
+    file: 'src/replica/repair/engine-repair.test.ts',
     title: 'a replica that has lost entries of its repair acknowledges no write',
   },
   'index-files-unpaced': {
@@ -145,15 +145,15 @@ export const RECOVERY_TESTS = {
     title: 'a repeated compaction replaces its file, and a gap deletes the older files',
   },
   'catch-up-without-backpressure': {
-    file: 'src/replica/catching-up.test.ts',
+    file: 'src/replica/catch-up/catching-up.test.ts',
     title: 'a follower that applies slowly catches up from the log history with bounded memory',
   },
   'catch-up-outruns-compaction': {
-    file: 'src/replica/catching-up.test.ts',
+    file: 'src/replica/catch-up/catching-up.test.ts',
     title: 'a follower that compacts slowly',
   },
   'repair-skips-spilled-entries': {
-    file: 'src/replica/recovery/engine-repair.test.ts',
+    file: 'src/replica/repair/engine-repair.test.ts',
     title: 'a replica under repair keeps voting',
   },
 } as const

@@ -13,7 +13,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Raft Fig. 2: votedFor is persistent',
     edits: [
       edit(
-        'src/replica/persister.ts',
+        'src/replica/log/persister.ts',
         'hardState: ready.hardState })',
         'hardState: { ...ready.hardState, vote: null } })',
       ),
@@ -24,7 +24,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Protocol-Aware Recovery; cockroach#756',
     edits: [
       edit(
-        'src/replica/open-group.ts',
+        'src/replica/lifecycle/open-group.ts',
         'if (found.corruption === null) return null',
         'if (found !== null) return null',
       ),
@@ -35,7 +35,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Jepsen Redis-Raft 2020: total loss on failover',
     edits: [
       edit(
-        'src/replica/open-group.ts',
+        'src/replica/lifecycle/open-group.ts',
         'return { hardState, base, membership, entries, applied: applied.position.index, ...trust }',
         'return { hardState, base, membership, entries: [], applied: applied.position.index, ...trust }',
       ),
@@ -46,7 +46,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'etcd#10508: the log is compacted before the state is durable',
     edits: [
       edit(
-        'src/replica/log-compactor.ts',
+        'src/replica/log/log-compactor.ts',
         'const durable = await this.#store.persist()',
         'const durable = await Promise.resolve(this.#store.applied)',
       ),
@@ -145,7 +145,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'a new leader whose clock is behind: Spanner, CockroachDB leases',
     edits: [
       edit(
-        'src/replica/proposer.ts',
+        'src/replica/write/proposer.ts',
         'this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, logicalNowMs(this.#clock))',
         'this.#lastStampMs = logicalNowMs(this.#clock)',
       ),
@@ -168,7 +168,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'eRaft; MIT 6.824',
     edits: [
       edit(
-        'src/replica/proposer.ts',
+        'src/replica/write/proposer.ts',
         'if (head.position.term === position.term) return localEntry(head)',
         'return localEntry(head)',
       ),
@@ -179,7 +179,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Jepsen TiDB 2.1.7: an unknown outcome is reported as a failure',
     edits: [
       edit(
-        'src/replica/health/failure-handler.ts',
+        'src/replica/group/failure-handler.ts',
         "    parts.proposer.failInflight({ kind: 'unknown' })\n    if (!isSoleVoter) {",
         "    parts.proposer.failInflight({ kind: 'notCommitted' })\n    if (!isSoleVoter) {",
       ),
@@ -192,7 +192,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'Jepsen: a leader that steps down returns a definite error for entries that other replicas hold',
     edits: [
       edit(
-        'src/replica/group.ts',
+        'src/replica/group/group.ts',
         'if (this.#leadership.takeChange()) {\n',
         "if (this.#leadership.takeChange()) {\n      if (!this.isLeader) this.#proposer.failInflight({ kind: 'notCommitted' })\n",
       ),
@@ -203,7 +203,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'a command covered by a snapshot may have taken effect',
     edits: [
       edit(
-        'src/replica/proposer.ts',
+        'src/replica/write/proposer.ts',
         "for (const entry of skipped) failFrom(entry, 0, { kind: 'unknown' })",
         "for (const entry of skipped) failFrom(entry, 0, { kind: 'notCommitted' })",
       ),

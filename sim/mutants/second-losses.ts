@@ -7,7 +7,7 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a WAL that was already known to be corrupt was assumed to have lost nothing more',
     edits: [
       edit(
-        'src/replica/recovery/log-repair.ts',
+        'src/replica/log/log-repair.ts',
         'this.#loss ??= corruption',
         'if (!this.#isCorruptionKnown) this.#loss ??= corruption',
       ),
@@ -16,7 +16,9 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'loss-during-opening-untold',
     source: 'Holdfast: a replica appended after entries that the WAL had lost while its engine was opening',
-    edits: [edit('src/replica/group-host.ts', 'if (corruption !== null) group.resumeLog(corruption)', '')],
+    edits: [
+      edit('src/replica/host/group-host.ts', 'if (corruption !== null) group.resumeLog(corruption)', ''),
+    ],
   },
 ]
 

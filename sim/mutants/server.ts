@@ -19,12 +19,12 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
         'if (initial === null && this.isStopping) throw lostLog(this.#node.identity)',
       ),
       edit(
-        'src/replica/recovery/recover-groups.ts',
+        'src/replica/host/open-groups.ts',
         'if (losses.length > 0 && !known.has(CONTROL_GROUP)) throw lostGroup(CONTROL_GROUP, losses)',
         'if (losses.length > known.size + 64) throw lostGroup(CONTROL_GROUP, losses)',
       ),
       edit(
-        'src/replica/recovery/lost-groups.ts',
+        'src/replica/lifecycle/lost-groups.ts',
         '    if (!isBlank) throw lostGroup(group, losses)\n',
         '    if (!isBlank && known.size > 64) throw lostGroup(group, losses)\n',
       ),

@@ -2,7 +2,7 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const MEMORY = 'src/replica/state/state-memory.ts'
-const RUNNER = 'src/replica/ready-runner.ts'
+const RUNNER = 'src/replica/group/ready-runner.ts'
 const SENDER = 'src/replica/snapshot/snapshot-sender.ts'
 const RECEIVER = 'src/replica/snapshot/snapshot-receiver.ts'
 
@@ -47,7 +47,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       ),
       // Also disable the startup check that would detect the bug.
       edit(
-        'src/replica/open-group.ts',
+        'src/replica/lifecycle/open-group.ts',
         'if (isUnknown || applied.position.index < found.base.index)',
         'if (isUnknown)',
       ),

@@ -7,7 +7,7 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a downgraded node serves from state that a newer release wrote',
     edits: [
       edit(
-        'src/replica/recovery/recover-groups.ts',
+        'src/replica/host/open-groups.ts',
         '    if (applied !== null) host.requireVersion(group, applied.machineVersion)\n',
         '',
       ),
@@ -40,7 +40,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a leader must log the version entry before a command that requires it',
     edits: [
       edit(
-        'src/replica/proposer.ts',
+        'src/replica/write/proposer.ts',
         '    if (!this.proposeVersion(this.#requiredVersion(batch))) return false\n',
         '',
       ),

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { GroupId } from '../../src/base/ids.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/common/group-options.ts'
 import { NO_SCHEDULE } from '../../src/server/backup/backup-options.ts'
 import { BALANCE_DEFAULTS } from '../../src/server/balance/balance-options.ts'
 import { startNode } from '../../src/server/node.ts'

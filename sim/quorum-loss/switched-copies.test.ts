@@ -1,7 +1,7 @@
 /** A recovery from quorum loss after a rebuild or a replacement has switched a table to a new copy of its rows. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { renderPlan } from '../../src/cli/cluster/render-recovery.ts'
+import { renderPlan } from '../../src/cli/cluster/render-quorum-recovery.ts'
 import { moveLeader } from '../availability/run-availability.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { attachApplication } from '../regressions/library/connect-scenario.ts'

@@ -8,7 +8,7 @@ import { type Entry, EntryKind, type LogPosition } from '../../src/base/log-entr
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { KvCommand } from '../../src/kv/command.ts'
 import { decodeCommand } from '../../src/kv/command-codec.ts'
-import { decodePayload } from '../../src/replica/entry-payload.ts'
+import { decodePayload } from '../../src/replica/log/entry-payload.ts'
 import { RedisClient } from '../cluster/redis-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'

@@ -195,7 +195,7 @@ export class RaftHost {
     return true
   }
 
-  /** Like src/replica/open-group.ts, discards a log that does not match the applied state. */
+  /** Like src/replica/lifecycle/open-group.ts, discards a log that does not match the applied state. */
   #startBehindState(): void {
     const { position, membership } = this.#checkpoint
     const applied = this.#log.find((entry) => entry.index === position.index)

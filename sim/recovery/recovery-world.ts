@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/common/group-options.ts'
 import { BALANCE_DEFAULTS } from '../../src/server/balance/balance-options.ts'
 import type { NodeOptions } from '../../src/server/node-options.ts'
 import { moveLeader } from '../availability/run-availability.ts'

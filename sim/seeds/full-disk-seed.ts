@@ -6,7 +6,7 @@
  * delete, no write fails with ENOSPC, commits remain atomic, and the replicas end up equal.
  */
 import assert from 'node:assert/strict'
-import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/common/group-options.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
 import { startScenario } from '../cluster/scenario.ts'

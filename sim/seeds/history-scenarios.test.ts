@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { toStorageError } from '../../src/base/errors/errors.ts'
-import { listPeriods } from '../../src/server/archive/archive-history.ts'
+import { listPeriods } from '../../src/server/archive/restorable-periods.ts'
 import { Standby } from '../../src/server/archive/standby.ts'
 import { RestoredState } from '../../src/server/backup/restored-state.ts'
 import { Archive } from '../../src/storage/archive/archive.ts'

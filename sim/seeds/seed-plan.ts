@@ -1,7 +1,7 @@
 /** Everything a seed decides before the first event: cluster, limits, timeouts, workload, faults. */
 import type { DiskOperation } from '../../src/env/disk.ts'
 import type { ProcessMemory } from '../../src/env/memory.ts'
-import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/common/group-options.ts'
 import type { MachineClock } from '../cluster/sim-node.ts'
 import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
 import { type BalancingPlan, drawBalancing } from '../workloads/balancing-plan.ts'

@@ -29,7 +29,7 @@ import { addGroup, endGroup, groupBootstrapped, groupMade, removeGroup } from '.
 import { pinReason, recordCrossSlotCall, unlessPinned } from './key-slots.ts'
 import { announce, found, join, leaveGroup, rebootstrap, removeNode, versionRefusal } from './members.ts'
 import { assignBuckets, cancelMove, endMove, moveBuckets, moveSlots, rebalance } from './placement.ts'
-import { type Recovery, recover } from './recovery.ts'
+import { type Recovery, recover } from './quorum-recovery.ts'
 import {
   moveReplica,
   pauseBalancing,

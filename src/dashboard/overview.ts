@@ -1,7 +1,7 @@
 /** The top of the page: health with its causes, headline figures and the plots. */
 import { type ComponentChildren, h } from 'preact'
+import type { Point } from './chart-points.ts'
 import { formatCompact, formatCount, formatLatency, formatTime } from './format.ts'
-import type { Point } from './history.ts'
 import { Plot, type PlotSpec } from './plot.ts'
 import type { DashboardState, Problem, Workload } from './state.ts'
 import type { Theme } from './use-theme.ts'

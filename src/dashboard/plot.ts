@@ -2,8 +2,8 @@
 import { type ComponentChildren, h } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import UPlot from 'uplot'
+import type { Point } from './chart-points.ts'
 import { type Formatter, formatClock } from './format.ts'
-import type { Point } from './history.ts'
 import type { Theme } from './use-theme.ts'
 import { card } from './widgets.ts'
 

@@ -1,6 +1,6 @@
 /** Polls the node once a second. After a failure it keeps the last state, records a gap and goes on polling. */
 import { useEffect, useState } from 'preact/hooks'
-import { appendPoint, gapAt, type Point, pointBetween } from './history.ts'
+import { appendPoint, gapAt, type Point, pointBetween } from './chart-points.ts'
 import type { DashboardState } from './state.ts'
 
 const POLL_MS = 1_000

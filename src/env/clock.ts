@@ -23,7 +23,7 @@ export interface Clock {
   readonly logical?: LogicalTime
 }
 
-/** The time in which data groups store their deadlines (replica/logical-clock.ts). */
+/** The time in which data groups store their deadlines (replica/transport/logical-clock.ts). */
 export interface LogicalTime {
   nowMs(): number
   /** Logical time minus wall time, as of the last call of `nowMs`. */

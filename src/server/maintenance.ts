@@ -9,7 +9,7 @@ import { type Clock, logicalNowMs, setPollTimer, type Timer } from '../env/clock
 import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
 import { SESSION_CLOCK_TOLERANCE_MS } from '../kv/sessions/session.ts'
-import type { Group } from '../replica/group.ts'
+import type { Group } from '../replica/group/group.ts'
 import { prefetchKeyCount } from './redis/count-keys.ts'
 
 type MaintenanceTask = {

@@ -26,8 +26,8 @@ import type { PasswordHasher } from '../env/password-hasher.ts'
 import type { Random } from '../env/random.ts'
 import type { CallHandlerFactory, KeySession } from '../redis/call-handler.ts'
 import type { DiagnosticsRequest } from '../redis/monitoring/diagnostics-request.ts'
-import type { MakeRaft } from '../replica/group-factory.ts'
-import type { GroupOptions } from '../replica/group-options.ts'
+import type { GroupOptions } from '../replica/common/group-options.ts'
+import type { MakeRaft } from '../replica/group/group-factory.ts'
 import type { AlertThresholds } from './alerts/alert-thresholds.ts'
 import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { FinishedBackup } from './backup/backup-status.ts'
@@ -81,7 +81,7 @@ export type World = {
   readonly indexStorage?: IndexStorage
   /** Absent: scripts fail when this node leads. */
   readonly lua?: LuaRuntime
-  /** For the simulator: see replica/group-factory.ts. */
+  /** For the simulator: see replica/group/group-factory.ts. */
   readonly makeRaft?: MakeRaft
   /** For the simulator: the state machines of another release. */
   readonly makeMachines?: (maxValueBytes: number, v1MaxValueBytes: () => number) => Machines

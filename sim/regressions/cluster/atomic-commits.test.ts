@@ -5,7 +5,7 @@ import { PermissionDenied } from '../../../src/collections/request/request-error
 import { shardId } from '../../../src/collections/shard/shard-records.ts'
 import { slotOf } from '../../../src/kv/slot.ts'
 import { ABSENT_REVISION } from '../../../src/kv/transactions/atomic-outcome.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
 import type { CommitRequest } from '../../../src/server/collections/commits/commit-request.ts'
 import { REQUEST_ID_HEADER } from '../../../src/server/collections/commits/request-tags.ts'
 import type { RowRequest } from '../../../src/server/collections/commits/resolve-statements.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 
 test('a delete by filter through a lagging replica removes every acknowledged row', async () => {

@@ -13,7 +13,7 @@ import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { toStorageError } from '../../../src/base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX as CURRENT } from '../../../src/base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId } from '../../../src/base/ids.ts'
-import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/common/group-options.ts'
 import { startNode } from '../../../src/server/node.ts'
 import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-cluster.ts'
 

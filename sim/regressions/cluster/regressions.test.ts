@@ -12,7 +12,7 @@ import { createSimCluster, formCluster, type SimCluster } from '../../../sim/clu
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import {

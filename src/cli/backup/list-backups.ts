@@ -2,7 +2,7 @@
 
 import { showAge } from '../../base/display/show-quantity.ts'
 import { toStorageError } from '../../base/errors/errors.ts'
-import { assessHistory } from '../../server/backup/assess-history.ts'
+import { assessHistory } from '../../server/backup/assess-backup-history.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import { referencedRuns } from '../../storage/backup/manifest.ts'
 import {

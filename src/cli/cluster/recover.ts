@@ -11,7 +11,7 @@ import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
 import { askStatus } from '../status/fetch-status.ts'
 import { quoteForShell, repeatNodeFlags } from '../target/settings.ts'
-import { renderPlan } from './render-recovery.ts'
+import { renderPlan } from './render-quorum-recovery.ts'
 
 export type RecoverFlags = NodeFlags & {
   readonly lost?: readonly string[]

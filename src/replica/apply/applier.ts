@@ -17,14 +17,20 @@ import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../ba
 import type { Context, Done, Machine, MachineEvent, Need } from '../../base/machine.ts'
 import { type ReplicationMemory, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { Clock } from '../../env/clock.ts'
-import { commandSeed, decodePayload, type EntryPayload, isCheckPayload } from '../entry-payload.ts'
-import type { ProposalMarker } from '../forwarding/proposal-marker.ts'
-import type { Waiters } from '../forwarding/sent-proposals.ts'
+import { commandSeed, decodePayload, type EntryPayload, isCheckPayload } from '../log/entry-payload.ts'
+import type { ProposalMarker } from '../log/proposal-marker.ts'
+import { ApplyMemory } from '../memory/apply-memory.ts'
 import type { StateStore } from '../state/state-store.ts'
-import { ApplyMemory } from './apply-memory.ts'
 import { ExecutionView, needOf } from './execution.ts'
 import { keysAhead, LookAhead, type Upcoming } from './look-ahead.ts'
 import { SteppedCommand, WRITES_PER_STEP } from './stepped-command.ts'
+
+/** Receives the results of applying an entry's commands. */
+export type Waiters<Reply> = {
+  readonly onReply: (ordinal: number, reply: Reply) => void
+  /** The commands from `ordinal` on get no reply, because this replica will not execute them. */
+  readonly onAbandoned: (ordinal: number) => void
+}
 
 /** How long apply may run before it yields to the event loop. */
 const SLICE_MS = 4

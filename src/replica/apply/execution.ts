@@ -12,7 +12,7 @@ import {
   partOf,
   type RangePart,
 } from '../../base/machine.ts'
-import type { CopyLimit } from '../read/copy-limit.ts'
+import type { CopyLimit } from '../memory/copy-limit.ts'
 import type { Fetched, Guard } from '../state/engine-fetch.ts'
 import type { StateStore } from '../state/state-store.ts'
 

@@ -9,9 +9,9 @@ import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../../base/log-en
 import type { Machine } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { createKvMachine } from '../../kv/machine.ts'
-import { encodePayload } from '../entry-payload.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../group-options.ts'
-import { loadGroup } from '../restore-group.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../common/group-options.ts'
+import { loadGroup } from '../lifecycle/restore-group.ts'
+import { encodePayload } from '../log/entry-payload.ts'
 import { WholeState } from '../state/whole-state.ts'
 import { LogReplay } from './log-replay.ts'
 

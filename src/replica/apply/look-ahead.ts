@@ -8,11 +8,11 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Done, Machine, Need } from '../../base/machine.ts'
-import { commandSeed } from '../entry-payload.ts'
-import type { EntryStamp } from '../preparation.ts'
+import { commandSeed } from '../log/entry-payload.ts'
 import { hashOf } from '../state/location-index.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { ExecutionView } from './execution.ts'
+import type { EntryStamp } from './preparation.ts'
 
 /** The limit on commands examined per fetch. */
 const AHEAD_COMMANDS_MAX = 256

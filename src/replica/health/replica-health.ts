@@ -3,8 +3,28 @@
  * (docs/internals/design/storage-failures.md). Health never improves: recovery creates a new replica.
  */
 import type { StorageError } from '../../base/errors/errors.ts'
-import type { GroupHealth } from '../group-contract.ts'
-import { isWorse, type ReplicaFault } from './replica-fault.ts'
+import { isWorse, type ReplicaFault } from '../common/replica-fault.ts'
+
+export type GroupHealth =
+  | { readonly kind: 'healthy' }
+  /**
+   * The engine is faulty but the WAL works. The replica takes part in consensus, serves the reads that it can, and
+   * rejects writes until its host recovers it.
+   */
+  | { readonly kind: 'unfit'; readonly reason: string; readonly fault: ReplicaFault }
+  /** Closed and about to be reopened. Callers wait. */
+  | { readonly kind: 'renewing'; readonly reason: string }
+  /**
+   * The replica has stopped. If `error` is set, the attempts to reopen it have failed so far. If it is null, recovery would
+   * not help.
+   */
+  | { readonly kind: 'failed'; readonly reason: string; readonly error: StorageError | null }
+
+/** The error to report to clients. Null if the replica is healthy or needs an operator. */
+export function errorOf(health: GroupHealth): StorageError | null {
+  if (health.kind === 'unfit') return health.fault.error
+  return health.kind === 'failed' ? health.error : null
+}
 
 export class ReplicaHealth {
   #health: GroupHealth = { kind: 'healthy' }

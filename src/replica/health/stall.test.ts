@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'
-import { bestSuccessor } from '../leadership.ts'
+import { bestSuccessor } from '../common/leadership.ts'
 import { Stalls, StallWatch } from './stall.ts'
 
 const TICK_MS = 10

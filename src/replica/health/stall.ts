@@ -5,8 +5,8 @@
  */
 import type { Clock } from '../../env/clock.ts'
 import type { Applier } from '../apply/applier.ts'
-import type { LogCompactor } from '../log-compactor.ts'
-import type { Persister } from '../persister.ts'
+import type { LogCompactor } from '../log/log-compactor.ts'
+import type { Persister } from '../log/persister.ts'
 import type { StateStore } from '../state/state-store.ts'
 
 const STALL_MS = 1_000

@@ -6,9 +6,9 @@ import { emptyStore, ManualClock } from '../../../test/support/replica-helpers.t
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
-import { CopyLimit } from './copy-limit.ts'
+import { CopyLimit } from '../memory/copy-limit.ts'
+import { ReadMemory } from '../memory/read-memory.ts'
 import { ImmediateReads } from './immediate-reads.ts'
-import { ReadMemory } from './read-memory.ts'
 
 async function makeWorld(value = 'v', leases: MemoryLeases = UNLIMITED_LEASES) {
   const world = { granted: makeLogIndex(1) as LogIndex | null, clock: new ManualClock() }

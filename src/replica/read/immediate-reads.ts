@@ -12,8 +12,8 @@ import type { Machine, QueryContext } from '../../base/machine.ts'
 import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import type { Raft } from '../../raft/raft.ts'
 import { ExecutionView } from '../apply/execution.ts'
+import type { CopyLimit } from '../memory/copy-limit.ts'
 import type { StateStore } from '../state/state-store.ts'
-import type { CopyLimit } from './copy-limit.ts'
 import { nextSeed } from './read-seed.ts'
 
 /** The time that immediate reads may use in one event loop turn. */

@@ -8,9 +8,9 @@ import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { Done, NeedTime, Write } from '../../base/machine.ts'
 import { UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { Engine } from '../../env/engine.ts'
+import { ReadMemory } from '../memory/read-memory.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { type LongRead, LongReadRunner, WALKS_MAX } from './long-read-runner.ts'
-import { ReadMemory } from './read-memory.ts'
 
 type End = Done<string> | NeedTime | { readonly kind: 'error'; readonly error: unknown }
 const CLOCK_MS = 1_000

@@ -23,10 +23,10 @@ import {
 } from '../../base/machine.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import { type Clock, clockOffsetOf, sleep } from '../../env/clock.ts'
-import type { Responder } from '../outcome.ts'
+import type { Responder } from '../common/outcome.ts'
+import type { ReadLease, ReadMemory } from '../memory/read-memory.ts'
 import type { FrozenState } from '../state/frozen-state.ts'
 import type { StateStore } from '../state/state-store.ts'
-import type { ReadLease, ReadMemory } from './read-memory.ts'
 
 /** The number of concurrent long reads. With two, one that takes minutes does not block all the others. */
 export const WALKS_MAX = 2

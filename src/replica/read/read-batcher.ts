@@ -11,8 +11,8 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
 import { ExecutionView } from '../apply/execution.ts'
 import { AHEAD_KEYS_MIN, nextKeysMax } from '../apply/look-ahead.ts'
+import type { ReadMemory } from '../memory/read-memory.ts'
 import type { StateStore } from '../state/state-store.ts'
-import type { ReadMemory } from './read-memory.ts'
 
 /** The number of batches per turn, which matches the engine's read threads. */
 const BATCHES_PER_TURN = 3

@@ -6,7 +6,7 @@
  */
 import { Queue } from '../../base/containers/queue.ts'
 import type { ExecutionView } from '../apply/execution.ts'
-import type { Responder } from '../outcome.ts'
+import type { Responder } from '../common/outcome.ts'
 
 /** The fetched bytes that a lane retains for parked reads. Further reads use the cache or fetch again. */
 const RETAINED_BYTES_MAX = 8 * 1024 * 1024

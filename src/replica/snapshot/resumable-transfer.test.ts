@@ -16,7 +16,8 @@ import { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { INDEX_ZERO, type LogPosition, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
-import { readApplied } from '../open-group.ts'
+import { routeRaftSnapshots } from '../host/snapshot-routes.ts'
+import { readApplied } from '../lifecycle/open-group.ts'
 import {
   APPLIED_KEY,
   encodeApplied,
@@ -31,7 +32,6 @@ import { StoredHash } from '../state/stored-hash.ts'
 import { WholeState } from '../state/whole-state.ts'
 import { writeBegin, writeChunk, writeEnd, writeUpdate } from './snapshot-codec.ts'
 import { RaftSnapshotReceiver } from './snapshot-receiver.ts'
-import { routeRaftSnapshots } from './snapshot-routes.ts'
 import { sendRaftSnapshot } from './snapshot-sender.ts'
 
 const GROUP = makeGroupId(1)

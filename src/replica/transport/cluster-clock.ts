@@ -9,7 +9,7 @@ import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import { IdleTick } from '../../env/idle-tick.ts'
 import type { Logger } from '../../env/logger.ts'
-import { LogicalClock } from '../logical-clock.ts'
+import { LogicalClock } from './logical-clock.ts'
 
 /** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
 export const TOLERANCE_MS = 500

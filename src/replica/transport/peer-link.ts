@@ -8,10 +8,10 @@ import type { Keepalive } from '../../env/keepalive.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address, Network } from '../../env/network.ts'
 import type { Random } from '../../env/random.ts'
-import { NoticeKind } from '../request-kinds.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import type { Hello, OnResponse, PeerConnection, PeerConnectionCallbacks } from './peer-connection.ts'
+import { NoticeKind } from './request-kinds.ts'
 
 export type TransportWorld = {
   readonly network: Network

@@ -14,7 +14,6 @@ import { isFenced, NO_FENCE, type NodeFence } from '../../base/node-fence.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
-import { NoticeKind, RequestKind } from '../request-kinds.ts'
 import { type ForeignPeer, ForeignPeers } from './foreign-peers.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations, type PeerProcess } from './incarnations.ts'
@@ -22,6 +21,7 @@ import type { OnResponse } from './peer-connection.ts'
 import { type Hello, type LocalEnd, PeerConnection, type PeerConnectionCallbacks } from './peer-connection.ts'
 import type { TransportWorld } from './peer-link.ts'
 import { type LinkStatus, PeerLink } from './peer-link.ts'
+import { NoticeKind, RequestKind } from './request-kinds.ts'
 
 export type TransportIdentity = {
   /** Empty until the node belongs to a cluster. */

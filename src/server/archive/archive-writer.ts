@@ -6,7 +6,7 @@
  */
 
 import type { ObjectStore } from '../../env/object-store.ts'
-import { entryTimeMs } from '../../replica/entry-payload.ts'
+import { entryTimeMs } from '../../replica/log/entry-payload.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { encodeBody } from '../../storage/archive/archive-body.ts'
 import {

@@ -4,7 +4,7 @@
  * A restore finds its time by binary search, which needs ascending times. The archiver therefore marks each jump, and a restore
  * searches one span between two jumps at a time.
  */
-import { STEP_TOLERANCE_MS } from '../../replica/logical-clock.ts'
+import { STEP_TOLERANCE_MS } from '../../replica/transport/logical-clock.ts'
 import type { Archive, Bounds } from '../../storage/archive/archive.ts'
 import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'
 

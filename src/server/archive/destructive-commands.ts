@@ -11,7 +11,7 @@ import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { KvCommand, ShardCommand } from '../../kv/command.ts'
 import { decodeCommand } from '../../kv/command-codec.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
-import { decodePayload, payloadTimeMs } from '../../replica/entry-payload.ts'
+import { decodePayload, payloadTimeMs } from '../../replica/log/entry-payload.ts'
 import type { GroupLog } from '../../storage/archive/archive-body.ts'
 import { type ControlCommand, createControlMachine } from '../control/control-machine.ts'
 

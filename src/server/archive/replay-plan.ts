@@ -1,7 +1,7 @@
 /** Chooses the backup and the archive objects that restore a cluster to a given time (docs/internals/design/log-archive.md). */
 
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { entryTimeMs, isCheckPayload } from '../../replica/entry-payload.ts'
+import { entryTimeMs, isCheckPayload } from '../../replica/log/entry-payload.ts'
 import { TOLERANCE_MS } from '../../replica/transport/cluster-clock.ts'
 import type { Archive, Bounds } from '../../storage/archive/archive.ts'
 import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'

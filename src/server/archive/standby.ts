@@ -15,8 +15,8 @@ import { type RunSource, verifyRuns } from '../../storage/objects/run-reader.ts'
 import { newestBackup } from '../backup/backup-order.ts'
 import type { RestoredState } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
-import { listPeriods } from './archive-history.ts'
 import { firstNeeded, isBaseOf, lacksCut, planReplay, planRestore } from './replay-plan.ts'
+import { listPeriods } from './restorable-periods.ts'
 
 /**
  * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about

@@ -2,7 +2,7 @@
  * Orders the backups of one cluster although its clock was set back. A backup can then be dated after one that has later writes,
  * and a restore that went by the dates would omit them. The log positions and logical times show the true order.
  */
-import { STEP_TOLERANCE_MS } from '../../replica/logical-clock.ts'
+import { STEP_TOLERANCE_MS } from '../../replica/transport/logical-clock.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { appliedOf } from './saved-state.ts'
 

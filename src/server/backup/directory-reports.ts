@@ -1,6 +1,6 @@
 /** Recognises a cluster that runs on file copies of its data directories (docs/internals/design/backups.md#histories). Pure. */
 import type { Manifest } from '../../storage/backup/manifest.ts'
-import type { RecordedDirectory } from '../control/history-machine.ts'
+import type { RecordedDirectory } from '../control/backup-history-machine.ts'
 
 /** A member's description of its data directory. */
 export type DirectoryReport = RecordedDirectory & {

@@ -9,7 +9,7 @@ import { type Catalog, encodeCatalog, shareSlots } from '../../cluster/catalog.t
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { endMove, moveSlots } from '../../cluster/placement.ts'
 import { encodeSnapshotState, NO_SNAPSHOTS } from '../../collections/snapshot/snapshot-state.ts'
-import { emptyApplied } from '../../replica/open-group.ts'
+import { emptyApplied } from '../../replica/lifecycle/open-group.ts'
 import { encodeApplied } from '../../replica/state/engine-records.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
 import { makeMachines } from '../machines.ts'

@@ -11,7 +11,7 @@ import { type StorageError, storageError, toStorageError } from '../../base/erro
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { ChangesSince } from '../../storage/backup/write-group.ts'
 import type { FrozenState } from './frozen-state.ts'

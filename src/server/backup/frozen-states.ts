@@ -1,8 +1,8 @@
 /** Freezes group states for backups: any group for a backup that runs here, and local groups for other nodes. */
 import type { GroupId } from '../../base/ids.ts'
 import type { Random } from '../../env/random.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { ChangeTracker } from './change-tracker.ts'
 import { freezeLocal } from './frozen-local.ts'

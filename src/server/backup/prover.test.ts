@@ -11,7 +11,7 @@ import {
   recordFindings,
   subjectOf,
 } from '../../storage/backup/proof-record.ts'
-import { assessHistory } from './assess-history.ts'
+import { assessHistory } from './assess-backup-history.ts'
 import { readDueObjects } from './read-due-objects.ts'
 
 const KEEP_MS = 10_000

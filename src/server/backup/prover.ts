@@ -21,7 +21,7 @@ import {
   recordFindings,
 } from '../../storage/backup/proof-record.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { type Assessment, assessHistory } from './assess-history.ts'
+import { type Assessment, assessHistory } from './assess-backup-history.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { ProofStatus } from './backup-status.ts'
 import { readDueObjects } from './read-due-objects.ts'

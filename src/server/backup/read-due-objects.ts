@@ -16,7 +16,7 @@ import {
 } from '../../storage/backup/proof-record.ts'
 import { checkChunks, type RunSource, readList } from '../../storage/objects/run-reader.ts'
 import type { Run } from '../../storage/objects/run-records.ts'
-import { type Assessment, tailReadMs } from './assess-history.ts'
+import { type Assessment, tailReadMs } from './assess-backup-history.ts'
 
 /** The chunks between two checks of the time. */
 const STEP_CHUNKS = 32

@@ -17,7 +17,7 @@ import { readJson } from '../../base/json/read-json.ts'
 import type { GroupView } from '../../cluster/balance-plan.ts'
 import { writeJson } from '../../cluster/cluster-machine.ts'
 import type { LeaderTransfer } from '../../cluster/leader-plan.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { BalanceStatus } from './balance-status.ts'
 

@@ -9,7 +9,7 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { movesInProgress, retirementsOf } from '../../cluster/replica-moves.ts'
 import { stayingNodes } from '../../cluster/replicas.ts'
-import type { GroupHost } from '../../replica/group-host.ts'
+import type { GroupHost } from '../../replica/host/group-host.ts'
 
 export type MovedReplicaSources = {
   readonly self: ReplicaId

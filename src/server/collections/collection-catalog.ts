@@ -13,7 +13,7 @@ import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catal
 import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
 import type { Collection, Collections } from '../../collections/catalog/collections.ts'
 import { WordedError, type Wording } from '../../collections/request/library-wording.ts'
-import type { Group } from '../../replica/group.ts'
+import type { Group } from '../../replica/group/group.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
 import { failureError } from '../routing/operation.ts'
 import { CatalogCopy, type CollectionCounts } from './catalog-copy.ts'

@@ -9,7 +9,7 @@ import { type Collection, type Collections, collectionNamed } from '../../collec
 import { expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'

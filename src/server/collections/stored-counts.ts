@@ -34,7 +34,7 @@ import {
 } from '../../collections/shard/shard-records.ts'
 import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { isServed } from './shard-scope.ts'

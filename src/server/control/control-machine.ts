@@ -35,13 +35,13 @@ import {
 } from '../../collections/catalog/read-catalog.ts'
 import { readWorkingSet, referencesOf, writeWorkingSet } from '../../collections/catalog/working-set.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
-import { grantMappingOf } from './grant-mapping.ts'
 import {
   executeHistoryCommand,
   type HistoryCommand,
   type HistoryReply,
   isHistoryCommand,
-} from './history-machine.ts'
+} from './backup-history-machine.ts'
+import { grantMappingOf } from './grant-mapping.ts'
 import { type SkipIds, skipIds } from './skip-ids.ts'
 import {
   type CollectionSnapshotCommand,

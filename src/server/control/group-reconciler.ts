@@ -11,8 +11,8 @@ import { movesInProgress } from '../../cluster/replica-moves.ts'
 import { groupsOf } from '../../cluster/replicas.ts'
 import type { Logger } from '../../env/logger.ts'
 import { allMembers, isVoter, type Membership } from '../../raft/membership.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
-import type { GroupHost } from '../../replica/group-host.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { GroupHost } from '../../replica/host/group-host.ts'
 import { isComplete } from './membership-reconciler.ts'
 
 /** How long a group keeps redirecting requests after its last slot has moved away. It exceeds the longest request timeout. */

@@ -15,7 +15,7 @@ import { writeJson } from '../../cluster/cluster-machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { LeadershipBalance } from './leadership-balance.ts'
 
 const VOTERS = [1, 2, 3].map(makeReplicaId)

@@ -7,7 +7,7 @@
  * disk or memory) back off exponentially.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { successorsOf } from './membership-reconciler.ts'
 
 /**

@@ -4,7 +4,7 @@ import { CONTROL_GROUP, makeGroupId, makeNodeId, makeReplicaId, type ReplicaId }
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type Catalog, shareSlots } from '../../cluster/catalog.ts'
 import type { PeerProgress, RaftStatus } from '../../raft/raft.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { isComplete, type Members, nextMembership, wantedMembers } from './membership-reconciler.ts'
 
 const DATA_GROUP = makeGroupId(1)

@@ -10,7 +10,7 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import { controlVoters } from '../../cluster/replicas.ts'
 import type { Membership } from '../../raft/membership.ts'
 import type { RaftStatus } from '../../raft/raft.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { VoterWarmUp } from './voter-warm-up.ts'
 
 /** A learner within this many entries of the commit index may be promoted. */

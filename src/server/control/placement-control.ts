@@ -13,7 +13,7 @@ import { type Clock, clockOffsetOf, logicalNowMs, sleep } from '../../env/clock.
 import type { Random } from '../../env/random.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import type { PlacementChange, PlacementControl } from '../../redis/server-facts.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { MoveService } from '../moves/move-service.ts'
 import { failureError } from '../routing/operation.ts'
 import type { ControlRouter } from './control-machine.ts'

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
-import { encodePayload } from '../../replica/entry-payload.ts'
-import { emptyApplied } from '../../replica/open-group.ts'
+import { emptyApplied } from '../../replica/lifecycle/open-group.ts'
+import { encodePayload } from '../../replica/log/entry-payload.ts'
 import { createControlMachine } from './control-machine.ts'
 import { predictCatalog } from './predict-catalog.ts'
 

@@ -8,7 +8,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { isWarm, isWarming, type Warmth } from '../collections/warmth/warmth.ts'
 import { WARMING_STALL_MS, type WarmthProbe } from '../collections/warmth/warmth-probe.ts'
 

@@ -13,7 +13,7 @@ import { SHARD_ID_BYTES } from '../../base/shard.ts'
 import { SnapshotStep } from '../../collections/shard/snapshot-steps.ts'
 import { type Clock, clockOffsetOf } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 
 export const PauseStep = { probe: 0, pause: 1, resume: 2 } as const
 export const LEASE_MS_MAX = 1_280

@@ -9,7 +9,7 @@ import type { OperationLatencies, TimedOperation } from '../../base/operation-la
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { QueueView, Traffic } from '../../dashboard/state.ts'
 import type { Clock } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'

@@ -7,7 +7,7 @@
 
 import { utf8ToBytes } from '../../base/bytes.ts'
 import type { Address } from '../../env/network.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { type JoinWorld, requestWithTimeout } from '../control/join-request.ts'
 import { addressText } from './process-exchange.ts'
 

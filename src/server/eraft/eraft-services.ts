@@ -2,7 +2,7 @@
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
 import { rangeOfSlot, type SlotState, scopeOf } from '../../kv/slots/scope.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { type ControllerSources, EraftController } from './eraft-controller.ts'
 import { EraftKeys, type EraftSources } from './eraft-keys.ts'
 import type {

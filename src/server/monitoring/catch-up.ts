@@ -8,7 +8,7 @@
  */
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 
 /** A replica that has caught up may lag this many times longer than one that is catching up. */
 const LAG_TOLERANCE = 5

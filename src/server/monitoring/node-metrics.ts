@@ -1,6 +1,6 @@
 /** The metrics of `/metrics`, derived from the node status. Their names are stable. */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
-import { STALE_CAUSES } from '../../replica/recovery/log-conflicts.ts'
+import { STALE_CAUSES } from '../../replica/host/log-conflicts.ts'
 import type { Measurements } from './measurements.ts'
 import type { Metric, Sample } from './metrics-text.ts'
 import type { GroupStatus, LocalReplicaStatus, NodeStatus, StorageState } from './node-status.ts'

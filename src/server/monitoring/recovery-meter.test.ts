@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeReplicaId } from '../../base/ids.ts'
-import type { ReplicaRecovery } from '../../replica/recovery/replica-recovery.ts'
+import type { ReplicaRecovery } from '../../replica/group/replica-recovery.ts'
 import { type RecoveryMeasurement, RecoveryMeter } from './recovery-meter.ts'
 
 const HOUR_SECONDS = 3_600

@@ -2,7 +2,7 @@
  * Derives the rate and the remaining time of one replica's recovery from samples of its progress, and decides whether it can
  * finish. Every measurement starts at the first sample, so a duration errs on the short side.
  */
-import type { ReplicaRecovery } from '../../replica/recovery/replica-recovery.ts'
+import type { ReplicaRecovery } from '../../replica/group/replica-recovery.ts'
 
 /** The rate and the remaining time are averages over about this long. */
 const RATE_WINDOW_MS = 30_000

@@ -1,10 +1,10 @@
 /** Collects what one node knows of the recoveries in a group: the replica layer's reports, and the cases between them. */
 import type { ReplicaId } from '../../base/ids.ts'
 import { allMembers } from '../../raft/membership.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
-import type { GroupHost } from '../../replica/group-host.ts'
-import type { ReplicaRecovery } from '../../replica/recovery/replica-recovery.ts'
-import type { SpaceGate } from '../../replica/space-gate.ts'
+import type { SpaceGate } from '../../replica/common/space-gate.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { ReplicaRecovery } from '../../replica/group/replica-recovery.ts'
+import type { GroupHost } from '../../replica/host/group-host.ts'
 
 type Host = Pick<GroupHost, 'recoveriesOf' | 'recoveryOf'>
 type Space = Pick<SpaceGate, 'dataBytesOf' | 'isPeerPaused'>

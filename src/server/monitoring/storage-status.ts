@@ -5,10 +5,10 @@ import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import { inLibraryTerms } from '../../collections/request/library-wording.ts'
 import type { FreeSpace } from '../../env/disk.ts'
-import { errorOf } from '../../replica/group-contract.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
-import type { RecoveryStatus } from '../../replica/recovery/recovery-scheduler.ts'
-import { reportRepair } from '../../replica/recovery/repair-report.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { errorOf } from '../../replica/health/replica-health.ts'
+import { reportRepair } from '../../replica/log/repair-report.ts'
+import type { ReopenStatus } from '../../replica/repair/reopen-scheduler.ts'
 import type { LogMetrics } from '../../storage/log/shared-log.ts'
 import type { RowAdmission } from '../space/row-admission.ts'
 import type { ScrubStatus, StorageFault, StorageStatus } from './node-status.ts'
@@ -16,14 +16,14 @@ import type { ScrubStatus, StorageFault, StorageStatus } from './node-status.ts'
 export type StorageSources = {
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
   /** The state of a replica's recovery attempts; null if there are none. */
-  readonly recoveryOf: (group: GroupId) => RecoveryStatus | null
+  readonly recoveryOf: (group: GroupId) => ReopenStatus | null
   readonly log: LogMetrics
   readonly logHistoryBytes: number
   readonly syncLatency: DurationSummary | null
   readonly isDiskSlow: boolean
   readonly logFailure: Error | null
   /** The attempts to reopen the WAL; absent before the replicas start. */
-  readonly logRecovery?: Pick<RecoveryStatus, 'attempts' | 'needsOperator'> | undefined
+  readonly logRecovery?: Pick<ReopenStatus, 'attempts' | 'needsOperator'> | undefined
   readonly space: FreeSpace | null
   readonly shortage: StorageError | null
   readonly rows?: Pick<RowAdmission, 'shortages' | 'usedBytes' | 'budgetBytes'> | null
@@ -89,7 +89,7 @@ function findFaults(
   return troubles
 }
 
-function replicaFault(group: AnyGroup, renewal: RecoveryStatus | null): StorageFault | null {
+function replicaFault(group: AnyGroup, renewal: ReopenStatus | null): StorageFault | null {
   const { health, id, isSoleVoter } = group
   if (health.kind === 'healthy') return null
   const error = errorOf(health) ?? storageError('groupUnavailable', { message: health.reason })

@@ -31,7 +31,7 @@ import { parseProgress } from '../../kv/slots/move-progress.ts'
 import { scopeOf } from '../../kv/slots/scope.ts'
 import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot-command.ts'
 import type { Raft } from '../../raft/raft.ts'
-import type { Group } from '../../replica/group.ts'
+import type { Group } from '../../replica/group/group.ts'
 import { ChangedRecords } from '../../replica/state/changed-records.ts'
 import { EpochOver, type InTurn, RecordSender } from './record-sender.ts'
 

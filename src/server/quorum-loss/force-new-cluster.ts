@@ -22,7 +22,6 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { isVoter, soleMembership } from '../../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../../raft/membership-codec.ts'
-import { encodePayload, lastVersion, payloadTimeMs } from '../../replica/entry-payload.ts'
 import {
   covers,
   droppedEngineName,
@@ -31,7 +30,8 @@ import {
   groupOfEngine,
   lastMembership,
   readApplied,
-} from '../../replica/open-group.ts'
+} from '../../replica/lifecycle/open-group.ts'
+import { encodePayload, lastVersion, payloadTimeMs } from '../../replica/log/entry-payload.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,

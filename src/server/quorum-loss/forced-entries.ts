@@ -4,7 +4,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Machine } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { RecoverGroup } from '../../kv/slots/recover-group.ts'
-import { encodePayload } from '../../replica/entry-payload.ts'
+import { encodePayload } from '../../replica/log/entry-payload.ts'
 import { revisionFloor } from '../backup/restore-node.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
 

@@ -6,7 +6,7 @@ import { isFenced, mergeFences, NO_FENCE, type NodeFence } from '../../base/node
 import { allSlotsOf, type Catalog } from '../../cluster/catalog.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { ID_GAP } from '../../cluster/members.ts'
-import type { Recovery } from '../../cluster/recovery.ts'
+import type { Recovery } from '../../cluster/quorum-recovery.ts'
 import { predictScope } from '../../kv/slots/predict-scope.ts'
 import { scopeForMove, scopeOf } from '../../kv/slots/scope.ts'
 import {

@@ -7,7 +7,7 @@
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../../base/buckets.ts'
 import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 import { allSlotsOf, type Catalog, groupOfSlot, moveOfSlot, type SlotMove } from '../../cluster/catalog.ts'
-import type { SlotCorrections } from '../../cluster/recovery.ts'
+import type { SlotCorrections } from '../../cluster/quorum-recovery.ts'
 import type { DisownedSlots } from '../../kv/slots/recover-group.ts'
 import type { SlotRange } from '../../kv/slots/scope.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'

@@ -9,8 +9,13 @@ import assert from 'node:assert/strict'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import type { EngineStore } from '../../env/engine.ts'
 import { encodeMembership } from '../../raft/membership-codec.ts'
-import { groupEngineName, NO_MEMBERSHIP, readApplied, restoreEngineName } from '../../replica/open-group.ts'
-import { adoptGroup } from '../../replica/restore-group.ts'
+import {
+  groupEngineName,
+  NO_MEMBERSHIP,
+  readApplied,
+  restoreEngineName,
+} from '../../replica/lifecycle/open-group.ts'
+import { adoptGroup } from '../../replica/lifecycle/restore-group.ts'
 import { makeEngineKeys } from '../../replica/state/engine-records.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'

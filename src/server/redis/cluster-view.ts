@@ -3,7 +3,7 @@ import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog, Endpoint, NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterNode, ClusterShard, ClusterView } from '../../redis/cluster-view.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 
 export type ClusterSources = {
   readonly self: ReplicaId

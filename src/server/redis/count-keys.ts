@@ -4,7 +4,7 @@ import type { KvCommand } from '../../kv/command.ts'
 import { databasesAt } from '../../kv/keyspace/databases.ts'
 import { type DatabaseCounts, readCounts } from '../../kv/keyspace/key-counts.ts'
 import type { Reply } from '../../kv/reply.ts'
-import type { Group } from '../../replica/group.ts'
+import type { Group } from '../../replica/group/group.ts'
 
 type Groups = Iterable<Pick<Group<KvCommand, Reply>, 'store'>>
 

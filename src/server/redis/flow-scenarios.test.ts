@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import { leaderOf } from '../../../sim/cluster/scenario-client.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
 
 const TIMEOUT_MS = 10_000
 const INCR = ['INCR', 'n']

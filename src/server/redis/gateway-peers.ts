@@ -11,7 +11,7 @@ import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { decodeReply, encodeReply } from '../../kv/reply-codec.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 

@@ -24,7 +24,7 @@ import { type GroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import type { Machine } from '../../base/machine.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import type { Failure } from '../../replica/outcome.ts'
+import type { Failure } from '../../replica/common/outcome.ts'
 import { FRAME_BYTES_MAX } from '../../replica/transport/frame.ts'
 
 export type ForwardHeader = {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
-import type { Responder } from '../../replica/outcome.ts'
+import type { Responder } from '../../replica/common/outcome.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Operation } from './operation.ts'
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
-import type { Failure, Responder } from '../../replica/outcome.ts'
+import type { Failure, Responder } from '../../replica/common/outcome.ts'
 import type { WriteLane } from './write-lane.ts'
 
 const ROUTES_PER_TERM = 2 ** 20

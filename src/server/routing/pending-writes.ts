@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KvCommand } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
-import type { Responder } from '../../replica/outcome.ts'
+import type { Responder } from '../../replica/common/outcome.ts'
 import type { ForwardHeader } from './forward-codec.ts'
 
 type Pending = { readonly command: KvCommand; readonly responders: Responder<Reply>[] }

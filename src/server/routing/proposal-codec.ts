@@ -15,12 +15,7 @@ import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { type GroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
-import {
-  type ClosedBy,
-  REFUSED,
-  type StreamId,
-  type Taken,
-} from '../../replica/forwarding/proposal-streams.ts'
+import { type ClosedBy, REFUSED, type StreamId, type Taken } from '../../replica/write/proposal-streams.ts'
 
 export type ProposalHeader = {
   readonly group: GroupId

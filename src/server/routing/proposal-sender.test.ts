@@ -6,16 +6,16 @@ import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import { makeTerm } from '../../base/log-entry.ts'
+import type { Failure } from '../../replica/common/outcome.ts'
+import type { Group } from '../../replica/group/group.ts'
+import type { OnResponse } from '../../replica/transport/peer-connection.ts'
 import {
   ProposalStreams,
   REFUSED,
   type SizedCommand,
   type Taken,
-} from '../../replica/forwarding/proposal-streams.ts'
-import { SentProposals } from '../../replica/forwarding/sent-proposals.ts'
-import type { Group } from '../../replica/group.ts'
-import type { Failure } from '../../replica/outcome.ts'
-import type { OnResponse } from '../../replica/transport/peer-connection.ts'
+} from '../../replica/write/proposal-streams.ts'
+import { SentProposals } from '../../replica/write/sent-proposals.ts'
 import type { Operation } from './operation.ts'
 import { ProposalSender } from './proposal-sender.ts'
 

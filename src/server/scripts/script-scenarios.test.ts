@@ -8,7 +8,7 @@ import { SimLua } from '../../../sim/cluster/sim-lua.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { SCRIPT_SLOT } from '../../kv/script/script-names.ts'
 import { slotOf } from '../../kv/slot.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
 import { prepareBatch } from './script-batch.ts'
 
 const INCREMENT = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n"

@@ -15,7 +15,7 @@ import {
   receiptsBefore,
 } from '../../collections/shard/request-receipts.ts'
 import { SESSION_REPLY_KEYS, shardPrefix } from '../../kv/record-keys.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { mayHaveReturnedRows } from '../collections/commits/notes.ts'
 import type { ShardRouter } from '../collections/shard-router.ts'
 

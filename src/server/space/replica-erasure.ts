@@ -9,7 +9,7 @@
 import type { GroupId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
 import type { SpaceReclaimer } from './space-reclaimer.ts'
 

@@ -14,7 +14,7 @@ import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import {
   agreedVersion,

@@ -13,7 +13,7 @@ import type { ByteWriter } from '../../base/byte-writer.ts'
 import { FIRST_RELEASE_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
+import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 

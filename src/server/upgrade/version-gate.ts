@@ -1,6 +1,6 @@
 /**
  * The gateway's check of commands against the cluster version. A command that passes is safe in every group: its leader
- * logs the version entry before the command (replica/proposer.ts).
+ * logs the version entry before the command (replica/write/proposer.ts).
  */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Machine } from '../../base/machine.ts'

@@ -16,7 +16,7 @@ import { REDIS_COMMANDS, standaloneCommands } from '../../redis/redis-commands.t
 import { createRedisConfiguration, type RedisConfiguration } from '../../redis/redis-configuration.ts'
 import { createRedisSession } from '../../redis/redis-session.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
-import { unrepairableWal } from '../../replica/recovery/repair-report.ts'
+import { unrepairableWal } from '../../replica/log/repair-report.ts'
 import { backupControl } from '../backup/backup-control.ts'
 import type { BackupService } from '../backup/backup-service.ts'
 import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'

@@ -99,7 +99,7 @@ export type LogCorruption = {
 /** The location of corruption that is inferred from missing records and has no known file. */
 export const UNKNOWN_PLACE: Pick<LogCorruption, 'path' | 'offset'> = { path: '', offset: 0 }
 /**
- * The `detail` of a `damaged` record that does not indicate corruption (replica/replica-tombstone.ts). Part of
+ * The `detail` of a `damaged` record that does not indicate corruption (replica/lifecycle/replica-tombstone.ts). Part of
  * the format.
  */
 export const RETURNING_DETAIL = 'the replica moved back to this node and is catching up'

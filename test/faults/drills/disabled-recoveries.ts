@@ -9,14 +9,14 @@ import { editOnLoad } from '../../support/edit-on-load.ts'
 /** `failure` matches the reason that the drill must give. */
 type DisabledRecovery = { readonly edits: readonly Edit[]; readonly failure: RegExp }
 
-const GROUP = 'src/replica/group.ts'
+const GROUP = 'src/replica/group/group.ts'
 const KEEPS_LEADING = /to see leaders other than/
 
 export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecovery>> = {
   corruption: {
     edits: [
       edit(
-        'src/replica/recovery/recover-replica.ts',
+        'src/replica/repair/reopen-replica.ts',
         'await makeSuccessor(context, replica)',
         'await Promise.reject(fault.error)',
       ),
@@ -24,7 +24,7 @@ export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecove
     failure: /to become healthy/,
   },
   'full-disk': {
-    edits: [edit('src/replica/recovery/log-reopener.ts', 'await log.reopen()', 'throw log.status.error')],
+    edits: [edit('src/replica/repair/log-reopener.ts', 'await log.reopen()', 'throw log.status.error')],
     failure: /to become healthy/,
   },
   'slow-disk': {
@@ -54,7 +54,13 @@ export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecove
     failure: /to succeed on new connections|a call failed/,
   },
   'wrong-clock': {
-    edits: [edit('src/replica/logical-clock.ts', 'this.decidesOffset() ? offsetMs :', 'false ? offsetMs :')],
+    edits: [
+      edit(
+        'src/replica/transport/logical-clock.ts',
+        'this.decidesOffset() ? offsetMs :',
+        'false ? offsetMs :',
+      ),
+    ],
     failure: /to succeed after the clock was set back/,
   },
   'dead-node': {

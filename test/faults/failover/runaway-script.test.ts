@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Redis } from 'ioredis'
-import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
 import { DATA_GROUP, type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
 
 const WRITE = "redis.call('set', 'balance', 'spoiled') "

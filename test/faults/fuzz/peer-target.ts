@@ -13,7 +13,7 @@ import { decodeCommand, encodeCommand } from '../../../src/kv/command-codec.ts'
 import { type Reply } from '../../../src/kv/reply.ts'
 import { decodeReply, encodeReply } from '../../../src/kv/reply-codec.ts'
 import { decodeMessage, encodeMessage } from '../../../src/raft/message-codec.ts'
-import { decodePayload, type EntryPayload, encodePayload } from '../../../src/replica/entry-payload.ts'
+import { decodePayload, type EntryPayload, encodePayload } from '../../../src/replica/log/entry-payload.ts'
 import * as snapshot from '../../../src/replica/snapshot/snapshot-codec.ts'
 import { decodeApplied, encodeApplied } from '../../../src/replica/state/engine-records.ts'
 import {

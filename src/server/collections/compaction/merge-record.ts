@@ -4,7 +4,7 @@ import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { MERGES_KEY, parseMerges, type ShardMerges } from '../../../collections/shard/shard-records.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
-import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
 /** Reads the local replica, which may be stale. */

@@ -7,7 +7,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import { readMerges } from './merge-record.ts'

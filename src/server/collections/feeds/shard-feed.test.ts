@@ -16,7 +16,7 @@ import { formatMerge, ShardStep } from '../../../collections/shard/execute-shard
 import { MERGES_KEY, parseMerges, shardId } from '../../../collections/shard/shard-records.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import { encodeScope, type SlotState } from '../../../kv/slots/scope.ts'
-import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { WriteWatcher } from '../../../replica/state/write-watchers.ts'
 import { type CollectionViews, createLocalViews } from '../collection-views.ts'
 import { ViewHost } from '../view-host/view-host.ts'

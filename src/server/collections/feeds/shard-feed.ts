@@ -35,7 +35,7 @@ import { PINS_KEY, pinnedBelow } from '../../../collections/shard/snapshot-steps
 import { rowsWrittenBetween } from '../../../collections/shard/written-keys.ts'
 import { clockOffsetOf, type Timer } from '../../../env/clock.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
-import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { FrozenState } from '../../../replica/state/frozen-state.ts'
 import { CompactionPace } from '../compaction/compaction-pace.ts'
 import { SmallRecordCounter } from '../compaction/small-record-counter.ts'

@@ -19,7 +19,7 @@ import {
   type OutboxCommand,
   SEQUENCES_PER_MS,
 } from '../../../kv/outbox/outbox-command.ts'
-import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { Metric } from '../../monitoring/metrics-text.ts'
 import type { Listed, OutboxRelay } from './outbox-relay.ts'
 

@@ -10,7 +10,7 @@ import type { KvCommand } from '../../../kv/command.ts'
 import { isKeyRecord, keyOfKeyRecord, partitionOf } from '../../../kv/record-keys.ts'
 import type { Reply } from '../../../kv/reply.ts'
 import { scopeOf } from '../../../kv/slots/scope.ts'
-import type { Group } from '../../../replica/group.ts'
+import type { Group } from '../../../replica/group/group.ts'
 
 export type DataGroup = Group<KvCommand, Reply>
 /** `gap`: any key may have changed, as after a slot move or a Raft snapshot. */
