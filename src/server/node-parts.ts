@@ -457,6 +457,7 @@ export class NodeParts implements RunningNode {
     this.#backups?.history.stop()
     await this.#node.archiver?.stop()
     await this.#backups?.stop()
+    await this.#node.byteStreams.stop()
     await this.#frozen.stop()
     const controlStopped = this.#node.control?.stop()
     this.#node.routers?.stop()

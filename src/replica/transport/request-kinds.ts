@@ -21,6 +21,7 @@ export const RequestKind = {
   archive: 19,
   pause: 22,
   indexFiles: 27,
+  byteStream: 28,
   diskSpace: 24,
   diskLatency: 25,
   silence: 26,

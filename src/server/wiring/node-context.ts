@@ -17,6 +17,7 @@ import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { GroupMachine } from '../../replica/group/group-machine.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
 import type { LogRetention } from '../../replica/log/log-compactor.ts'
+import { ByteStreams } from '../../replica/stream/byte-streams.ts'
 import { CopyPacer } from '../../replica/stream/copy-pacer.ts'
 import type { TransportWorld } from '../../replica/transport/peer-link.ts'
 import type { TransportIdentity } from '../../replica/transport/transport.ts'
@@ -62,6 +63,7 @@ export class NodeContext {
   readonly cuts: CutCoordinator
   /** Shared by Raft snapshots and index files. */
   readonly copyPacer: CopyPacer
+  readonly byteStreams: ByteStreams
   readonly access: AccessService
   /** Replaced by the Redis configuration, whose password CONFIG SET can change. */
   configuration: { readonly password: ByteString }
@@ -146,6 +148,7 @@ export class NodeContext {
       clock,
       () => copyRateOf(this.cluster.catalog, options.copyRate).bytesPerSecond ?? Number.POSITIVE_INFINITY,
     )
+    this.byteStreams = new ByteStreams({ ...world, transport: this.transport, pacer: this.copyPacer })
     this.cuts = new CutCoordinator({
       clock,
       transport: this.transport,
