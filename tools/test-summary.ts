@@ -1,4 +1,4 @@
-/** Parses the summary counts of Node's spec reporter. */
+/** Parses the output of the spec reporter of `node --test`. */
 
 export type TestSummary = {
   readonly tests: number
@@ -24,4 +24,19 @@ export function parseTestSummary(output: string): TestSummary | null {
     failed: failed + cancelled,
     skipped: (count('skipped') ?? 0) + (count('todo') ?? 0),
   }
+}
+
+/** The skipped tests and groups of tests, each as `title # reason`. The summary does not count a skipped group. */
+export function findSkips(output: string): readonly string[] {
+  return [...output.matchAll(/^\s*﹣ (.*)$/gm)].map(([, skip = '']) => skip.replace(/ \([\d.]+ms\)/, ''))
+}
+
+/** A test that cannot apply to a platform by design says so: `{ skip: 'not applicable: REASON' }`. */
+export function isInapplicable(skip: string): boolean {
+  return skip.includes(' # not applicable: ')
+}
+
+/** The reporter shows a file that has no test, or none that matches the name pattern, as one passed test. */
+export function findEmptyTestFiles(output: string): readonly string[] {
+  return [...output.matchAll(/^✔ (\S+\.test\.\w+) \([\d.]+ms\)$/gm)].map(([, file = '']) => file)
 }

@@ -3,6 +3,7 @@
  *
  *   --long         the other static checks and the long tests instead (`npm run test:long`)
  *   --part PART    with --long: `core`, the checks and tests that CI runs for every change, or `rest`
+ *   --shard K/N    only every Nth job, starting with the Kth
  *   --static       all static checks and no tests (`npm run lint`)
  *   --only REGEXP  only the checks and test files whose names match
  *   --timings      also print the duration of each job
@@ -21,12 +22,12 @@ import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
 import { runJobs } from './job-scheduler.ts'
 import { PROJECT_ROOT } from './source-files.ts'
 import { findTestSuites, isCore, usesVirtualTime } from './test-suites.ts'
-import { parseTestSummary } from './test-summary.ts'
+import { findEmptyTestFiles, findSkips, parseTestSummary } from './test-summary.ts'
 
 type Outcome = {
   readonly passed: number
   readonly failed: number
-  readonly skipped: number
+  readonly skips: readonly string[]
   /** A summary of the coverage of a static check. */
   readonly coverage?: string
   readonly details: string
@@ -54,11 +55,14 @@ const { values: flags } = parseArgs({
     long: { type: 'boolean' },
     static: { type: 'boolean' },
     part: { type: 'string' },
+    shard: { type: 'string', default: '1/1' },
     only: { type: 'string' },
     timings: { type: 'boolean' },
   },
 })
 assert([undefined, 'core', 'rest'].includes(flags.part), '--part must be core or rest')
+const [shard = 0, shards = 0] = flags.shard.split('/').map(Number)
+assert(shard >= 1 && shard <= shards, '--shard must be K/N, with K from 1 to N')
 const isSelected = (name: string): boolean =>
   new RegExp(flags.only ?? '').test(name) && flags.part !== (isCore(name) ? 'rest' : 'core')
 
@@ -95,7 +99,7 @@ function check(step: string, command: readonly string[], coverageIn?: RegExp): J
     const coverage = coverageIn?.exec(output)?.[1] ?? ''
     const checkedNothing = coverageIn !== undefined && !/^[1-9]/.test(coverage)
     const details = checkedNothing && code === 0 ? `checked nothing:\n${output}` : output
-    return { passed: 0, failed: code !== 0 || checkedNothing ? 1 : 0, skipped: 0, coverage, details }
+    return { passed: 0, failed: code !== 0 || checkedNothing ? 1 : 0, skips: [], coverage, details }
   }
   return { step, label: step, isRealTime: false, command, evaluate }
 }
@@ -130,11 +134,13 @@ function perFile(step: string, files: readonly string[]): readonly Job[] {
 }
 
 function evaluateTests(code: number | null, output: string): Outcome {
-  const { tests = 0, passed = 0, failed = 0, skipped = 0 } = parseTestSummary(output) ?? {}
+  const { tests = 0, passed = 0, failed = 0 } = parseTestSummary(output) ?? {}
+  const skips = findSkips(output)
+  const ranNoTest = tests + skips.length === 0 || findEmptyTestFiles(output).length > 0
   // The spec reporter repeats each failure in full at the end.
   const at = output.lastIndexOf('✖ failing tests:')
   const details = at === -1 ? output.split('\n').slice(-60).join('\n') : output.slice(at)
-  return { passed, failed: Math.max(failed, code !== 0 || tests === 0 ? 1 : 0), skipped, details }
+  return { passed, failed: Math.max(failed, code !== 0 || ranNoTest ? 1 : 0), skips, details }
 }
 
 async function execute(job: Job): Promise<Outcome> {
@@ -155,7 +161,7 @@ async function execute(job: Job): Promise<Outcome> {
   }
 }
 
-function total(outcomes: readonly Outcome[], count: 'passed' | 'failed' | 'skipped'): number {
+function total(outcomes: readonly Outcome[], count: 'passed' | 'failed'): number {
   return outcomes.reduce((sum, outcome) => sum + outcome[count], 0)
 }
 
@@ -167,19 +173,21 @@ function secondsSince(startedMs: number): string {
 function printStep(step: string, outcomes: readonly Outcome[]): void {
   const passed = total(outcomes, 'passed')
   const failed = total(outcomes, 'failed')
-  const skipped = total(outcomes, 'skipped')
+  const skipped = outcomes.flatMap(({ skips }) => skips).length
   const tests = `${passed} of ${passed + failed + skipped} passed${skipped > 0 ? `, ${skipped} skipped` : ''}`
   const verdict = failed === 0 ? 'ok    ' : 'FAILED'
   console.log(`${step.padEnd(14)}${verdict} at ${secondsSince(0)}  ${outcomes[0]?.coverage ?? tests}`)
 }
 
-const jobs = planJobs()
+const jobs = planJobs().filter((_, at) => at % shards === shard - 1)
 const finished = new Map<Job, Outcome>()
 await runJobs(jobs, async (job) => {
   const startedMs = performance.now()
   const outcome = await execute(job)
   finished.set(job, outcome)
   if (flags.timings === true) console.log(`  ${secondsSince(startedMs)}  ${job.label}`)
+  // In the reporter's own format, which .ci/run recognises.
+  for (const skip of outcome.skips) console.log(`﹣ ${skip}`)
   if (outcome.failed > 0) console.log(`FAILED: ${job.label}\n${outcome.details.replace(/^/gm, '    ')}`)
   const outcomes = jobs.filter(({ step }) => step === job.step).map((each) => finished.get(each))
   if (outcomes.every((each) => each !== undefined)) printStep(job.step, outcomes)

@@ -9,11 +9,15 @@ permissions:
   contents: read
 
 jobs:
+  suites:
+    uses: ./.github/workflows/suites.yml
+
+  # The suites run only on Linux x64.
   test:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+        os: [ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
     steps:
@@ -24,8 +28,6 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm test
-      - run: npm run lint
-        if: matrix.os == 'ubuntu-24.04'
 
   # The addons and the built package, under the Node.js of the matrix instead of the pinned one that npm scripts use.
   platform:

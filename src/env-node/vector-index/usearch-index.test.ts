@@ -274,7 +274,8 @@ describe('an index', () => {
     }
   })
 
-  it('releases its file when it is closed', { skip: process.platform !== 'linux' }, () => {
+  const skip = process.platform !== 'linux' && 'not applicable: only Linux has /proc/self/maps'
+  it('releases its file when it is closed', { skip }, () => {
     const { file, shape } = buildSmall('IP')
     const isMapped = () => readFileSync('/proc/self/maps', 'latin1').includes(file)
     const index = indexes.open(file, shape)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the platform tests on stand-ins for other platforms. Needs Debian 12 on x64, user namespaces and `npm run build`.
 #
-#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default all, and kernels.sh
+#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default, all
 #
 # ONLY=REGEXP selects tests by name, and FILES='FILE...' by file.
 set -euo pipefail
@@ -57,8 +57,6 @@ if [ "${1:-}" = --inside ]; then
 fi
 
 bash test/faults/platforms/setup.sh
-bash tools/build-native.sh --check
-[ $# -gt 0 ] || bash test/faults/platforms/kernels.sh
 [ $# -gt 0 ] || set -- slim-22 slim-24 musl windows
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

@@ -1,0 +1,64 @@
+# Runs each suite of one stage of tools/ci/suites.ts as a job of its own.
+name: suites
+
+on:
+  workflow_call:
+    inputs:
+      stage:
+        description: The option of .ci/run that selects the suites, or nothing for those of every change
+        type: string
+        default: ''
+
+permissions:
+  contents: read
+
+env:
+  STAGE: ${{ inputs.stage }}
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      suites: ${{ steps.list.outputs.suites }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - id: list
+        run: |
+          suites=$(.ci/run --list ${STAGE:+"$STAGE"})
+          echo "suites=$suites" >>"$GITHUB_OUTPUT"
+
+  suite:
+    name: ${{ matrix.suite }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        include: ${{ fromJSON(needs.list.outputs.suites) }}
+    runs-on: ubuntu-24.04
+    container: ${{ matrix.container }}
+    timeout-minutes: 240
+    steps:
+      - if: matrix.container != ''
+        run: apt-get update && apt-get install -y ca-certificates git libatomic1 sudo
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The upgrade tests install earlier releases from the history.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          cache: npm
+      - if: matrix.container == ''
+        uses: actions/setup-python@v6
+        with:
+          python-version: '3.11'
+      - if: matrix.container == ''
+        uses: mamba-org/setup-micromamba@v2
+      - run: bash tools/setup-debian.sh
+      - run: npm ci
+      # Root can mount small file systems and limit memory.
+      - run: |
+          sudo git config --system --add safe.directory "$PWD"
+          sudo env "PATH=$PATH" .ci/run ${{ matrix.suite }}

@@ -1,0 +1,145 @@
+/** Runs suites part by part. A failure stops nothing else, and a part that has passed on the same tree does not run again. */
+import { appendFileSync, mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { stripVTControlCharacters } from 'node:util'
+import { type Policy, type Report, reportOn } from './report.ts'
+import {
+  appendResult,
+  describeTree,
+  RESULTS_DIRECTORY,
+  type Result,
+  readResults,
+  readTree,
+  type Tree,
+} from './results.ts'
+import { runCommand } from './run-command.ts'
+import { nextSuite, type Suite, TIMEOUT_MINUTES } from './suite.ts'
+import { judge, type Verdict } from './verdict.ts'
+
+export type RunOptions = Policy & {
+  readonly root: string
+  /** The suites that run even if they have passed on this tree. */
+  readonly repeated: readonly string[]
+  /** Ends the running commands, and starts no more. */
+  readonly signal: AbortSignal
+  readonly print: (line: string) => void
+}
+
+export function runSuites(suites: readonly Suite[], options: RunOptions): Promise<Report> {
+  return new Run(options).all(suites)
+}
+
+class Run {
+  readonly #options: RunOptions
+  readonly #tree: Tree
+  readonly #results: Result[]
+  /** By command. Null means interrupted. */
+  readonly #setups = new Map<string, Promise<Verdict | null>>()
+
+  constructor(options: RunOptions) {
+    this.#options = options
+    this.#tree = readTree(options.root)
+    this.#results = readResults(options.root).filter(({ suite }) => !options.repeated.includes(suite))
+  }
+
+  async all(suites: readonly Suite[]): Promise<Report> {
+    const { print, signal } = this.#options
+    print(`== checking ${describeTree(this.#tree)} ==`)
+    let waiting = suites.filter((suite) => this.#partsLeft(suite).length > 0)
+    const running = new Map<Suite, Promise<unknown>>()
+    for (;;) {
+      const suite = signal.aborted ? undefined : nextSuite(waiting, [...running.keys()])
+      if (suite !== undefined) {
+        waiting = waiting.filter((other) => other !== suite)
+        running.set(
+          suite,
+          this.#runSuite(suite).then(() => running.delete(suite)),
+        )
+      } else if (running.size > 0) await Promise.race(running.values())
+      else return reportOn(suites, this.#results, this.#tree, this.#options)
+    }
+  }
+
+  /** A part that skipped tests runs again, because the host may now have what it lacked. */
+  #partsLeft({ name, parts }: Suite): readonly string[] {
+    return parts.filter((part) => {
+      const last = this.#results.findLast(
+        ({ tree, suite, command }) => tree.id === this.#tree.id && suite === name && command === part,
+      )
+      const isSkipAllowed = last?.state === 'skipped' && this.#options.allowedSkips.includes(name)
+      return last?.state !== 'passed' && !isSkipAllowed
+    })
+  }
+
+  async #runSuite(suite: Suite): Promise<void> {
+    const setup = await this.#setUp(suite)
+    if (setup === null) return
+    for (const command of this.#partsLeft(suite)) {
+      const before = readTree(this.#options.root)
+      if (this.#options.isRelease && before.id !== this.#tree.id) {
+        // No pass could be recorded, so the remaining hours would be wasted.
+        this.#options.print(`== ${suite.name}: not run, because ${this.#describeChange(before)} ==`)
+        return
+      }
+      const startMs = performance.now()
+      const verdict = setup.state === 'passed' ? await this.#execute(suite, command) : setup
+      if (verdict === null) return
+      const seconds = Math.round((performance.now() - startMs) / 1_000)
+      const endedAt = new Date().toISOString()
+      this.#record({ tree: this.#tree, suite: suite.name, command, ...verdict, seconds, endedAt }, before)
+    }
+  }
+
+  /** A result belongs to the run's tree only if the files were unchanged when the part started and when it ended. */
+  #record(result: Result, before: Tree): void {
+    const { root, print, isRelease } = this.#options
+    const other = [before, readTree(root)].find(({ id }) => id !== this.#tree.id)
+    print(`== ${result.suite}: ${result.state === 'failed' ? `FAILED: ${result.notes[0]}` : result.state} ==`)
+    if (other === undefined) {
+      appendResult(root, result)
+      this.#results.push(result)
+    } else {
+      const notes = [...result.notes, `not recorded, because ${this.#describeChange(other)}`]
+      this.#results.push({ ...result, notes, state: isRelease ? 'failed' : result.state })
+    }
+  }
+
+  #describeChange({ id }: Tree): string {
+    return `files changed during the run (git diff --stat ${this.#tree.id.slice(0, 8)} ${id.slice(0, 8)})`
+  }
+
+  /** Suites share what they install, so each command waits for those before it. */
+  async #setUp(suite: Suite): Promise<Verdict | null> {
+    for (const command of suite.setup ?? []) {
+      const earlier = Promise.all(this.#setups.values())
+      const done = this.#setups.get(command) ?? earlier.then(() => this.#execute(suite, command))
+      this.#setups.set(command, done)
+      const verdict = await done
+      if (verdict === null) return null
+      if (verdict.state !== 'passed') return { ...verdict, notes: [`setup ${verdict.state}: ${command}`] }
+    }
+    return { state: 'passed', notes: [] }
+  }
+
+  /** Returns null if the run is interrupted. */
+  async #execute(suite: Suite, command: string): Promise<Verdict | null> {
+    const { root, signal, print } = this.#options
+    if (signal.aborted) return null
+    const logs = join(root, RESULTS_DIRECTORY, this.#tree.id.slice(0, 8))
+    mkdirSync(logs, { recursive: true })
+    const lines: string[] = []
+    const write = (line: string, prefix = ''): void => {
+      appendFileSync(join(logs, `${suite.name}.log`), `${line}\n`)
+      print(prefix + line)
+    }
+    const onLine = (line: string): void => {
+      lines.push(stripVTControlCharacters(line))
+      // The lines of two suites interleave.
+      write(line, suite.load === 'alone' ? '' : `${suite.name} | `)
+    }
+    write(`\n== ${suite.name} (at ${Math.round(process.uptime())} s): ${command} ==`)
+    const timeoutMs = (suite.timeoutMinutes ?? TIMEOUT_MINUTES) * 60_000
+    const exit = await runCommand(command, { directory: root, timeoutMs, signal, onLine })
+    return exit === 'interrupt' ? null : judge(command, exit, lines.join('\n'), root)
+  }
+}

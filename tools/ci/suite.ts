@@ -1,0 +1,56 @@
+/** What a suite is, and which suites may run at the same time. The table is in suites.ts. */
+
+/** `change` is `.ci/run`, `release` is `.ci/run --full`, and `nightly` is the nightly workflow. */
+export type Stage = 'change' | 'release' | 'nightly'
+
+/**
+ * What a suite does to the host. Two suites run at a time where these allow it, because most leave a core idle.
+ *
+ * - `alone`: it has deadlines that a second suite's load could exceed, or it keeps both cores busy.
+ * - `simulation`: it uses one core at low priority and starts no node, so it runs beside any suite that is not `alone`.
+ * - `exclusive`: it rebuilds dist/ or compares times, so only a simulation runs beside it.
+ * - `shared`: it starts nodes, and tolerates a second such suite.
+ */
+export type Load = 'alone' | 'simulation' | 'exclusive' | 'shared'
+
+export type Suite = {
+  readonly name: string
+  /** What it checks, for CONTRIBUTING.md. */
+  readonly summary: string
+  /** What the host must provide besides Linux and the packages of setup-debian.sh. */
+  readonly needs?: string
+  readonly stages: readonly Stage[]
+  readonly load: Load
+  /** Bash commands that install what the parts need. A run executes each command once, and never two at a time. */
+  readonly setup?: readonly string[]
+  /** Independent Bash commands of at most about 15 minutes. A resumed run omits those that have passed. */
+  readonly parts: readonly string[]
+  /** The timeout of each command, if not `TIMEOUT_MINUTES`. */
+  readonly timeoutMinutes?: number
+  /** The image in which a workflow runs the suite, if the runner's Ubuntu does not do. */
+  readonly container?: string
+}
+
+/** Ends only a command that hangs: a slow host is not a failure. */
+export const TIMEOUT_MINUTES = 40
+const CONCURRENT_SUITES_MAX = 2
+
+/** The first waiting suite that may start now. No suite overtakes one that runs alone, which would otherwise start last. */
+export function nextSuite(waiting: readonly Suite[], running: readonly Suite[]): Suite | undefined {
+  if (running.length >= CONCURRENT_SUITES_MAX) return undefined
+  for (const suite of waiting) {
+    if (running.every((other) => mayOverlap([suite.load, other.load]))) return suite
+    if (suite.load === 'alone') break
+  }
+  return undefined
+}
+
+function mayOverlap(loads: readonly Load[]): boolean {
+  if (loads.includes('alone')) return false
+  return loads.includes('simulation') || loads.every((load) => load === 'shared')
+}
+
+/** The paths and globs of test files in a command. */
+export function testPatternsOf(command: string): readonly string[] {
+  return command.match(/[^\s']+\.test\.[\w{},]+/g) ?? []
+}

@@ -1,0 +1,432 @@
+/**
+ * The table of suites, in the order in which they start. It drives `.ci/run`, the workflows and the table in CONTRIBUTING.md.
+ * Run `npm run generate` after a change.
+ */
+import { LATEST_RELEASE } from '../previous-release.ts'
+import type { Stage, Suite } from './suite.ts'
+
+const ALWAYS: readonly Stage[] = ['change', 'release', 'nightly']
+const RELEASE_AND_NIGHTLY: readonly Stage[] = ['release', 'nightly']
+const RELEASE: readonly Stage[] = ['release']
+const NIGHTLY: readonly Stage[] = ['nightly']
+
+const TARBALL_TESTS = "'the API suite compiles|the quick start'"
+const LATEST_UPGRADE = `'^from ${LATEST_RELEASE.name}: a (rolling upgrade|node of the current)'`
+const UPGRADES = 'test/compatibility/upgrade'
+const NEMESIS = 'node test/faults/nemesis'
+const MEMORY = 'node test/faults/memory-limit'
+const CGROUPS = 'Root, cgroups'
+const PGVECTOR = 'bash tools/setup-conda.sh pgvector'
+const REDIS_LIBRARIES = 'bash test/compatibility/redis-libraries/setup.sh all'
+const WITH_OBJECT_STORES = "trap 'bash tools/object-stores.sh stop' EXIT; bash tools/object-stores.sh start"
+
+/** Splits a command into parts. `shard` is `1/3`, `2/3` and so on. */
+function shards(count: number, command: (shard: string) => string): readonly string[] {
+  return Array.from({ length: count }, (_, at) => command(`${at + 1}/${count}`))
+}
+
+const FOR_EVERY_CHANGE: readonly Suite[] = [
+  {
+    name: 'quick',
+    summary: '`npm test`',
+    stages: ALWAYS,
+    load: 'alone',
+    parts: ['npm test'],
+  },
+  {
+    name: 'workflows',
+    summary: 'The GitHub workflows, with actionlint',
+    stages: ALWAYS,
+    load: 'alone',
+    setup: ['bash tools/setup-conda.sh actionlint'],
+    parts: ['.programs/actionlint/bin/actionlint'],
+  },
+  {
+    name: 'core',
+    summary: 'The static checks and the core tests of `npm run test:long`',
+    needs: CGROUPS,
+    stages: ALWAYS,
+    load: 'alone',
+    setup: ['bash tools/setup-conda.sh redis-7.2'],
+    parts: shards(2, (shard) => `npm run test:long -- --part core --timings --shard ${shard}`),
+  },
+  {
+    name: 'tarball',
+    summary: 'The API suite and the quick start on the installed package',
+    stages: ALWAYS,
+    load: 'exclusive',
+    parts: [`node --test --test-name-pattern=${TARBALL_TESTS} test/integration/package/install.test.ts`],
+  },
+  {
+    name: 'upgrade',
+    summary: 'A rolling upgrade from the last release, and random statements compared with it',
+    needs: 'Git history',
+    stages: ALWAYS,
+    load: 'exclusive',
+    parts: [
+      `node --test --test-concurrency=1 --test-name-pattern=${LATEST_UPGRADE} ${UPGRADES}/rolling-upgrade.test.ts ${UPGRADES}/released-library.test.ts`,
+      `node --test ${UPGRADES}/same-statements.test.ts ${UPGRADES}/same-digests.test.ts`,
+    ],
+  },
+  {
+    name: 'exactly_once',
+    summary: '1,000 jobs through worker, leader and slot faults',
+    stages: ALWAYS,
+    load: 'exclusive',
+    parts: ['node test/faults/queue/exactly-once.ts --jobs 1000'],
+  },
+  {
+    name: 'call_cost',
+    summary: 'The [cost of a call](bench/README.md#the-cost-of-one-call)',
+    stages: ['change', 'release'],
+    load: 'exclusive',
+    parts: ['node bench/call-cost/main.ts'],
+  },
+  {
+    name: 'seeds',
+    summary: '12 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
+    stages: ['change', 'release'],
+    load: 'simulation',
+    parts: ['nice npm run sim -- --seeds 68020001..68020012'],
+  },
+  {
+    name: 'nemesis',
+    summary: 'Power cuts and [random faults](test/faults/nemesis/README.md) on real nodes',
+    needs: 'Root',
+    stages: ALWAYS,
+    load: 'alone',
+    parts: [
+      `${NEMESIS}/kill-test.ts --kills 15 --power-cut`,
+      `${NEMESIS}/nemesis.ts --minutes 0.7 --verbose`,
+      // A disk that ignores fsync must be detected. The script also exits with 1 if it crashes, so check its report.
+      `report=$(${NEMESIS}/nemesis.ts --minutes 0.05 --faults cut-all --no-sync --json || true); grep '"findings": \\[$' <<<"$report"`,
+    ],
+  },
+  {
+    name: 'small_nodes',
+    summary: 'One round of mixed sizes on three nodes of 512 MiB',
+    needs: CGROUPS,
+    stages: ALWAYS,
+    load: 'alone',
+    parts: [`${MEMORY}/drill.ts --minutes 0`],
+  },
+]
+
+const BEFORE_A_RELEASE: readonly Suite[] = [
+  {
+    name: 'long',
+    summary: 'The other tests of `npm run test:long`',
+    needs: CGROUPS,
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'alone',
+    parts: shards(2, (shard) => `npm run test:long -- --part rest --timings --shard ${shard}`),
+  },
+  {
+    name: 'redis',
+    summary: 'Comparison with redis-server; Redis libraries, Sentinel and `import redis`',
+    needs: 'Go, Python 3.11',
+    stages: RELEASE,
+    load: 'alone',
+    setup: [REDIS_LIBRARIES],
+    parts: [
+      "node --test 'test/compatibility/differential/*.test.ts'",
+      // The socket.io adapter leaves a timer running after each acknowledged broadcast.
+      "IMPORT_FULL=1 CELERY_OUTAGE=1 node --test --test-concurrency=1 --test-force-exit 'test/compatibility/redis-libraries/*.test.{ts,mjs}'",
+    ],
+  },
+  {
+    name: 'growth',
+    summary: 'One application from `open()` to six nodes; a restart and a move with large tables',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'alone',
+    parts: [
+      'node test/faults/growth/drill.ts',
+      'node test/faults/growth/large-tables.ts --rows 200000 --texts 10000',
+    ],
+  },
+  {
+    name: 'memory',
+    summary: 'Large calls, full nodes and steady updates under memory limits',
+    needs: `${CGROUPS}, 12 GB of disk`,
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'alone',
+    timeoutMinutes: 60,
+    parts: [
+      `${MEMORY}/drill.ts`,
+      `${MEMORY}/fill.ts --shrink`,
+      "node --test 'test/faults/memory-limit/*.test.ts'",
+      // The second script reuses the data that the first has loaded.
+      `filled=$(mktemp -d); trap 'rm -r "$filled"' EXIT; ${MEMORY}/calls.ts --filled "$filled/node"; ${MEMORY}/embedded.ts --filled "$filled/node"`,
+      `${MEMORY}/calls.ts --nodes 3 --rows-only`,
+      `${MEMORY}/lowered-limit.ts`,
+      `${MEMORY}/documents.ts`,
+      `${MEMORY}/steady-updates.ts`,
+      // As many calls as above. After a tenth of them, the process is still warming up.
+      `${MEMORY}/steady-updates.ts --rows-per-call 10 --updates 5000000`,
+    ],
+  },
+  {
+    name: 'previous_release',
+    summary: "The last release's guide and API suite on the new package",
+    needs: 'Git history',
+    stages: RELEASE,
+    load: 'alone',
+    parts: ['node --test test/integration/package/previous-release.test.ts'],
+  },
+  {
+    name: 'fault_drills',
+    summary: '`drill all` from the tarball, each drill without its recovery, and `drill recovery`',
+    stages: RELEASE,
+    load: 'alone',
+    parts: [
+      'node --test test/integration/package/drills.test.ts',
+      "node --test 'test/faults/drills/*.test.ts'",
+    ],
+  },
+  {
+    name: 'package',
+    summary: 'Ways to install the package; Next.js, Jest, Vitest, Bun and Deno',
+    stages: RELEASE,
+    load: 'exclusive',
+    parts: [`node --test --test-skip-pattern=${TARBALL_TESTS} test/integration/package/install.test.ts`],
+  },
+  {
+    name: 'example',
+    summary: 'The example application in Chromium',
+    needs: 'Hugging Face',
+    stages: RELEASE,
+    load: 'exclusive',
+    parts: ["node --test --conditions=holdfast-source --test-concurrency=1 'test/integration/rag/*.test.ts'"],
+  },
+  {
+    name: 'adapters',
+    summary: "Better Auth's and LangGraph's own suites; imported applications; Valibot",
+    stages: RELEASE,
+    load: 'exclusive',
+    setup: [PGVECTOR, 'npm ci --prefix test/compatibility/adapters --loglevel=error'],
+    parts: ['npm test --prefix test/compatibility/adapters'],
+  },
+  {
+    name: 'platforms',
+    summary: 'Slim images, musl and Wine; the search kernels with sanitizers and on other CPUs',
+    needs: 'Debian 12 on x64, pip, user namespaces',
+    stages: RELEASE,
+    load: 'exclusive',
+    setup: ['bash test/faults/platforms/setup.sh'],
+    parts: [
+      'bash test/faults/platforms/kernels.sh',
+      ...['slim-22', 'slim-24', 'musl', 'windows'].map((name) => `bash test/faults/platforms/run.sh ${name}`),
+    ],
+  },
+  {
+    name: 'native',
+    summary: 'The libraries in `native/` have the bytes of a new build',
+    needs: 'Debian 12 on x64',
+    container: 'debian:12',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    setup: ['bash tools/setup-debian.sh platforms'],
+    parts: ['bash tools/build-native.sh --check'],
+  },
+  {
+    name: 'failover',
+    summary: 'Failover with each client, HAProxy and the deployment files',
+    stages: RELEASE,
+    load: 'shared',
+    setup: ['bash tools/setup-conda.sh helm'],
+    parts: ["node --test --test-concurrency=1 'test/faults/failover/*.test.ts'"],
+  },
+  {
+    name: 'operations',
+    summary: "The manual's operating procedures",
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'shared',
+    parts: ["node --test --test-concurrency=2 'test/integration/operations/*.test.ts'"],
+  },
+  {
+    name: 'old_releases',
+    summary: 'Upgrades and rollbacks under load from the oldest and the last two releases; old clients',
+    needs: 'Git history',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'shared',
+    setup: ['node tools/previous-release.ts'],
+    parts: shards(
+      2,
+      (shard) =>
+        `node --test --test-shard=${shard} --test-skip-pattern=${LATEST_UPGRADE} '${UPGRADES}/*.test.ts'`,
+    ),
+  },
+  {
+    name: 'dashboard',
+    summary: 'The dashboard and the data browser in Chromium',
+    stages: RELEASE,
+    load: 'shared',
+    parts: ["node --test 'test/integration/dashboard/*.test.ts'"],
+  },
+  {
+    name: 'site',
+    summary: "The manual's site: its links, search and phone layout",
+    stages: RELEASE,
+    load: 'shared',
+    parts: ["npm run site; node --test 'test/integration/site/*.test.ts'"],
+  },
+  {
+    name: 'milvus',
+    summary: "pymilvus and earlier versions of Milvus' Node.js SDK",
+    needs: 'Python 3.11',
+    stages: RELEASE,
+    load: 'shared',
+    setup: ['bash test/compatibility/milvus-clients/setup.sh'],
+    parts: ["node --test 'test/compatibility/milvus-clients/*.test.ts'"],
+  },
+  {
+    name: 'postgres',
+    summary: 'Import from PostgreSQL, export and import again',
+    stages: RELEASE,
+    load: 'shared',
+    setup: [PGVECTOR],
+    parts: ["node --test 'test/compatibility/postgres/*.test.ts'"],
+  },
+  {
+    name: 'mutants',
+    summary: '[Mutants](docs/internals/verification.md#mutation-testing)',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'simulation',
+    timeoutMinutes: 170,
+    parts: ['nice npm run sim:mutants -- --quick --jobs 1'],
+  },
+  {
+    name: 'retrieval',
+    summary: 'BM25 against bm25s; tokens against Jieba and Snowball; LangChain and LlamaIndex',
+    needs: 'Python 3.11',
+    stages: RELEASE,
+    load: 'exclusive',
+    setup: ['bash test/compatibility/retrieval/setup.sh'],
+    parts: ["node --test --test-concurrency=2 'test/compatibility/retrieval/*.test.ts'"],
+  },
+  {
+    name: 'object_stores',
+    summary: 'S3, Azure and Google stores; a point-in-time restore through kills and an outage',
+    needs: 'Root, Debian 12',
+    stages: RELEASE,
+    load: 'exclusive',
+    parts: [
+      `${WITH_OBJECT_STORES}; node --test 'test/compatibility/object-stores/*.test.ts'; node test/compatibility/object-stores/point-in-time.ts`,
+    ],
+  },
+  {
+    name: 'drills',
+    summary: 'Partitions, restarts, scaling, transactions, migrations and queues under faults',
+    needs: 'Root',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: [
+      'node test/integration/operations/partition-drill.ts',
+      'node test/integration/operations/rolling-restart-drill.ts --megabytes 20',
+      'node test/faults/failover/graceful-restarts.ts --restarts 3',
+      `${NEMESIS}/scale-under-faults.ts --minutes 0.1 --values 5000`,
+      `${NEMESIS}/real-input.ts`,
+      'node test/faults/transactions/drill.ts',
+      'node test/faults/transactions/integrity-drill.ts',
+      'node test/faults/migrations/drill.ts --rows 20000',
+      'node test/faults/queue/ingestion.ts',
+    ],
+  },
+  {
+    name: 'bullmq',
+    summary: 'BullMQ through a failover and under overload',
+    needs: 'Go, Python 3.11',
+    stages: RELEASE,
+    load: 'exclusive',
+    setup: [REDIS_LIBRARIES],
+    parts: [
+      'node examples/bullmq/failover.mjs',
+      'node bench/overload/main.ts --cases add-bulk,drain,obliterate --scale 0.05 --through follower',
+    ],
+  },
+  {
+    name: 'kills',
+    summary: 'Kills with slow syncs and with ioredis; SIGTERM and SIGSTOP',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: [
+      `${NEMESIS}/kill-test.ts --kills 3 --sync-delay 200`,
+      `${NEMESIS}/kill-test.ts --kills 5 --client ioredis`,
+      `${NEMESIS}/kill-test.ts --kills 10 --signal TERM`,
+      `${NEMESIS}/kill-test.ts --kills 5 --signal STOP`,
+    ],
+  },
+  {
+    name: 'more_seeds',
+    summary: '45 more fixed seeds of the whole-cluster simulation',
+    stages: RELEASE,
+    load: 'simulation',
+    parts: ['72010201..72010215', '72010216..72010230', '72010231..72010245'].map(
+      (seeds) => `nice npm run sim -- --seeds ${seeds}`,
+    ),
+  },
+  {
+    name: 'availability',
+    summary: 'Simulated partial failures, with a bound on each wait',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'simulation',
+    parts: ['nice node sim/availability/main.ts'],
+  },
+  {
+    name: 'kubernetes',
+    summary:
+      "The image, the Helm chart and the manual's commands [under a kubelet](test/faults/kubernetes/run.sh)",
+    needs: 'Root, Debian 12 on x64, cgroup v1, Git history',
+    stages: RELEASE,
+    load: 'alone',
+    timeoutMinutes: 120,
+    parts: ['bash test/faults/kubernetes/run.sh'],
+  },
+]
+
+const ONLY_NIGHTLY: readonly Suite[] = [
+  {
+    name: 'bit_flips',
+    summary: 'Corruption at random positions in the files of running and stopped nodes',
+    stages: NIGHTLY,
+    load: 'alone',
+    parts: ['', ' --stopped'].map((flag) => `${NEMESIS}/bit-flips.ts --flips 50 --seed $SRANDOM${flag}`),
+  },
+  {
+    name: 'full_disks',
+    summary: 'Keys, vectors and documents that fill the disks of one node and of three',
+    needs: 'Root',
+    stages: NIGHTLY,
+    load: 'alone',
+    parts: ['keys', 'vectors', 'documents'].map(
+      (data) => `node test/faults/full-disk/matrix.ts --mib 512 --data ${data}`,
+    ),
+  },
+  {
+    name: 'real_data',
+    summary: 'Recall on Fashion-MNIST',
+    stages: NIGHTLY,
+    load: 'alone',
+    parts: ["node --test 'test/integration/real-data/*.test.ts'"],
+  },
+  {
+    name: 'compiled_sdks',
+    summary: "Milvus' Go and Java SDKs",
+    needs: 'Go 1.24, JDK 17, Maven',
+    stages: NIGHTLY,
+    load: 'shared',
+    setup: ['bash test/compatibility/milvus-clients/compiled/setup.sh'],
+    parts: ["node --test 'test/compatibility/milvus-clients/compiled/*.test.ts'"],
+  },
+  {
+    name: 'vectordb_bench',
+    summary: 'VectorDBBench on generated vectors',
+    needs: 'Python 3.11',
+    stages: NIGHTLY,
+    load: 'alone',
+    setup: ['bash tools/setup-python.sh vectordb-bench'],
+    parts: ["node --test 'test/compatibility/vectordb-bench/*.test.ts'"],
+  },
+]
+
+export const SUITES: readonly Suite[] = [...FOR_EVERY_CHANGE, ...BEFORE_A_RELEASE, ...ONLY_NIGHTLY]
