@@ -37,6 +37,7 @@ export function digestingStore(store: EngineStore, onState: OnState): EngineStor
     quarantine: (name, why) => store.quarantine(name, why),
     rename: (from, to) => store.rename(from, to),
     list: () => store.list(),
+    files: store.files,
   }
 }
 

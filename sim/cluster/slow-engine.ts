@@ -5,6 +5,7 @@
 
 import type { Clock } from '../../src/env/clock.ts'
 import type { Engine, EngineReader, EngineSnapshot, EngineStore } from '../../src/env/engine.ts'
+import { wrapEngineFiles } from '../disk/wrap-engine-files.ts'
 
 export function slowEngineStore(store: EngineStore, clock: Clock, latencyMs: () => number): EngineStore {
   const later = async <Result>(outcome: Promise<Result>): Promise<Result> => {
@@ -33,5 +34,6 @@ export function slowEngineStore(store: EngineStore, clock: Clock, latencyMs: () 
     quarantine: (name, why) => later(store.quarantine(name, why)),
     rename: (from, to) => later(store.rename(from, to)),
     list: () => later(store.list()),
+    files: wrapEngineFiles(store.files, { around: later }),
   }
 }

@@ -115,7 +115,12 @@ export function watchDisk(disk: Disk, watch: CallWatch): Disk {
 }
 
 export function watchEngines(store: EngineStore, watch: CallWatch): EngineStore {
-  return watched(store, 'engine', watch, '', (result, name) => {
+  const files =
+    store.files &&
+    watched(store.files, 'engine', watch, '', (result, _call, name) =>
+      result === null ? null : watched(result as object, 'engine', watch, `files of ${name}`),
+    )
+  return watched({ ...store, files }, 'engine', watch, '', (result, name) => {
     if (name !== 'open') return result
     return watched(result as Engine, 'engine', watch, '', (view, call) =>
       call === 'snapshot' ? watched(view as object, 'engine', watch, 'snapshot') : view,

@@ -6,6 +6,7 @@ import { type Engine, EngineFault, type EngineOperation, type EngineStore } from
 import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../src/env/engine-space.ts'
 import { type EngineKeyRange, EVERYTHING } from '../../src/replica/state/engine-records.ts'
 import type { SimDisk } from './disk.ts'
+import { wrapEngineFiles } from './wrap-engine-files.ts'
 
 type OpenEngine = { readonly engine: Engine; rangeDeletedBytes: number; failure: EngineFault | null }
 
@@ -13,6 +14,8 @@ type OpenEngine = { readonly engine: Engine; rangeDeletedBytes: number; failure:
 export class SimEngineSpace implements EngineSpace {
   readonly #disk: SimDisk
   readonly #open = new Map<string, OpenEngine>()
+  /** The number of open checkpoints, by engine. */
+  readonly #checkpoints = new Map<string, number>()
 
   constructor(disk: SimDisk) {
     this.#disk = disk
@@ -29,6 +32,11 @@ export class SimEngineSpace implements EngineSpace {
         engineBytes.set(to, engineBytes.get(from) ?? 0).delete(from)
       },
       list: () => store.list(),
+      files: wrapEngineFiles(store.files, {
+        beforeAppend: (name, bytes) => this.#allocate(name, { failure: null }, bytes),
+        onCheckpoint: (name, change) =>
+          this.#checkpoints.set(name, (this.#checkpoints.get(name) ?? 0) + change),
+      }),
     }
   }
 
@@ -43,6 +51,7 @@ export class SimEngineSpace implements EngineSpace {
   async compact(name: string, freeBytes: number): Promise<CompactionOutcome> {
     const open = this.#open.get(name)
     if (open === undefined) throw new EngineFault('closed', name, 'is not open')
+    if ((this.#checkpoints.get(name) ?? 0) > 0) return 'pinned'
     const liveBytes = await bytesIn(open.engine, EVERYTHING)
     if (liveBytes > freeBytes) return 'noSpace'
     this.#allocate(name, open, liveBytes)
@@ -79,7 +88,7 @@ export class SimEngineSpace implements EngineSpace {
     }
   }
 
-  #allocate(name: string, open: OpenEngine, bytes: number): void {
+  #allocate(name: string, open: Pick<OpenEngine, 'failure'>, bytes: number): void {
     if (bytes > this.#disk.freeBytes())
       open.failure ??= new EngineFault('io', name, 'ENOSPC', { errno: 'ENOSPC' })
     if (open.failure !== null) throw open.failure

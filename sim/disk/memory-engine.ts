@@ -7,7 +7,7 @@
  * microtasks, so it works under a virtual clock.
  *
  * Fault model: `faultFor` can make any operation fail. As on a real disk, a failed write may or may not be
- * present after the engine is reopened.
+ * present after the engine is reopened. A copy of files counts as the calls that use a disk in the same way.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -22,7 +22,9 @@ import {
   type EngineStore,
   type VerifyPace,
 } from '../../src/env/engine.ts'
+import type { EngineFiles, IncomingEngine } from '../../src/env/engine-files.ts'
 import type { Random } from '../../src/env/random.ts'
+import { checkpointOf, ReceivedTables } from './memory-checkpoint.ts'
 import { MemoryTable } from './memory-table.ts'
 
 export type EngineCall =
@@ -47,6 +49,7 @@ export type MemoryEngineOptions = {
 }
 
 export interface MemoryEngineStore extends EngineStore {
+  readonly files: EngineFiles
   /** Simulates a process crash: open engines stop, and unpersisted batches may be lost. */
   crash(): void
   /** Replaces all engines with independent copies of the source's, as a disk snapshot would. */
@@ -62,7 +65,13 @@ type Files = {
   unsynced: Batch[]
   /** `persisted` with all of `unsynced` applied. */
   current: MemoryTable
-  opener: MemoryEngine | null
+  opener: Pick<MemoryEngine, 'die'> | null
+  /** Set while the engine is being received as files. */
+  received?: ReceivedTables | undefined
+}
+
+function filesOf(records = new MemoryTable()): Files {
+  return { persisted: records.fork(), unsynced: [], current: records.fork(), opener: null }
 }
 
 export function createMemoryEngineStore(options: MemoryEngineOptions = {}): MemoryEngineStore {
@@ -73,6 +82,28 @@ class MemoryStore implements MemoryEngineStore {
   readonly #options: MemoryEngineOptions
   readonly #files = new Map<string, Files>()
 
+  readonly files: EngineFiles = {
+    format: 'memory',
+    checkpoint: async (name, key) => {
+      const { opener, current } = this.#files.get(name) ?? filesOf()
+      if (!(opener instanceof MemoryEngine)) throw closedFault(name)
+      const records = current.fork()
+      await opener.persist()
+      this.#mayFail('snapshot', name)
+      return checkpointOf(records, key, () => this.#options.faultFor?.('range', name) ?? null)
+    },
+    receive: async (name, listing, label) => {
+      this.#mayFail('open', name)
+      assert(!this.#files.has(name), `there is an engine ${name}`)
+      this.#files.set(name, { ...filesOf(), received: new ReceivedTables(name, listing, label) })
+      return this.#openIncoming(name) as IncomingEngine
+    },
+    resume: async (name) => {
+      this.#mayFail('open', name)
+      return this.#openIncoming(name)
+    },
+  }
+
   constructor(options: MemoryEngineOptions) {
     this.#options = options
   }
@@ -82,7 +113,7 @@ class MemoryStore implements MemoryEngineStore {
     this.#mayFail('open', name)
     let files = this.#files.get(name)
     if (files === undefined) {
-      files = { persisted: new MemoryTable(), unsynced: [], current: new MemoryTable(), opener: null }
+      files = filesOf()
       this.#files.set(name, files)
     }
     assert(files.opener === null, `engine ${name} is already open`)
@@ -125,6 +156,7 @@ class MemoryStore implements MemoryEngineStore {
     for (const files of this.#files.values()) {
       files.opener?.die()
       files.opener = null
+      files.received?.crash(random?.next() ?? 1)
       const kept = random === undefined ? files.unsynced.length : random.u32() % (files.unsynced.length + 1)
       assert(kept >= 0 && kept <= files.unsynced.length)
       files.unsynced = files.unsynced.slice(0, kept)
@@ -136,13 +168,21 @@ class MemoryStore implements MemoryEngineStore {
   copyFrom(source: MemoryEngineStore): void {
     assert(source instanceof MemoryStore)
     this.#files.clear()
-    for (const [name, { current }] of source.#files)
-      this.#files.set(name, {
-        persisted: current.fork(),
-        unsynced: [],
-        current: current.fork(),
-        opener: null,
-      })
+    for (const [name, { current }] of source.#files) this.#files.set(name, filesOf(current))
+  }
+
+  #openIncoming(name: string): IncomingEngine | null {
+    const files = this.#files.get(name)
+    if (files?.received === undefined) return null
+    assert(files.opener === null, `engine ${name} is already open`)
+    files.opener = { die: () => {} }
+    return files.received.open(
+      (call) => this.#mayFail(call, name),
+      (records) => {
+        files.opener = null
+        if (records !== null) this.#files.set(name, filesOf(records))
+      },
+    )
   }
 
   #mayFail(call: EngineCall, name: string): void {

@@ -40,6 +40,11 @@ export const FORMAT_VERSIONS = {
   stateHash: 1,
   /** The witness file that lists an engine's table files. */
   engineWitness: 1,
+  /**
+   * The listing and the files of an engine's checkpoint. Sent from cluster version 11, and only between nodes with equal numbers.
+   * Raise it with a RocksDB release whose files the previous one cannot read.
+   */
+  engineCheckpoint: 1,
   /** The control group's record of nodes, groups and slots. Replicated: a change needs a cluster version. */
   clusterCatalog: 1,
   /** The control group's records of databases and collections. Replicated; 1 is written below cluster version 5. */

@@ -20,7 +20,7 @@ export type EngineUsage = {
   readonly cacheOverflowBytes?: number
 }
 
-/** `pinned`: an open snapshot still needs the deleted data. `noSpace`: the output would not fit. */
+/** `pinned`: an open snapshot or checkpoint still needs the deleted data. `noSpace`: the output would not fit. */
 export type CompactionOutcome = 'compacted' | 'pinned' | 'noSpace'
 
 export interface EngineSpace {

@@ -114,7 +114,8 @@ export async function checkIdentity(
   return manifest
 }
 
-function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witness: Witness): void {
+/** Throws a corruption fault unless the MANIFEST begins with the bytes that the witness describes. */
+export function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witness: Witness): void {
   const number = (file: string) => Number(file.slice('MANIFEST-'.length))
   if (number(manifest) < number(witness.manifest)) {
     throw corruption(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)

@@ -49,6 +49,16 @@ export async function sumTables(
   return sums
 }
 
+/** The checksum of the first `bytes` of a file. */
+export async function sumPrefix(place: EngineFolder, file: string, bytes: number): Promise<number> {
+  let crc = 0
+  await readChunks(place, file, bytes, CHUNK_BYTES, (chunk) => {
+    crc = crc32(chunk, crc)
+    return undefined
+  })
+  return crc
+}
+
 /** Tracks the bytes checked and the total, and reports them to the `pace` callback, which throttles verification. */
 export class VerifyCount {
   readonly #pace: VerifyPace

@@ -16,7 +16,7 @@ import type { Buffer } from 'node:buffer'
 import { crc32c } from './crc32c.ts'
 
 export const LOG_BLOCK_BYTES = 32 * 1024
-const HEADER_BYTES = 7
+export const HEADER_BYTES = 7
 const RECYCLABLE_HEADER_BYTES = 11
 const MASK_DELTA = 0xa282ead8
 
@@ -97,7 +97,7 @@ function followFragment(state: LogCheckState, type: number): boolean {
   return true
 }
 
-function maskedCrc(bytes: Buffer, from: number, to: number): number {
+export function maskedCrc(bytes: Buffer, from: number, to: number): number {
   const crc = crc32c(bytes, from, to)
   return (((crc >>> 15) | (crc << 17)) + MASK_DELTA) >>> 0
 }

@@ -14,6 +14,7 @@ import {
   type EngineSnapshot,
   type EngineStore,
 } from '../../../src/env/engine.ts'
+import { fileCopyTests } from './engine-files-suite.ts'
 
 export type StoreUnderTest = { readonly store: EngineStore; readonly dispose: () => Promise<void> }
 export type EngineSuiteOptions = {
@@ -54,6 +55,7 @@ export function engineSuite(name: string, options: EngineSuiteOptions): void {
     lifeCycleTests(withStore)
     namesTests(withStore)
     closingTests(withStore)
+    fileCopyTests(withEngine)
     propertyTests(withStore, options.propertyRuns)
   })
 }
