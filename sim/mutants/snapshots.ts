@@ -78,8 +78,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       edit(SENDER, '{ from: FIRST_KEY,', "{ from: '\\x01',"),
       edit(
         RECEIVER,
-        'receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest',
-        'receiving.nextOrdinal === end.chunks',
+        'transfer.nextOrdinal === end.chunks && transfer.hash.digest() === end.digest',
+        'transfer.nextOrdinal === end.chunks',
       ),
     ],
   },

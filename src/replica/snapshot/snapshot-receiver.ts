@@ -15,6 +15,7 @@ import type { LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
 import type { Found, KeyValue } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import { Phase, type Transitions } from '../common/phase.ts'
 import { type AppliedRecord, decodeApplied } from '../state/engine-records.ts'
 import type { KeySpan } from '../state/record-pages.ts'
 import { epochsOf, type StagedSnapshot } from '../state/staging-area.ts'
@@ -44,15 +45,33 @@ export type IncomingSnapshot = Readonly<
   readonly signsOfProgress: number
 }
 
-type Receiving = StagedSnapshot & {
-  /** Null after a restart, until the sender repeats its `open`. */
-  header: { readonly term: Term; readonly applied: AppliedRecord } | null
+type Transfer = StagedSnapshot & {
   /** Null unless the transfer is resumable. */
   readonly reuse: RecordReuse | null
   /** The next chunk has been compared, and waits for the records that were missing. */
   compared: { readonly span: KeySpan; readonly kept: readonly KeyValue[] } | null
   /** `doneBytes` at the last checkpoint. */
   savedBytes: number
+}
+
+/** What the sender states when it opens a transfer. `term` is a term in which it led. */
+type Header = { readonly term: Term; readonly applied: AppliedRecord }
+
+type ReceiverPhase =
+  /** No records are staged. */
+  | { readonly name: 'empty' }
+  /** A checkpoint from before a restart was found. The transfer cannot end until its sender repeats the header. */
+  | { readonly name: 'recovered'; readonly transfer: Transfer }
+  /** The first checkpoint of a resumable transfer is being written. It inherits the records of the previous transfer. */
+  | { readonly name: 'starting'; readonly transfer: Transfer }
+  | { readonly name: 'receiving'; readonly transfer: Transfer; readonly header: Header }
+
+/** A transfer that is accepted, discarded or has failed leads to `empty`. A sender repeats its header whenever it resumes. */
+const TRANSITIONS: Transitions<ReceiverPhase> = {
+  empty: ['recovered', 'starting', 'receiving'],
+  recovered: ['receiving', 'starting', 'empty'],
+  starting: ['receiving', 'empty'],
+  receiving: ['receiving', 'starting', 'empty'],
 }
 
 export type SnapshotReceiverDependencies = {
@@ -84,8 +103,10 @@ export type SnapshotReceiverDependencies = {
 
 export class RaftSnapshotReceiver {
   readonly #dependencies: SnapshotReceiverDependencies
-  #receiving: Receiving | null = null
-  #complete: ReceivedRaftSnapshot | null = null
+  /** After the constructor, only queued work and `stop` change the phase. */
+  readonly #phase = new Phase<ReceiverPhase>('a snapshot receiver', TRANSITIONS, { name: 'empty' })
+  /** The snapshot that Raft has accepted and not yet taken. It is no phase, because the next transfer may start meanwhile. */
+  #accepted: ReceivedRaftSnapshot | null = null
   /**
    * The end of a promise chain that serializes the work, so that chunks are staged in arrival order regardless of the
    * engine's timing.
@@ -101,7 +122,19 @@ export class RaftSnapshotReceiver {
     this.#dependencies = dependencies
     const { recovered } = dependencies.store.staging
     // The sender gets time to return, because only it can continue from the checkpoint.
-    if (recovered !== null) this.#start(recovered, this.#reuseIn(recovered.epoch, true))
+    if (recovered === null) return
+    const transfer = this.#makeTransfer(recovered, this.#reuseIn(recovered.epoch, true))
+    this.#phase.enter({ name: 'recovered', transfer })
+  }
+
+  get #transfer(): Transfer | null {
+    const { current } = this.#phase
+    return current.name === 'empty' ? null : current.transfer
+  }
+
+  get #header(): Header | null {
+    const { current } = this.#phase
+    return current.name === 'receiving' ? current.header : null
   }
 
   /** Increases with every staged chunk. */
@@ -115,8 +148,8 @@ export class RaftSnapshotReceiver {
   }
 
   get incoming(): IncomingSnapshot | null {
-    if (this.#receiving === null) return null
-    const { from, index, doneBytes, totalBytes } = this.#receiving
+    if (this.#transfer === null) return null
+    const { from, index, doneBytes, totalBytes } = this.#transfer
     const isIdle = this.#idleMs >= 0 && this.#queued === 0
     return { from, index, doneBytes, totalBytes, isIdle, signsOfProgress: this.#signsOfProgress }
   }
@@ -130,17 +163,16 @@ export class RaftSnapshotReceiver {
   begin(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const begin = codec.readBegin(body)
     this.#enqueue(respond, async () => {
-      const current = this.#receiving
-      if (begin.term < Math.max(current?.header?.term ?? 0, this.#dependencies.term())) return respond(null)
-      let receiving = this.#transferOf(from, begin.id)
-      if (receiving === null) {
+      if (begin.term < Math.max(this.#header?.term ?? 0, this.#dependencies.term())) return respond(null)
+      let transfer = this.#transferOf(from, begin.id)
+      if (transfer === null) {
         const applied = this.#appliedOf(begin)
         await this.#discard()
         const epoch = this.#dependencies.store.allocateEpoch()
-        receiving = this.#start(emptyStaged(epoch, from, begin.id, applied, 0), null)
-        receiving.header = { term: begin.term, applied }
+        transfer = this.#makeTransfer(emptyStaged(epoch, from, begin.id, applied, 0), null)
+        this.#phase.enter({ name: 'receiving', transfer, header: { term: begin.term, applied } })
       }
-      const { nextOrdinal } = receiving
+      const { nextOrdinal } = transfer
       respond((writer) => writer.varint(nextOrdinal))
     })
   }
@@ -150,11 +182,11 @@ export class RaftSnapshotReceiver {
     const open = codec.readOpen(body)
     this.#enqueue(respond, async () => {
       const applied = this.#appliedOf(open)
-      const receiving = this.#transferOf(from, open.id) ?? (await this.#takeOver(from, open, applied))
-      if (receiving === null) return respond((writer) => codec.writeOpenReply(writer, null))
-      receiving.header = { term: open.term, applied }
-      receiving.compared = null
-      const reply = { nextOrdinal: receiving.nextOrdinal, mustCompare: mustCompare(receiving) }
+      const transfer = this.#transferOf(from, open.id) ?? (await this.#takeOver(from, open, applied))
+      if (transfer === null) return respond((writer) => codec.writeOpenReply(writer, null))
+      this.#phase.enter({ name: 'receiving', transfer, header: { term: open.term, applied } })
+      transfer.compared = null
+      const reply = { nextOrdinal: transfer.nextOrdinal, mustCompare: mustCompare(transfer) }
       respond((writer) => codec.writeOpenReply(writer, reply))
     })
   }
@@ -164,27 +196,28 @@ export class RaftSnapshotReceiver {
     from: ReplicaId,
     open: codec.RaftSnapshotOpen,
     applied: AppliedRecord,
-  ): Promise<Receiving | null> {
+  ): Promise<Transfer | null> {
     const { store, term, isObsolete } = this.#dependencies
-    const current = this.#receiving
+    const current = this.#transfer
     const isBusy = current !== null && current.from !== from && this.#idleMs < 0
     if (isBusy || open.term < term() || isObsolete(applied.position.index)) return null
     const epoch = current?.epoch ?? store.allocateEpoch()
     const staged = emptyStaged(epoch, from, open.id, applied, open.totalBytes)
-    const receiving = this.#start(staged, this.#reuseIn(epoch, current !== null))
+    const transfer = this.#makeTransfer(staged, this.#reuseIn(epoch, current !== null))
+    this.#phase.enter({ name: 'starting', transfer })
     // Replace the previous checkpoint before any of the records that it describes.
-    await store.staging.checkpoint(receiving)
-    return receiving
+    await store.staging.checkpoint(transfer)
+    return transfer
   }
 
   compare(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const compare = codec.readCompare(body)
     this.#enqueue(respond, async () => {
-      const receiving = this.#transferOf(from, compare.id)
-      const reuse = receiving?.reuse ?? null
-      if (receiving?.nextOrdinal !== compare.ordinal || reuse?.isExhausted !== false) return respond(null)
+      const transfer = this.#transferOf(from, compare.id)
+      const reuse = transfer?.reuse ?? null
+      if (transfer?.nextOrdinal !== compare.ordinal || reuse?.isExhausted !== false) return respond(null)
       const { kept, isMissing, changes } = await reuse.reuse(compare)
-      receiving.compared = { span: compare.span, kept }
+      transfer.compared = { span: compare.span, kept }
       const isComplete = !isMissing.includes(true)
       if (isComplete) await reuse.advancePast(compare.span)
       // Respond first, so that the sender works while the engine writes.
@@ -192,7 +225,7 @@ export class RaftSnapshotReceiver {
         codec.writeMissing(writer, isMissing)
         codec.writeChunkReply(writer, { mustCompare: !reuse.isExhausted })
       })
-      await (isComplete ? this.#finishChunk(receiving, changes, []) : this.#put(receiving, changes))
+      await (isComplete ? this.#finishChunk(transfer, changes, []) : this.#put(transfer, changes))
     })
   }
 
@@ -202,9 +235,9 @@ export class RaftSnapshotReceiver {
       if (this.#transferOf(from, id) !== null) this.#signsOfProgress += 1
       return respond(null)
     }
-    this.#stage(from, id, ordinal, respond, async (receiving) => {
-      if (receiving.compared !== null) await receiving.reuse?.advancePast(receiving.compared.span)
-      await this.#finishChunk(receiving, records, records)
+    this.#stage(from, id, ordinal, respond, async (transfer) => {
+      if (transfer.compared !== null) await transfer.reuse?.advancePast(transfer.compared.span)
+      await this.#finishChunk(transfer, records, records)
     })
   }
 
@@ -212,15 +245,17 @@ export class RaftSnapshotReceiver {
   update(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const update = codec.readUpdate(body)
     const { store, partitionOf } = this.#dependencies
-    this.#stage(from, update.id, update.ordinal, respond, async (receiving) => {
-      receiving.header &&= { term: receiving.header.term, applied: this.#appliedOf(update) }
+    this.#stage(from, update.id, update.ordinal, respond, async (transfer) => {
+      const term = this.#header?.term
+      if (term !== undefined)
+        this.#phase.enter({ name: 'receiving', transfer, header: { term, applied: this.#appliedOf(update) } })
       for (const keys = update.records.map(({ key }) => key); keys.length > 0; ) {
-        for (const value of await store.staging.get(receiving.epoch, keys)) {
+        for (const value of await store.staging.get(transfer.epoch, keys)) {
           const key = keys.shift() as ByteString
-          if (value !== null) receiving.hash.subtract(partitionOf(key), key, value)
+          if (value !== null) transfer.hash.subtract(partitionOf(key), key, value)
         }
       }
-      await this.#finishChunk(receiving, update.records, update.records)
+      await this.#finishChunk(transfer, update.records, update.records)
     })
   }
 
@@ -230,67 +265,68 @@ export class RaftSnapshotReceiver {
     id: codec.RaftSnapshotId,
     ordinal: number,
     respond: Respond,
-    take: (receiving: Receiving) => Promise<void>,
+    take: (transfer: Transfer) => Promise<void>,
   ): void {
     this.#enqueue(respond, async () => {
-      const receiving = this.#transferOf(from, id)
-      if (receiving === null || ordinal > receiving.nextOrdinal) return respond(null)
-      if (ordinal === receiving.nextOrdinal) {
+      const transfer = this.#transferOf(from, id)
+      if (transfer === null || ordinal > transfer.nextOrdinal) return respond(null)
+      if (ordinal === transfer.nextOrdinal) {
         // Only a comparison removes the leftovers in the chunk's span.
-        if (mustCompare(receiving) && receiving.compared === null) return respond(null)
-        await take(receiving)
+        if (mustCompare(transfer) && transfer.compared === null) return respond(null)
+        await take(transfer)
       }
-      respond((writer) => codec.writeChunkReply(writer, { mustCompare: mustCompare(receiving) }))
+      respond((writer) => codec.writeChunkReply(writer, { mustCompare: mustCompare(transfer) }))
     })
   }
 
   /** Completes the next chunk, which consists of `received` and the records that its comparison kept. */
   async #finishChunk(
-    receiving: Receiving,
+    transfer: Transfer,
     writes: readonly Found[],
     received: readonly Found[],
   ): Promise<void> {
     const { store, partitionOf, checkpointBytes } = this.#dependencies
-    await this.#put(receiving, writes)
-    for (const records of [receiving.compared?.kept ?? [], received]) {
+    await this.#put(transfer, writes)
+    for (const records of [transfer.compared?.kept ?? [], received]) {
       for (const { key, value } of records) {
         if (value === null) continue
-        receiving.hash.add(partitionOf(key), key, value)
-        receiving.doneBytes += key.length + value.length
+        transfer.hash.add(partitionOf(key), key, value)
+        transfer.doneBytes += key.length + value.length
       }
     }
-    receiving.compared = null
-    receiving.nextOrdinal += 1
+    transfer.compared = null
+    transfer.nextOrdinal += 1
     this.#chunksTaken += 1
-    if (receiving.reuse === null || receiving.doneBytes - receiving.savedBytes < checkpointBytes) return
-    receiving.savedBytes = receiving.doneBytes
-    await store.staging.checkpoint(receiving)
+    if (transfer.reuse === null || transfer.doneBytes - transfer.savedBytes < checkpointBytes) return
+    transfer.savedBytes = transfer.doneBytes
+    await store.staging.checkpoint(transfer)
     await store.staging.persist()
   }
 
-  #put({ epoch }: Receiving, records: readonly Found[]): Promise<void> {
+  #put({ epoch }: Transfer, records: readonly Found[]): Promise<void> {
     return this.#dependencies.store.staging.put(epoch, records)
   }
 
   end(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const end = codec.readEnd(body)
     this.#enqueue(respond, async () => {
-      const receiving = this.#transferOf(from, end.id)
-      if (receiving === null || receiving.header === null || mustCompare(receiving)) return respond(null)
-      const isComplete = receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest
+      const transfer = this.#transferOf(from, end.id)
+      const header = this.#header
+      if (transfer === null || header === null || mustCompare(transfer)) return respond(null)
+      const isComplete = transfer.nextOrdinal === end.chunks && transfer.hash.digest() === end.digest
       if (!isComplete) {
         this.#dependencies.logger.error('discarded a snapshot that does not match its digest', {
           from,
-          chunks: receiving.nextOrdinal,
+          chunks: transfer.nextOrdinal,
           expectedChunks: end.chunks,
           error: storageError('checksumMismatch'),
         })
       }
-      const isAccepted = isComplete && this.#offer(receiving, receiving.header)
+      const isAccepted = isComplete && this.#offer(transfer, header)
       if (isAccepted === null) return respond(null)
-      if (isAccepted) this.#receiving = null
+      if (isAccepted) this.#phase.enter({ name: 'empty' })
       // The records of a resumable snapshot that came too late are kept for the next one.
-      else if (!isComplete || receiving.reuse === null) await this.#discard()
+      else if (!isComplete || transfer.reuse === null) await this.#discard()
       respond((writer) => writer.u8(isAccepted ? 1 : 0))
     })
   }
@@ -298,23 +334,23 @@ export class RaftSnapshotReceiver {
   /** Call when the replica's term changes. */
   termChanged(): void {
     const { term } = this.#dependencies
-    this.#discardIf(({ reuse, header }) => reuse === null && (header?.term ?? 0) < term())
+    this.#discardIf(({ reuse }) => reuse === null && (this.#header?.term ?? 0) < term())
   }
 
   /** Call while a large message from the peer is arriving. It may be a chunk, or delay one on the same connection. */
   peerSending(peer: ReplicaId): void {
-    if (this.#receiving?.from === peer && this.#idleMs < CHUNK_MS_MAX) this.#signsOfProgress += 1
+    if (this.#transfer?.from === peer && this.#idleMs < CHUNK_MS_MAX) this.#signsOfProgress += 1
   }
 
   /** Call when a connection to the peer has closed. */
   peerClosed(peer: ReplicaId): void {
-    if (this.#receiving?.from !== peer) return
+    if (this.#transfer?.from !== peer) return
     this.#idleFromMs = Math.min(this.#idleFromMs, this.#dependencies.clock.monotonicMs() + RECONNECT_MS)
   }
 
   /** Call periodically. Discards staged records that will not be used, or that are idle while `needsSpace` returns true. */
   tick(needsSpace: () => boolean): void {
-    if (this.#receiving === null || this.#queued > 0) return
+    if (this.#transfer === null || this.#queued > 0) return
     this.#discardIf(({ reuse, index }) => {
       if (reuse === null) return false
       if (this.#dependencies.isObsolete(index)) return true
@@ -327,21 +363,21 @@ export class RaftSnapshotReceiver {
     const { staging } = this.#dependencies.store
     this.#isStopped = true
     await this.#tail
-    const complete = this.#complete
-    this.#complete = null
-    if (complete !== null) await staging.discard(complete.applied.epochs.data)
-    if (this.#receiving?.reuse === null) await this.#discard()
-    else if (this.#receiving !== null) await staging.checkpoint(this.#receiving)
+    const accepted = this.#accepted
+    this.#accepted = null
+    if (accepted !== null) await staging.discard(accepted.applied.epochs.data)
+    if (this.#transfer?.reuse === null) await this.#discard()
+    else if (this.#transfer !== null) await staging.checkpoint(this.#transfer)
   }
 
   /** Removes and returns the snapshot that Raft accepted at this position. */
   take(position: LogPosition): ReceivedRaftSnapshot {
-    const complete = this.#complete
-    this.#complete = null
-    if (complete === null || complete.applied.position.index !== position.index) {
+    const accepted = this.#accepted
+    this.#accepted = null
+    if (accepted === null || accepted.applied.position.index !== position.index) {
       throw new Error(`consensus accepted a snapshot at index ${position.index} that was not received`)
     }
-    return complete
+    return accepted
   }
 
   #appliedOf({ applied }: { readonly applied: ByteString }): AppliedRecord {
@@ -355,42 +391,40 @@ export class RaftSnapshotReceiver {
     return new RecordReuse(store.staging, epoch, hasLeftovers, oldState())
   }
 
-  #start(staged: StagedSnapshot, reuse: RecordReuse | null): Receiving {
-    this.#receiving = { ...staged, header: null, reuse, compared: null, savedBytes: staged.doneBytes }
+  /** Also counts the transfer's sender as active. */
+  #makeTransfer(staged: StagedSnapshot, reuse: RecordReuse | null): Transfer {
     this.#idleFromMs = this.#dependencies.clock.monotonicMs() + IDLE_MS
-    return this.#receiving
+    return { ...staged, reuse, compared: null, savedBytes: staged.doneBytes }
   }
 
   /** Returns the current transfer if the request belongs to it, and then counts its sender as active. */
-  #transferOf(from: ReplicaId, { number }: codec.RaftSnapshotId): Receiving | null {
-    if (this.#receiving?.from !== from || this.#receiving.number !== number) return null
+  #transferOf(from: ReplicaId, { number }: codec.RaftSnapshotId): Transfer | null {
+    if (this.#transfer?.from !== from || this.#transfer.number !== number) return null
     this.#idleFromMs = this.#dependencies.clock.monotonicMs() + IDLE_MS
-    return this.#receiving
+    return this.#transfer
   }
 
-  #offer(
-    { epoch, hash, from }: Receiving,
-    { term, applied }: NonNullable<Receiving['header']>,
-  ): boolean | null {
+  #offer({ epoch, hash, from }: Transfer, { term, applied }: Header): boolean | null {
     // An earlier accepted snapshot may not have been taken yet.
-    const before = this.#complete
+    const before = this.#accepted
     // Set this before the offer, because acceptance may call `take` synchronously.
-    this.#complete = { applied: { ...applied, epochs: epochsOf(epoch) }, hash }
+    this.#accepted = { applied: { ...applied, epochs: epochsOf(epoch) }, hash }
     const isAccepted = this.#dependencies.offer(applied.position, applied.membership, from, term)
-    if (isAccepted !== true) this.#complete = before
+    if (isAccepted !== true) this.#accepted = before
     return isAccepted
   }
 
   /** Checks again in the queue, because the requests before it may change the transfer. */
-  #discardIf(isUnwanted: (receiving: Receiving) => boolean): void {
-    const isDue = (): boolean => this.#receiving !== null && isUnwanted(this.#receiving)
+  #discardIf(isUnwanted: (transfer: Transfer) => boolean): void {
+    const isDue = (): boolean => this.#transfer !== null && isUnwanted(this.#transfer)
     if (isDue()) this.#enqueue(ignore, async () => (isDue() ? this.#discard() : undefined))
   }
 
   async #discard(): Promise<void> {
-    const receiving = this.#receiving
-    this.#receiving = null
-    if (receiving !== null) await this.#dependencies.store.staging.discard(receiving.epoch)
+    const transfer = this.#transfer
+    if (transfer === null) return
+    this.#phase.enter({ name: 'empty' })
+    await this.#dependencies.store.staging.discard(transfer.epoch)
   }
 
   #enqueue(respond: Respond, work: () => Promise<void>): void {
@@ -407,7 +441,7 @@ export class RaftSnapshotReceiver {
         logger.error('receiving a snapshot failed', { error })
         // A failed store accepts no writes. Reopening its engine deletes the records.
         if (store.failure === null) await this.#discard()
-        else this.#receiving = null
+        else if (!this.#phase.is('empty')) this.#phase.enter({ name: 'empty' })
       })
       .catch((error: unknown) => logger.error('discarding a snapshot failed', { error }))
       .finally(() => {
@@ -426,7 +460,7 @@ function emptyStaged(
   return { epoch, from, number, index, totalBytes, nextOrdinal: 0, doneBytes: 0, hash: new StoredHash() }
 }
 
-function mustCompare({ reuse }: Receiving): boolean {
+function mustCompare({ reuse }: Transfer): boolean {
   return reuse?.isExhausted === false
 }
 

@@ -18,6 +18,7 @@ import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { EngineSnapshot } from '../../env/engine.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { Phase, type Transitions } from '../common/phase.ts'
 import { bytesOf } from '../state/engine-fetch.ts'
 import { FIRST_KEY, type KeyBound, type RecordPage, readPage } from '../state/record-pages.ts'
 import type { StateStore } from '../state/state-store.ts'
@@ -81,6 +82,30 @@ export type SnapshotTarget = {
   readonly resumable?: { readonly totalBytes: number } | undefined
 }
 
+type SenderPhase =
+  /** Before the first attempt, and between attempts. */
+  | { readonly name: 'paused' }
+  /** Asks the receiver at which chunk to continue. */
+  | { readonly name: 'opening' }
+  /** Sends one chunk at a time: its fingerprints, then the records that the receiver lacks. */
+  | { readonly name: 'comparing' }
+  /** Sends whole chunks, several at a time. */
+  | { readonly name: 'streaming' }
+  /** Sends the digest, and waits for the receiver's decision. */
+  | { readonly name: 'closing' }
+  /** `index` is that of the accepted state. It is null if the snapshot was declined or abandoned. */
+  | { readonly name: 'ended'; readonly index: LogIndex | null }
+
+/** A rejection, a broken connection or a timeout leads to `paused`. */
+const TRANSITIONS: Transitions<SenderPhase> = {
+  paused: ['opening', 'ended'],
+  opening: ['comparing', 'streaming', 'paused', 'ended'],
+  comparing: ['streaming', 'paused'],
+  streaming: ['closing', 'paused'],
+  closing: ['ended', 'paused'],
+  ended: [],
+}
+
 /** Where a chunk starts, and its most records. A chunk that is read again has the same records. */
 type Cursor = { readonly from: KeyBound; readonly records: number }
 
@@ -107,6 +132,7 @@ class Transfer {
   readonly #state: WholeState
   readonly #target: SnapshotTarget
   readonly #id: codec.RaftSnapshotId
+  readonly #phase = new Phase<SenderPhase>('a snapshot sender', TRANSITIONS, { name: 'paused' })
   /** One for each chunk, for resuming. */
   readonly #cursors: Cursor[] = [{ from: FIRST_KEY, records: CHUNK_RECORDS }]
   #answeredChunks = 0
@@ -134,7 +160,8 @@ class Transfer {
     while (!isCancelled()) {
       const answeredBefore = this.#answeredChunks
       const outcome = await this.#attempt()
-      if (outcome !== 'retry') return outcome
+      this.#phase.enter(outcome)
+      if (outcome.name === 'ended') return outcome.index
       // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
       if (failures === 0 && this.#target.resumable !== undefined)
@@ -145,22 +172,27 @@ class Transfer {
       if (failures >= ATTEMPTS_MAX && (clock.monotonicMs() > resumeByMs || isSenderFull?.() === true)) break
       await sleep(clock, ATTEMPT_PAUSE_MS)
     }
+    this.#phase.enter({ name: 'ended', index: null })
     return null
   }
 
-  /** Returns the index that the receiver accepted, null if the transfer has failed, or 'retry' if it can resume. */
-  async #attempt(): Promise<LogIndex | null | 'retry'> {
+  /** Returns the next phase: `paused` if the transfer can resume. */
+  async #attempt(): Promise<Extract<SenderPhase, { name: 'paused' | 'ended' }>> {
+    this.#phase.enter({ name: 'opening' })
     const opened = await this.#open()
-    if (opened === 'retry' || opened === null) return opened
+    if (opened === 'retry') return { name: 'paused' }
+    if (opened === null) return { name: 'ended', index: null }
+    this.#phase.enter({ name: opened.mustCompare ? 'comparing' : 'streaming' })
     // Count chunks that arrived although their replies timed out.
     this.#answeredChunks = Math.max(this.#answeredChunks, opened.nextOrdinal)
-    const chunks = await this.#sendFrom(opened)
-    if (chunks === null || this.#dependencies.isCancelled()) return 'retry'
+    const chunks = await this.#sendFrom(opened.nextOrdinal)
+    if (chunks === null || this.#dependencies.isCancelled()) return { name: 'paused' }
+    this.#phase.enter({ name: 'closing' })
     const ended = await this.#request(RequestKind.snapshotEnd, (writer) =>
       codec.writeEnd(writer, { id: this.#id, chunks, digest: this.#state.digest }),
     )
-    if (ended === null) return 'retry'
-    return ended.u8() === 1 ? this.#state.applied.position.index : null
+    if (ended === null) return { name: 'paused' }
+    return { name: 'ended', index: ended.u8() === 1 ? this.#state.applied.position.index : null }
   }
 
   /** Returns null if the receiver has no use for this snapshot. */
@@ -177,22 +209,19 @@ class Transfer {
   }
 
   /** Returns the snapshot's total chunk count, or null if the attempt failed. */
-  async #sendFrom(opened: codec.OpenReply): Promise<number | null> {
-    let { nextOrdinal: ordinal, mustCompare } = opened
+  async #sendFrom(first: number): Promise<number | null> {
     this.#inFlight = []
     this.#windowChunks = 1
-    let reading = this.#read(ordinal)
+    let reading = this.#read(first)
     try {
-      for (; !this.#dependencies.isCancelled(); ordinal++) {
+      for (let ordinal = first; !this.#dependencies.isCancelled(); ordinal++) {
         const page = await reading
-        if (page.records.length === 0 && !mustCompare) return (await this.#drainTo(0)) ? ordinal : null
+        const isStreaming = this.#phase.is('streaming')
+        if (page.records.length === 0 && isStreaming) return (await this.#drainTo(0)) ? ordinal : null
         this.#cursors[ordinal + 1] = this.#cursorAfter(page)
         reading = this.#read(ordinal + 1)
-        const next = mustCompare
-          ? await this.#sendMissing(ordinal, page)
-          : await this.#sendWhole(ordinal, page)
-        if (next === null) return null
-        mustCompare = next.mustCompare
+        const isSent = await (isStreaming ? this.#sendWhole(ordinal, page) : this.#sendMissing(ordinal, page))
+        if (!isSent) return null
       }
       return null
     } finally {
@@ -219,8 +248,8 @@ class Transfer {
     return reading
   }
 
-  /** Returns once the window has space for another chunk, or null if the attempt failed. */
-  async #sendWhole(ordinal: number, { records, bytes }: RecordPage): Promise<codec.ChunkReply | null> {
+  /** Returns once the window has space for another chunk. Returns false if the attempt failed. */
+  async #sendWhole(ordinal: number, { records, bytes }: RecordPage): Promise<boolean> {
     const { clock } = this.#dependencies
     await this.#untilSendable(bytes)
     const sentMs = clock.monotonicMs()
@@ -234,7 +263,7 @@ class Transfer {
       return true
     })
     this.#inFlight.push({ bytes, isAcknowledged })
-    return (await this.#drainTo(this.#windowChunks - 1)) ? { mustCompare: false } : null
+    return await this.#drainTo(this.#windowChunks - 1)
   }
 
   /** Waits until at most `chunks` are in flight. Returns false if one has failed. */
@@ -246,27 +275,25 @@ class Transfer {
     return true
   }
 
-  /** Sends the fingerprints of a chunk, and then the records that the receiver lacks. Returns null if the attempt failed. */
-  async #sendMissing(
-    ordinal: number,
-    { records, bytes, next }: RecordPage,
-  ): Promise<codec.ChunkReply | null> {
+  /** Sends the fingerprints of a chunk, and then the records that the receiver lacks. Returns false if the attempt failed. */
+  async #sendMissing(ordinal: number, { records, bytes, next }: RecordPage): Promise<boolean> {
     const fingerprints = records.map((record) => fingerprintOf(this.#id.number, record))
     const span = { from: (this.#cursors[ordinal] as Cursor).from, to: next }
     const compare = { id: this.#id, ordinal, span, bytes, fingerprints }
     await this.#untilSendable(fingerprints.length * codec.FINGERPRINT_BYTES)
     const write = (writer: ByteWriter): void => codec.writeCompare(writer, compare)
     let body = await this.#request(RequestKind.snapshotCompare, write, bytes)
-    if (body === null) return null
+    if (body === null) return false
     const isMissing = codec.readMissing(body, records.length)
     const missing = records.filter((_, at) => isMissing[at])
     if (missing.length > 0) {
       await this.#untilSendable(bytesOf(missing))
       body = await this.#sendChunk(ordinal, missing, bytes)
-      if (body === null) return null
+      if (body === null) return false
     }
     this.#onChunkDone(ordinal, bytes)
-    return codec.readChunkReply(body)
+    if (!codec.readChunkReply(body).mustCompare) this.#phase.enter({ name: 'streaming' })
+    return true
   }
 
   #sendChunk(
