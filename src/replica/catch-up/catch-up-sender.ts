@@ -72,10 +72,11 @@ export class CatchUpSender {
     })
   }
 
-  /** For each peer that is making progress, the index after which it needs the entries. */
-  neededAfter(): readonly LogIndex[] {
+  /** The peers that are making progress need the entries after this index. Null if there is no such peer. */
+  get neededAfter(): LogIndex | null {
     const nowMs = this.#world.clock.monotonicMs()
-    return this.catchingUp().flatMap(({ match, sinceMs }) => (nowMs - sinceMs < STALL_MS_MAX ? [match] : []))
+    const active = this.catchingUp().filter(({ sinceMs }) => nowMs - sinceMs < STALL_MS_MAX)
+    return active.length === 0 ? null : (Math.min(...active.map(({ match }) => match)) as LogIndex)
   }
 
   answer(request: HistoryRequest): void {

@@ -182,10 +182,14 @@ test('the log history is held for a follower that is catching up, but not once i
     await cluster.execute({ kind: 'set', key: 'first', value: VALUE })
     await cluster.stop(behind)
     for (let at = 0; at < 100; at++) await propose(leader, { kind: 'set', key: `k${at}`, value: VALUE })
-    assert.equal(groupOf(leader)?.historyHeldAfter, null)
+    assert.equal(groupOf(leader)?.holds.wantedInHistoryAfter, null)
     await cluster.start(behind)
-    await cluster.until('the history is held', () => groupOf(leader)?.historyHeldAfter !== null)
+    await cluster.until('the history is held', () => groupOf(leader)?.holds.wantedInHistoryAfter !== null)
     await groupOf(behind)?.retire()
-    await cluster.until('the hold has ended', () => groupOf(leader)?.historyHeldAfter === null, 70_000)
+    await cluster.until(
+      'the hold has ended',
+      () => groupOf(leader)?.holds.wantedInHistoryAfter === null,
+      70_000,
+    )
   })
 })

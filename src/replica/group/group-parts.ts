@@ -4,7 +4,7 @@
  */
 
 import type { ReplicaId } from '../../base/ids.ts'
-import type { LogIndex, Term } from '../../base/log-entry.ts'
+import { INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { decodeMembership } from '../../raft/membership-codec.ts'
 import type { Raft, RaftSnapshotPosition } from '../../raft/raft.ts'
 import { Applier } from '../apply/applier.ts'
@@ -16,6 +16,7 @@ import type { GroupHealth } from '../health/replica-health.ts'
 import { StateCheck } from '../health/state-check.ts'
 import { GroupLogHistory } from '../log/group-log-history.ts'
 import { LogCompactor } from '../log/log-compactor.ts'
+import { LogHolds } from '../log/log-holds.ts'
 import { Persister } from '../log/persister.ts'
 import { Reader } from '../read/reader.ts'
 import { RaftSnapshotDispatch } from '../snapshot/snapshot-dispatch.ts'
@@ -37,6 +38,8 @@ export type GroupHooks = {
   readonly isStopped: () => boolean
   /** The replica is running, and its state is not known to be corrupt. */
   readonly maySendState: () => boolean
+  /** The entries that the replica cannot apply move to its log history, until a peer has replaced its state. */
+  readonly isSpilling: () => boolean
   /** Schedules a run of the Raft core, which may have output to process. */
   readonly schedule: () => void
   readonly onApplied: (index: LogIndex) => void
@@ -70,6 +73,7 @@ export type GroupParts<Command, Reply> = {
   readonly snapshots: RaftSnapshotDispatch
   readonly history: GroupLogHistory
   readonly catchUpSender: CatchUpSender
+  readonly holds: LogHolds
   readonly stateCheck: StateCheck
   readonly compactor: LogCompactor
   readonly runner: ReadyRunner<Command, Reply>
@@ -136,9 +140,17 @@ export function makeGroupParts<Command, Reply>(
     },
   )
   const recovery = makeRecoveryParts(opened, store, world, options, hooks)
-  const { snapshots, history } = recovery
-  const logWorld = { ...world, history, heldAfter: () => world.retention?.heldAfter(id) ?? null }
-  const compactor = new LogCompactor(raft, store, persister, snapshots, options, logWorld, hooks.schedule)
+  const { holds, history } = recovery
+  holds.register('archive', () => world.retention?.heldAfter(id) ?? null)
+  const compactor = new LogCompactor(
+    raft,
+    store,
+    persister,
+    holds,
+    options,
+    { ...world, history },
+    hooks.schedule,
+  )
   const parts = { store, persister, proposer, sent, applier, reader, ...recovery }
   const runner = new ReadyRunner(id, raft, world, parts, hooks)
   return { ...parts, admission, stateCheck, compactor, runner }
@@ -168,7 +180,7 @@ function makeRecoveryParts<Command, Reply>(
   world: GroupWorld,
   options: GroupOptions,
   hooks: GroupHooks,
-): Pick<GroupParts<Command, Reply>, 'history' | 'catchUpSender' | 'snapshots' | 'receiver'> {
+): Pick<GroupParts<Command, Reply>, 'history' | 'holds' | 'catchUpSender' | 'snapshots' | 'receiver'> {
   const history = new GroupLogHistory(id, raft, world.logHistory, options.maxMessageBytes)
   const sending = { ...world, chunkBytes: options.snapshotChunkBytes }
   const snapshots = new RaftSnapshotDispatch(id, raft, { store, history }, sending, {
@@ -199,7 +211,11 @@ function makeRecoveryParts<Command, Reply>(
       return isAccepted
     },
   })
-  return { history, catchUpSender, snapshots, receiver }
+  const holds = new LogHolds()
+  holds.register('snapshot', () => snapshots.neededAfter)
+  holds.register('catchUp', () => catchUpSender.neededAfter)
+  holds.register('repair', () => (hooks.isSpilling() ? INDEX_ZERO : null))
+  return { history, holds, catchUpSender, snapshots, receiver }
 }
 
 /**

@@ -11,7 +11,7 @@
 import assert from 'node:assert/strict'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import { INDEX_ZERO, type LogIndex } from '../../base/log-entry.ts'
+import type { LogIndex } from '../../base/log-entry.ts'
 import { type Engine, EngineFault, type VerifyPace } from '../../env/engine.ts'
 import { isVoter } from '../../raft/membership.ts'
 import type { Message } from '../../raft/message.ts'
@@ -41,6 +41,7 @@ import type { StateCheck } from '../health/state-check.ts'
 import { copyEngine } from '../lifecycle/copy-engine.ts'
 import type { GroupLogHistory } from '../log/group-log-history.ts'
 import type { LogCompactor } from '../log/log-compactor.ts'
+import type { LogHolds } from '../log/log-holds.ts'
 import { LogRepair } from '../log/log-repair.ts'
 import type { Persister } from '../log/persister.ts'
 import { ImmediateReads } from '../read/immediate-reads.ts'
@@ -81,6 +82,7 @@ export class Group<Command, Reply> {
   readonly store: StateStore
   readonly receiver: RaftSnapshotReceiver
   readonly history: GroupLogHistory
+  readonly holds: LogHolds
   readonly #engine: Engine
   readonly #world: GroupWorld
   readonly #callbacks: GroupCallbacks
@@ -155,6 +157,7 @@ export class Group<Command, Reply> {
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
     this.history = parts.history
+    this.holds = parts.holds
     this.#catchUpSender = parts.catchUpSender
     const backlogBytesMax = CATCH_UP_BACKLOG_FACTOR * options.logBytesMax
     this.#heldAppends = new HeldAppends(2 * options.maxInflightBytes, () =>
@@ -191,6 +194,7 @@ export class Group<Command, Reply> {
       servesReads: () => this.servesReads,
       isStopped: () => this.#isStopped,
       maySendState: () => this.#isFit,
+      isSpilling: () => this.#isSpilling,
       schedule: () => this.schedule(),
       onApplied: (index) => this.#onApplied(index),
       onInstalled: () => this.#callbacks.onApplied(),
@@ -526,15 +530,6 @@ export class Group<Command, Reply> {
 
   snapshotKeepalivesSentTo(peer: ReplicaId): number {
     return this.#snapshots.keepalivesSentTo(peer)
-  }
-
-  /** A recovery needs the entries after this index, so the log history keeps them beyond its usual budget. Null if none is running. */
-  get historyHeldAfter(): LogIndex | null {
-    if (this.#isSpilling) return INDEX_ZERO
-    const indexes = [...this.#catchUpSender.neededAfter()]
-    const needed = this.#snapshots.neededAfter
-    if (needed !== null) indexes.push(needed)
-    return indexes.length === 0 ? null : (Math.min(...indexes) as LogIndex)
   }
 
   /** This replica's own copy, or the peers that it helps as the leader. `GroupHost.recoveriesOf` adds a repair. */

@@ -9,6 +9,7 @@ import { EngineFault } from '../../env/engine.ts'
 import type { Raft, RaftStatus } from '../../raft/raft.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { LogCompactor } from './log-compactor.ts'
+import { LogHolds } from './log-holds.ts'
 import type { Persister } from './persister.ts'
 
 const MEMBERSHIP = { voters: [], votersOutgoing: [], learners: [], learnersNext: [] }
@@ -47,17 +48,16 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
   const persister = { setBase: (position: { index: number }) => events.push(`base ${position.index}`) }
   const clock = new ManualClock()
   const options = { logBytesMax: 500, logKeepBytes: 100 }
+  const holds = new LogHolds()
+  holds.register('archive', () => world.heldAfter)
+  holds.register('snapshot', () => world.neededAfter)
   const compactor = new LogCompactor(
     raft,
     store,
     persister as unknown as Persister,
-    world,
+    holds,
     options,
-    {
-      clock,
-      logger: recordingLogger(lines),
-      heldAfter: () => world.heldAfter,
-    },
+    { clock, logger: recordingLogger(lines) },
     () => {
       world.ends += 1
     },

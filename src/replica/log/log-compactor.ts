@@ -1,9 +1,8 @@
 /**
  * Compacts a group's log when it is too large or retains too many WAL segments. The applied state is made durable in
  * the engine first, then the entries are saved in the log history, and only then is the log truncated
- * (docs/internals/formats/recovery.md).
+ * (docs/internals/formats/recovery.md). It keeps the entries that are on hold (log-holds.ts).
  */
-import type { GroupId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -12,6 +11,7 @@ import type { Raft, RaftSnapshotPosition } from '../../raft/raft.ts'
 import type { GroupOptions } from '../common/group-options.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { GroupLogHistory } from './group-log-history.ts'
+import type { LogHolds } from './log-holds.ts'
 import type { Persister } from './persister.ts'
 
 /**
@@ -30,19 +30,9 @@ const FULL_FACTOR = 3
  */
 const NEEDED_FACTOR = 8
 
-/**
- * Retains log entries for a reader outside Raft. Retained entries are never compacted, and do not count towards the log's
- * size limit.
- */
-export interface LogRetention {
-  /** The entries after this index must stay in the log. Null: none. */
-  heldAfter(group: GroupId): LogIndex | null
-}
-
 export type LogCompactorWorld = {
   readonly clock: Clock
   readonly logger: Logger
-  readonly heldAfter?: () => LogIndex | null
   readonly history?: GroupLogHistory
 }
 
@@ -52,7 +42,7 @@ export class LogCompactor {
   readonly #persister: Persister
   #options: Pick<GroupOptions, 'logBytesMax' | 'logKeepBytes'>
   readonly #world: LogCompactorWorld
-  readonly #snapshots: { readonly neededAfter: LogIndex | null }
+  readonly #holds: LogHolds
   readonly #onEnd: () => void
   #compaction: Promise<void> | null = null
   #compactions = 0
@@ -64,7 +54,7 @@ export class LogCompactor {
     raft: Raft,
     store: StateStore,
     persister: Persister,
-    snapshots: { readonly neededAfter: LogIndex | null },
+    holds: LogHolds,
     options: Pick<GroupOptions, 'logBytesMax' | 'logKeepBytes'>,
     world: LogCompactorWorld,
     onEnd: () => void,
@@ -74,7 +64,7 @@ export class LogCompactor {
     this.#persister = persister
     this.#options = options
     this.#world = world
-    this.#snapshots = snapshots
+    this.#holds = holds
     this.#onEnd = onEnd
   }
 
@@ -98,12 +88,8 @@ export class LogCompactor {
     )
   }
 
-  get #heldAfter(): LogIndex | null {
-    return this.#world.heldAfter?.() ?? null
-  }
-
   get #unheldBytes(): number {
-    const held = this.#heldAfter
+    const held = this.#holds.requiredInMemoryAfter
     return this.#raft.logBytes - (held === null ? 0 : this.#raft.bytesAfter(held))
   }
 
@@ -113,7 +99,7 @@ export class LogCompactor {
   }
 
   get #neededInMemoryAfter(): LogIndex | null {
-    const needed = this.#snapshots.neededAfter
+    const needed = this.#holds.wantedInMemoryAfter
     if (needed === null) return null
     return this.#world.history?.canHold(NEEDED_FACTOR * this.#options.logBytesMax) === true ? null : needed
   }
@@ -147,7 +133,7 @@ export class LogCompactor {
   /**
    * Like `consider`, for a replica that has stopped applying entries because its engine will be replaced. The entries that leave
    * memory remain only in the log history, so it is pinned first. The new engine and lagging peers find them there.
-   * `LogRetention` does not apply, because the replica would have to stop voting instead.
+   * The holds on the log in memory do not apply, because the replica would have to stop voting instead.
    */
   considerSpilling(): void {
     if (!this.#isSpillingPaused && this.#mayStart(false)) this.#run(this.#spill())
@@ -202,7 +188,7 @@ export class LogCompactor {
     const durable = await this.#store.persist()
     const needed = this.isDue ? null : this.#neededInMemoryAfter
     const { index } = durable.position
-    const upTo = Math.min(index, needed ?? index, this.#heldAfter ?? index) as LogIndex
+    const upTo = Math.min(index, needed ?? index, this.#holds.requiredInMemoryAfter ?? index) as LogIndex
     const base = this.#raft.compactionPoint(upTo, keepBytes) ?? this.#pastOversizedEntry(upTo)
     if (base === null) return
     // The engine has the entries, so the log is truncated even if the history could not save them.

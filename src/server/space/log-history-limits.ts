@@ -25,7 +25,7 @@ export function historyBudgetOf(node: NodeContext, found: Measurement): HistoryB
     ofGroup: (id) => {
       const group = node.groupHere(id)
       const dataBytes = node.world.engineSpace === undefined ? 0 : engines.get(groupEngineName(id))?.dataBytes
-      const heldAfter = group?.historyHeldAfter ?? null
+      const heldAfter = group?.holds.wantedInHistoryAfter ?? null
       if (group === null || isOnlyMember(group.raft)) return { usefulBytes: 0, heldAfter }
       // The size is unknown while the engine is being reopened.
       if (dataBytes === undefined) return { usefulBytes: Number.POSITIVE_INFINITY, heldAfter }
