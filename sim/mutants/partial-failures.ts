@@ -12,7 +12,9 @@ const CASES = [
   {
     name: 'slow-disk-keeps-leading',
     source: 'Heartbeats need no disk, so Raft does not replace a leader whose syncs are slow',
-    edits: [edit(GROUP, 'this.#ticks >= this.#nextTransferTick && this.handOver()', 'false')],
+    edits: [
+      edit('src/replica/group/handover.ts', 'ticks() >= this.#nextTransferTick && this.offer()', 'false'),
+    ],
     test: HANDOVER,
   },
   {

@@ -49,8 +49,8 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/replica/group/group.ts',
-        'this.#compactor.isFull || this.#hasBacklogOver(backlogBytesMax)',
+        'src/replica/group/append-gate.ts',
+        'compactor.isFull || this.#hasBacklogOver(backlogBytesMax)',
         'this.#hasBacklogOver(backlogBytesMax)',
       ),
     ],
@@ -87,7 +87,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     name: 'acknowledges-after-lost-history',
     source: 'a replica counts towards a commit although no peer could apply the entry from its copy',
     isDirectedOnly: true,
-    edits: [edit('src/replica/group/group.ts', 'this.history.hasLostPinned || ', '')],
+    edits: [edit('src/replica/group/append-gate.ts', 'parts.history.hasLostPinned || ', '')],
   },
   {
     name: 'index-files-unpaced',

@@ -194,7 +194,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
       edit(
         'src/replica/group/group.ts',
         'if (this.#leadership.takeChange()) {\n',
-        "if (this.#leadership.takeChange()) {\n      if (!this.isLeader) this.#proposer.failInflight({ kind: 'notCommitted' })\n",
+        "if (this.#leadership.takeChange()) {\n      if (!this.isLeader) this.#parts.proposer.failInflight({ kind: 'notCommitted' })\n",
       ),
     ],
   },

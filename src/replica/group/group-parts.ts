@@ -3,7 +3,7 @@
  * failures.
  */
 
-import type { ReplicaId } from '../../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { decodeMembership } from '../../raft/membership-codec.ts'
 import type { Raft, RaftSnapshotPosition } from '../../raft/raft.ts'
@@ -11,13 +11,16 @@ import { Applier } from '../apply/applier.ts'
 import type { PreparationHost } from '../apply/preparation.ts'
 import { CatchUpSender } from '../catch-up/catch-up-sender.ts'
 import { checkpointBytesOf, type GroupOptions } from '../common/group-options.ts'
-import { spaceFacts } from '../common/space-gate.ts'
+import { isOvertaken } from '../common/leadership.ts'
+import { isOnlyNodeLow, spaceFacts } from '../common/space-gate.ts'
 import type { GroupHealth } from '../health/replica-health.ts'
+import { Stalls } from '../health/stall.ts'
 import { StateCheck } from '../health/state-check.ts'
 import { GroupLogHistory } from '../log/group-log-history.ts'
 import { LogCompactor } from '../log/log-compactor.ts'
 import { LogHolds } from '../log/log-holds.ts'
 import { Persister } from '../log/persister.ts'
+import { ImmediateReads } from '../read/immediate-reads.ts'
 import { Reader } from '../read/reader.ts'
 import { RaftSnapshotDispatch } from '../snapshot/snapshot-dispatch.ts'
 import { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
@@ -37,7 +40,7 @@ export type GroupHooks = {
   readonly servesReads: () => boolean
   readonly isStopped: () => boolean
   /** The replica is running, and its state is not known to be corrupt. */
-  readonly maySendState: () => boolean
+  readonly isFit: () => boolean
   /** The entries that the replica cannot apply move to its log history, until a peer has replaced its state. */
   readonly isSpilling: () => boolean
   /** Schedules a run of the Raft core, which may have output to process. */
@@ -68,6 +71,7 @@ export type GroupParts<Command, Reply> = {
   readonly sent: SentProposals<Command, Reply>
   readonly applier: Applier<Command, Reply>
   readonly reader: Reader<Command, Reply>
+  readonly immediateReads: ImmediateReads<Command, Reply>
   readonly admission: Admission<Command, Reply>
   readonly receiver: RaftSnapshotReceiver
   readonly snapshots: RaftSnapshotDispatch
@@ -99,27 +103,12 @@ export function makeGroupParts<Command, Reply>(
   const proposer = new Proposer(raft, machine, world, options.proposer, () => store.applied, preparation)
   const sent = new SentProposals<Command, Reply>(raft.id, world.incarnation, world.nextStream)
   const stateCheck = new StateCheck(id, raft, world.logger, hooks)
-  const applier = new Applier(machine, store, world.clock, {
-    takeLocal: (position) => {
-      sent.reachedTerm(position.term)
-      return proposer.takeLocal(position)
-    },
-    takeMarked: ({ term }, marks) => sent.takeMarked(term, marks),
-    memory: world.space?.workingMemory,
-    requireVersion: hooks.requireVersion,
-    onApplied: hooks.onApplied,
-    wantsEvents: () => world.events?.isWanted() === true,
-    onEvents: (applied) => world.events?.onEvents(id, applied),
-    onCheck: (index, digest) => stateCheck.takeOwn(index, digest),
-    onFailure: (error) => {
-      store.abandonEntry(error)
-      hooks.onError('applying the log failed', error, true)
-    },
-  })
+  const applier = makeApplier(opened, { store, proposer, sent, stateCheck }, world, hooks)
   const reader = new Reader(raft, machine, store, world, options.readsMax, {
     onFailure: (error) => hooks.onError('reading the engine failed', error, false),
     onNeedTime: hooks.onNeedTime,
   })
+  const immediateReads = new ImmediateReads(raft, machine, store, world.clock, reader.copyLimit)
   const admission = new Admission(
     {
       raft,
@@ -153,7 +142,54 @@ export function makeGroupParts<Command, Reply>(
   )
   const parts = { store, persister, proposer, sent, applier, reader, ...recovery }
   const runner = new ReadyRunner(id, raft, world, parts, hooks)
-  return { ...parts, admission, stateCheck, compactor, runner }
+  return { ...parts, immediateReads, admission, stateCheck, compactor, runner }
+}
+
+function makeApplier<Command, Reply>(
+  { id, machine }: OpenedGroup<Command, Reply>,
+  {
+    store,
+    proposer,
+    sent,
+    stateCheck,
+  }: Pick<GroupParts<Command, Reply>, 'store' | 'proposer' | 'sent' | 'stateCheck'>,
+  world: GroupWorld,
+  hooks: GroupHooks,
+): Applier<Command, Reply> {
+  return new Applier(machine, store, world.clock, {
+    takeLocal: (position) => {
+      sent.reachedTerm(position.term)
+      return proposer.takeLocal(position)
+    },
+    takeMarked: ({ term }, marks) => sent.takeMarked(term, marks),
+    memory: world.space?.workingMemory,
+    requireVersion: hooks.requireVersion,
+    onApplied: hooks.onApplied,
+    wantsEvents: () => world.events?.isWanted() === true,
+    onEvents: (applied) => world.events?.onEvents(id, applied),
+    onCheck: (index, digest) => stateCheck.takeOwn(index, digest),
+    onFailure: (error) => {
+      store.abandonEntry(error)
+      hooks.onError('applying the log failed', error, true)
+    },
+  })
+}
+
+/** `onStall` receives a description of the stall. */
+export function watchStalls<Command, Reply>(
+  replica: { readonly id: GroupId; readonly raft: Raft; readonly health: GroupHealth },
+  parts: GroupParts<Command, Reply>,
+  world: GroupWorld,
+  { tickMs }: GroupOptions,
+  onStall: (what: string) => void,
+): Stalls {
+  const { id, raft } = replica
+  const isDegraded = (): boolean => replica.health.kind === 'unfit'
+  const isShort = (): boolean => isOnlyNodeLow(world, id)
+  // If all disks are slow, some follower is often one sync ahead by chance.
+  const isOutpaced = (): boolean => isOvertaken(raft) && world.disks?.areAllSlow !== true
+  const peers = world.disks?.applyPeersOf(id, raft)
+  return new Stalls({ ...parts, isOvertaken: isOutpaced, isDegraded, isShort, peers }, tickMs, onStall)
 }
 
 function preparationHost<Command, Reply>(
@@ -184,7 +220,7 @@ function makeRecoveryParts<Command, Reply>(
   const history = new GroupLogHistory(id, raft, world.logHistory, options.maxMessageBytes)
   const sending = { ...world, chunkBytes: options.snapshotChunkBytes }
   const snapshots = new RaftSnapshotDispatch(id, raft, { store, history }, sending, {
-    maySend: hooks.maySendState,
+    maySend: hooks.isFit,
     onEnd: hooks.onSnapshotSent,
     onEngineFault: (error) => hooks.onError('reading the engine for a snapshot failed', error, false),
   })

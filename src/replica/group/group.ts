@@ -4,12 +4,13 @@
  * `#pump` runs once per event loop iteration. It feeds the core that iteration's messages, proposals, reads
  * and completed syncs, then performs the core's output (ready-runner.ts).
  *
- * Failure model: see failure-handler.ts. A leader also transfers leadership when its disk is slow (disk-watch.ts), when
- * its WAL stalls while others progress, when apply stalls, or when a full log is waiting for a stalled engine.
+ * A follower's flow control is in append-gate.ts, and a leader's handover in handover.ts.
+ *
+ * Failure model: see failure-handler.ts.
  */
 
 import assert from 'node:assert/strict'
-import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type Engine, EngineFault, type VerifyPace } from '../../env/engine.ts'
@@ -17,61 +18,38 @@ import { isVoter } from '../../raft/membership.ts'
 import type { Message } from '../../raft/message.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { LogCorruption } from '../../storage/log/shared-log.ts'
-import type { Applier } from '../apply/applier.ts'
-import type { CatchUpSender } from '../catch-up/catch-up-sender.ts'
-import { HeldAppends } from '../catch-up/held-appends.ts'
 import type { GroupOptions } from '../common/group-options.ts'
-import {
-  canElect,
-  isOnlyMember,
-  isOnlyVoter,
-  isOvertaken,
-  isStaying,
-  LeadershipTransfer,
-  LeadershipWatch,
-  quorumNeedsSnapshot,
-} from '../common/leadership.ts'
+import { isOnlyMember, isOnlyVoter, isStaying, LeadershipWatch } from '../common/leadership.ts'
 import type { Responder } from '../common/outcome.ts'
 import type { ReplicaFault } from '../common/replica-fault.ts'
-import { isOnlyNodeLow } from '../common/space-gate.ts'
-import type { GroupHealth } from '../health/replica-health.ts'
-import { ReplicaHealth } from '../health/replica-health.ts'
-import { Stalls } from '../health/stall.ts'
+import { type GroupHealth, ReplicaHealth } from '../health/replica-health.ts'
+import type { Stalls } from '../health/stall.ts'
 import type { StateCheck } from '../health/state-check.ts'
 import { copyEngine } from '../lifecycle/copy-engine.ts'
 import type { GroupLogHistory } from '../log/group-log-history.ts'
-import type { LogCompactor } from '../log/log-compactor.ts'
 import type { LogHolds } from '../log/log-holds.ts'
 import { LogRepair } from '../log/log-repair.ts'
-import type { Persister } from '../log/persister.ts'
-import { ImmediateReads } from '../read/immediate-reads.ts'
-import type { Reader } from '../read/reader.ts'
-import type { RaftSnapshotDispatch } from '../snapshot/snapshot-dispatch.ts'
+import type { ImmediateReads } from '../read/immediate-reads.ts'
 import type { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { FollowPace } from '../write/follow-pace.ts'
 import type { SizedCommand, StreamId, Taken } from '../write/proposal-streams.ts'
-import type { Proposer } from '../write/proposer.ts'
 import type { SentProposals } from '../write/sent-proposals.ts'
-import type { Admission } from './admission.ts'
+import { AppendGate } from './append-gate.ts'
+import { closeReplica } from './close-replica.ts'
 import { FailureHandler } from './failure-handler.ts'
 import type { GroupCallbacks, GroupWorld, OpenedGroup } from './group-contract.ts'
-import { type GroupHooks, makeGroupParts } from './group-parts.ts'
-import type { ReadyRunner } from './ready-runner.ts'
+import { type GroupHooks, type GroupParts, makeGroupParts, watchStalls } from './group-parts.ts'
+import { Handover } from './handover.ts'
 import { describeCopy, describePeers, type ReplicaRecovery } from './replica-recovery.ts'
 
 /** Once its leader is silent, a follower that is unfit or has a slow disk ticks slower by this factor, so that others campaign first. */
 const DEGRADED_TICKS = 4
-/** A leader with a slow disk repeats a failed transfer after this many election timeouts. Each attempt holds its writes for one. */
-const TRANSFER_RETRY_TIMEOUTS = 4
 /**
  * A log above this size is compacted before it is rewritten, if possible, because the rewrite delays the writes of all
  * groups.
  */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
-
-/** A follower that is catching up takes no further entries while it has this multiple of the log's size limit to apply. */
-const CATCH_UP_BACKLOG_FACTOR = 2
 
 /** With this many committed entries to apply, a leader appends no commands. They stay pending, where a timeout can withdraw them. */
 export const UNAPPLIED_ENTRIES_MAX = 64
@@ -90,21 +68,11 @@ export class Group<Command, Reply> {
   readonly sent: SentProposals<Command, Reply>
   readonly pace: FollowPace
   readonly logRepair: LogRepair
-  readonly #applier: Applier<Command, Reply>
-  readonly #proposer: Proposer<Command, Reply>
-  readonly #reader: Reader<Command, Reply>
-  readonly #immediateReads: ImmediateReads<Command, Reply>
-  readonly #admission: Admission<Command, Reply>
-  readonly #persister: Persister
-  readonly #compactor: LogCompactor
+  readonly #parts: GroupParts<Command, Reply>
   readonly #stalls: Stalls
   readonly #leadership: LeadershipWatch
-  readonly #leadershipTransfer: LeadershipTransfer
-  readonly #stateCheck: StateCheck
-  readonly #runner: ReadyRunner<Command, Reply>
-  readonly #snapshots: RaftSnapshotDispatch
-  readonly #catchUpSender: CatchUpSender
-  readonly #heldAppends: HeldAppends
+  readonly #handover: Handover
+  readonly #appends: AppendGate
   readonly #electionTicks: number
   readonly #replicaHealth: ReplicaHealth
   readonly #failures: FailureHandler<Command, Reply>
@@ -117,7 +85,6 @@ export class Group<Command, Reply> {
   #tickedIndex: LogIndex | null = null
   /** The tick of the last message from the leader. */
   #leaderTick = 0
-  #nextTransferTick = 0
 
   constructor(
     opened: OpenedGroup<Command, Reply>,
@@ -135,43 +102,16 @@ export class Group<Command, Reply> {
     const before = raft.lastIndex
     const isNewest = (): boolean => isOnlyMember(raft) && this.store.applied.position.index >= before
     this.#replicaHealth = new ReplicaHealth(opened.fault ?? null, isNewest)
-    const parts = makeGroupParts(opened, world, options, this.#hooks())
+    const hooks = this.#hooks()
+    const parts = makeGroupParts(opened, world, options, hooks)
     if (opened.fault !== undefined) parts.applier.stop()
+    this.#parts = parts
     this.store = parts.store
     this.receiver = parts.receiver
     this.sent = parts.sent
-    this.#applier = parts.applier
-    this.#proposer = parts.proposer
-    this.#reader = parts.reader
-    this.#immediateReads = new ImmediateReads(
-      raft,
-      opened.machine,
-      parts.store,
-      world.clock,
-      parts.reader.copyLimit,
-    )
-    this.#admission = parts.admission
-    this.#persister = parts.persister
-    this.#compactor = parts.compactor
-    this.#stateCheck = parts.stateCheck
-    this.#runner = parts.runner
-    this.#snapshots = parts.snapshots
     this.history = parts.history
     this.holds = parts.holds
-    this.#catchUpSender = parts.catchUpSender
-    const backlogBytesMax = CATCH_UP_BACKLOG_FACTOR * options.logBytesMax
-    this.#heldAppends = new HeldAppends(2 * options.maxInflightBytes, () =>
-      this.#isFit
-        ? this.#compactor.isFull || this.#hasBacklogOver(backlogBytesMax)
-        : this.#compactor.isOverflowing,
-    )
-    const isDegraded = (): boolean => this.health.kind === 'unfit'
-    const isShort = (): boolean => isOnlyNodeLow(world, id)
-    // If all disks are slow, some follower is often one sync ahead by chance.
-    const isOutpaced = (): boolean => isOvertaken(raft) && world.disks?.areAllSlow !== true
-    const peers = world.disks?.applyPeersOf(id, raft)
-    const watched = { ...parts, isOvertaken: isOutpaced, isDegraded, isShort, peers }
-    this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
+    this.#stalls = watchStalls(this, parts, world, options, (what) => this.#handover.onStall(what))
     this.#failures = new FailureHandler(this, {
       replicaHealth: this.#replicaHealth,
       parts,
@@ -180,10 +120,20 @@ export class Group<Command, Reply> {
       logBytesMax: options.logBytesMax,
     })
     this.#failures.pinHistory()
-    this.#electionTicks = options.electionTicks
+    const { electionTicks } = options
+    this.#electionTicks = electionTicks
     this.pace = new FollowPace(raft, options, this.#stalls)
     this.#leadership = new LeadershipWatch(raft)
-    this.#leadershipTransfer = new LeadershipTransfer(raft, 2 * options.electionTicks)
+    this.#handover = new Handover(this, {
+      ...hooks,
+      logger: world.logger,
+      electionTicks,
+      ticks: () => this.#ticks,
+    })
+    this.#appends = new AppendGate(
+      { id, raft, space: world.space, parts, failures: this.#failures, hooks },
+      options,
+    )
     this.logRepair = new LogRepair(id, raft, parts.persister, world, opened.isReturning)
   }
 
@@ -193,7 +143,7 @@ export class Group<Command, Reply> {
       isRunning: () => this.isRunning,
       servesReads: () => this.servesReads,
       isStopped: () => this.#isStopped,
-      maySendState: () => this.#isFit,
+      isFit: () => this.#isFit,
       isSpilling: () => this.#isSpilling,
       schedule: () => this.schedule(),
       onApplied: (index) => this.#onApplied(index),
@@ -242,47 +192,17 @@ export class Group<Command, Reply> {
 
   /** Rises with every applied entry, and with every step of a large command. */
   get applyProgress(): number {
-    return this.raft.appliedIndex + this.#applier.progress
+    return this.raft.appliedIndex + this.#parts.applier.progress
   }
 
   /** The size of the accepted writes that have not reached the engine. */
   get backlogBytes(): number {
     if (!this.#isFit) return 0
-    return this.#proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
+    return this.#parts.proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
   }
 
   get latestCheck(): StateCheck['latest'] {
-    return this.#stateCheck.latest
-  }
-
-  get #isPaused(): boolean {
-    return this.#world.space?.isPaused(this.id) === true
-  }
-
-  /**
-   * The entries that wait for apply or for a running compaction fill half of the spare memory. The leader resends those that this
-   * follower drops.
-   */
-  get #isBacklogged(): boolean {
-    const bytesMax = (this.#world.space?.workingMemory.entryBytesMax() ?? Number.POSITIVE_INFINITY) / 2
-    if (!this.#isFit || this.raft.logBytes <= bytesMax) return false
-    return this.#compactor.isFull || this.#hasBacklogOver(bytesMax)
-  }
-
-  /**
-   * Whether this follower drops appends, and so counts towards no commit. A replica under repair does so if it has no space for
-   * more entries, or has lost earlier ones: no peer could apply the new entries from its copy. It still grants votes, because
-   * the candidate must have the lost entries, and only a leader can repair it.
-   */
-  get #refusesEntries(): boolean {
-    if (this.#isPaused || this.#isBacklogged) return true
-    if (!this.#isSpilling) return false
-    return this.history.hasLostPinned || (this.history.isEnabled && this.#failures.isLogOutgrown)
-  }
-
-  #hasBacklogOver(bytes: number): boolean {
-    if (this.raft.logBytes <= bytes || this.#applier.queuedEntries === 0) return false
-    return this.raft.status().unappliedBytes > bytes
+    return this.#parts.stateCheck.latest
   }
 
   /** The entries that this replica cannot apply move to its log history, until a peer has replaced its state. */
@@ -310,12 +230,12 @@ export class Group<Command, Reply> {
 
   /** `bytes`: the command's approximate size in the log. */
   propose(command: Command, bytes: number, responder: Responder<Reply>): void {
-    if (this.#admission.propose(command, bytes, responder)) this.schedule()
+    if (this.#parts.admission.propose(command, bytes, responder)) this.schedule()
   }
 
   /** Like `propose`, but ahead of the commands that are not in the log yet. */
   proposeFirst(command: Command, bytes: number, responder: Responder<Reply>): void {
-    if (this.#admission.propose(command, bytes, responder)) this.#proposer.prioritizeLast()
+    if (this.#parts.admission.propose(command, bytes, responder)) this.#parts.proposer.prioritizeLast()
     this.schedule()
   }
 
@@ -330,19 +250,20 @@ export class Group<Command, Reply> {
 
   /** Withdraws the commands that are not in the log yet, and returns their responders without calling them. */
   withdraw(responders: ReadonlySet<Responder<Reply>>): ReadonlySet<Responder<Reply>> {
-    return this.#proposer.withdraw(responders)
+    return this.#parts.proposer.withdraw(responders)
   }
 
   /** Accepts proposals that a remote gateway sent for a given term: see write/proposal-streams.ts. */
   accept(id: StreamId, first: number, proposals: readonly SizedCommand<Command>[]): Taken {
-    const taken = this.#admission.accept(id, first, proposals)
+    const taken = this.#parts.admission.accept(id, first, proposals)
     this.schedule()
     return taken
   }
 
   /** Whether this replica's own log will soon show the outcome of proposals sent to that leader. */
   follows(leader: ReplicaId, term: number): boolean {
-    const isFit = this.#isFit && this.isStaying && !this.#persister.hasFailed && !this.#runner.isInstalling
+    const isFit =
+      this.#isFit && this.isStaying && !this.#parts.persister.hasFailed && !this.#parts.runner.isInstalling
     // Exclude a replica that is short of disk space or memory: it may stop accepting entries before the entry with the proposal
     // arrives.
     return isFit && this.#world.shortage() === null && this.pace.isCloseTo(leader, term)
@@ -351,24 +272,26 @@ export class Group<Command, Reply> {
   /** Whether this follower expects to reach a read index soon. */
   get readsPromptly(): boolean {
     if (this.isDiskSlow) return false
-    return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue && !this.#isPaused
+    return (
+      this.raft.leader !== null && this.isStaying && !this.#parts.reader.isOverdue && !this.#appends.isPaused
+    )
   }
 
   /** A linearizable read; on a follower it asks the leader for the index and answers from its own state. */
   query(command: Command, responder: Responder<Reply>): void {
-    if (this.#admission.query(command, responder)) this.schedule()
+    if (this.#parts.admission.query(command, responder)) this.schedule()
   }
 
   /** Asks for the leader's commit index (ReadIndex). `onIndex` is not called if no leader answers. */
   askReadIndex(onIndex: (index: LogIndex) => void): void {
     if (!this.isRunning || this.raft.leader === null) return
-    this.#reader.askIndex(onIndex)
+    this.#parts.reader.askIndex(onIndex)
     this.schedule()
   }
 
   /** Returns null if reads cannot be answered synchronously now. */
   beginImmediateReads(): ImmediateReads<Command, Reply> | null {
-    return this.#isFit && this.#immediateReads.begin() ? this.#immediateReads : null
+    return this.#isFit && this.#parts.immediateReads.begin() ? this.#parts.immediateReads : null
   }
 
   /**
@@ -377,40 +300,29 @@ export class Group<Command, Reply> {
    */
   get isRecent(): boolean {
     const { raft } = this
-    if (!this.servesReads || this.#runner.isInstalling || this.#isPaused) return false
+    if (!this.servesReads || this.#parts.runner.isInstalling || this.#appends.isPaused) return false
     if (raft.leader === null) return !raft.isRepairing && isVoter(raft.membershipAt(raft.lastIndex), raft.id)
     return this.isLeader || this.pace.isCloseTo(raft.leader, raft.term)
   }
 
   /** Like `query`, but reads the local state, which may be stale. Needs no ReadIndex round. */
   peek(command: Command, responder: Responder<Reply>): void {
-    this.#admission.peek(command, responder)
+    this.#parts.admission.peek(command, responder)
   }
 
   step(message: Message): void {
     if (!this.isRunning) return
     // Ignore a leadership transfer to this replica if it could not persist its vote or could not serve as leader.
-    if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
+    if (message.kind === 'timeoutNow' && (this.#parts.persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
-    if (message.kind !== 'append' || !this.#heldAppends.hold(message)) this.#deliver(message)
-  }
-
-  #deliver(message: Message): void {
-    if (message.kind === 'append' && message.entries.length > 0 && this.#refusesEntries) return
+    if (message.kind === 'append') return this.#appends.step(message)
     this.raft.step(message)
     this.schedule()
   }
 
-  #releaseAppends(): void {
-    for (let append = this.#heldAppends.release(); append !== null; append = this.#heldAppends.release()) {
-      // The log has changed since the host checked the message. A real conflict recurs when the leader resends it.
-      if (this.raft.findConflict(append) === null) this.#deliver(append)
-    }
-  }
-
   tick(): void {
     // A replica that cannot persist its vote does not campaign: it would only keep raising its term.
-    if (!this.isRunning || (this.#persister.hasFailed && !this.isLeader)) return
+    if (!this.isRunning || (this.#parts.persister.hasFailed && !this.isLeader)) return
     this.#ticks += 1
     // Slow down only after the election timeout: until then, this follower refuses to vote for others.
     const isImpaired = !this.#isFit || this.isDiskSlow
@@ -419,7 +331,11 @@ export class Group<Command, Reply> {
     if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
     this.#stalls.tick(this.isLeader)
     this.pace.tick()
-    if (this.isDiskSlow) this.#avoidSlowDisk()
+    if (this.isDiskSlow) {
+      // Take the local disk out of the path of calls: the gateway stops waiting for this replica, and a leader hands over.
+      this.pace.fellBehind()
+      this.#handover.onSlowDisk()
+    }
     this.logRepair.tick()
     this.receiver.tick(this.#isShortOfSnapshotSpace)
     const hasWork = this.#hasWork()
@@ -433,13 +349,6 @@ export class Group<Command, Reply> {
   readonly #isShortOfSnapshotSpace = (): boolean =>
     this.#world.shortage()?.name === 'diskFull' && this.#world.space?.acceptsSnapshot(this.id) !== true
 
-  /** Takes the local disk out of the path of calls: the gateway stops waiting for this replica, and a leader hands over. */
-  #avoidSlowDisk(): void {
-    this.pace.fellBehind()
-    if (this.#ticks >= this.#nextTransferTick && this.handOver())
-      this.#nextTransferTick = this.#ticks + TRANSFER_RETRY_TIMEOUTS * this.#electionTicks
-  }
-
   /** The group needs no ticks: it has no other member, and nothing was written since the last tick. */
   get isQuiescent(): boolean {
     return this.#isQuiescent
@@ -450,10 +359,10 @@ export class Group<Command, Reply> {
     return (
       this.raft.hasReady() ||
       // Retry pending proposals: Raft refuses them during a leadership transfer, and this tick may have ended the transfer.
-      this.#proposer.pendingCommands > 0 ||
+      this.#parts.proposer.pendingCommands > 0 ||
       this.#leadership.hasChanged ||
       // Poll for a due compaction, because no event signals the end of the pause between compactions.
-      this.#compactor.isDue
+      this.#parts.compactor.isDue
     )
   }
 
@@ -467,9 +376,9 @@ export class Group<Command, Reply> {
 
   peerRestarted(peer: ReplicaId): void {
     if (!this.isRunning) return
-    this.#heldAppends.discardFrom(peer)
+    this.#appends.peerRestarted(peer)
     this.raft.peerRestarted(peer)
-    this.#stateCheck.peerRestarted()
+    this.#parts.stateCheck.peerRestarted()
     this.schedule()
   }
 
@@ -486,97 +395,84 @@ export class Group<Command, Reply> {
    */
   checkState(): void {
     if (!this.isLeader) return
-    if (!this.#stateCheck.isDue(this.store.applied.position.index) && !this.#proposer.isPreparing) return
-    this.#proposer.proposeCheck()
+    if (!this.#parts.stateCheck.isDue(this.store.applied.position.index) && !this.#parts.proposer.isPreparing)
+      return
+    this.#parts.proposer.proposeCheck()
     this.schedule()
   }
 
   /** Proposes a version entry if this replica leads. The caller has checked that every member supports the version. */
   raiseVersion(machineVersion: number): void {
-    if (!this.isLeader || this.#persister.hasFailed || this.#world.transport.isTimeUncertain) return
-    this.#proposer.proposeVersion(machineVersion)
+    if (!this.isLeader || this.#parts.persister.hasFailed || this.#world.transport.isTimeUncertain) return
+    this.#parts.proposer.proposeVersion(machineVersion)
     this.schedule()
   }
 
   /** Compacts the Raft log early because the WAL is large. `pinsWal`: see `LogCompactor.shorten`. */
   shortenLog(pinsWal = false): void {
-    if (this.#mayCompact) this.#compactor.shorten(pinsWal)
+    if (this.#mayCompact) this.#parts.compactor.shorten(pinsWal)
   }
 
   /** Starts a compaction of all applied entries, if one can start now. */
   dropAppliedEntries(): void {
-    if (this.#mayCompact) this.#compactor.dropApplied()
+    if (this.#mayCompact) this.#parts.compactor.dropApplied()
   }
 
   get #mayCompact(): boolean {
-    return this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed
+    return this.#isFit && !this.#parts.runner.isInstalling && !this.#parts.persister.hasFailed
   }
 
   recordDigest(index: LogIndex, from: ReplicaId, digest: string): void {
     this.history.onPeerApplied(from, index)
-    this.#stateCheck.record(index, from, digest)
+    this.#parts.stateCheck.record(index, from, digest)
   }
 
   /** Sends a snapshot to a member that has lost its state. Returns false unless this replica is a healthy leader. */
   sendState(to: ReplicaId): boolean {
     if (!this.isLeader || !this.#isFit) return false
-    this.#snapshots.sendState(to)
+    this.#parts.snapshots.sendState(to)
     return true
   }
 
   snapshotBytesSentTo(peer: ReplicaId): number | null {
-    return this.#snapshots.bytesSentTo(peer)
+    return this.#parts.snapshots.bytesSentTo(peer)
   }
 
   snapshotKeepalivesSentTo(peer: ReplicaId): number {
-    return this.#snapshots.keepalivesSentTo(peer)
+    return this.#parts.snapshots.keepalivesSentTo(peer)
   }
 
   /** This replica's own copy, or the peers that it helps as the leader. `GroupHost.recoveriesOf` adds a repair. */
   recoveries(): readonly ReplicaRecovery[] {
-    if (this.isLeader) return describePeers(this.raft, this.history, this.#catchUpSender, this.#snapshots)
-    const { incoming } = this.receiver
+    const { history, catchUpSender, snapshots, receiver } = this.#parts
+    if (this.isLeader) return describePeers(this.raft, history, catchUpSender, snapshots)
+    const { incoming } = receiver
     return incoming === null ? [] : [describeCopy(this.raft.id, incoming)]
   }
 
   /** Keeps all further entries in memory, so that a new engine can reach the log. Resolves once the log's base no longer moves. */
   pauseSpilling(): Promise<void> {
-    return this.#compactor.pauseSpilling()
+    return this.#parts.compactor.pauseSpilling()
   }
 
   resumeSpilling(): void {
-    this.#compactor.resumeSpilling()
+    this.#parts.compactor.resumeSpilling()
   }
 
   /** Offers leadership to the best successor. Returns false if there is none, or no quorum to elect it. */
   handOver(): boolean {
-    if (!this.isLeader || this.#isIrreplaceable) return false
-    const successor = this.#leadershipTransfer.next(this.#ticks, (voter) => this.isDiskSlowOn(voter))
-    const isOffered = successor !== null && this.raft.transferLeadership(successor)
-    this.schedule()
-    return isOffered
+    return this.#handover.offer()
   }
 
   /** Steps down at once, even if no other voter is up to date. Returns false and stays leader if none could be elected. */
   resign(): boolean {
-    if (this.#isIrreplaceable) return false
-    this.raft.resign()
-    this.schedule()
-    return true
-  }
-
-  /**
-   * Whether this replica must stay leader: no election can succeed without the voters that are under repair, and it is
-   * healthy enough to repair them.
-   */
-  get #isIrreplaceable(): boolean {
-    return this.#isFit && !canElect(this.raft)
+    return this.#handover.resign()
   }
 
   /** Applies a new memory budget for the group. */
   limit(options: GroupOptions): void {
     this.store.limit(options.store)
-    this.#compactor.limit(options)
+    this.#parts.compactor.limit(options)
   }
 
   /** Call after the WAL was reopened, with the corruption that it found in this group's records. */
@@ -592,13 +488,13 @@ export class Group<Command, Reply> {
    */
   async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
-    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.compactNow()
-    if (this.isRunning) this.#runner.run()
+    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#parts.compactor.compactNow()
+    if (this.isRunning) this.#parts.runner.run()
     // The replica stopped during the compaction. Do not rewrite, because its replacement may already have read the WAL and
     // appended to it.
     else if (wasRunning) return false
     const written = this.raft.written()
-    return written !== null && this.#persister.rewrite(written)
+    return written !== null && this.#parts.persister.rewrite(written)
   }
 
   /** Copies the whole engine, durably. Fails if any part is unreadable. */
@@ -634,9 +530,9 @@ export class Group<Command, Reply> {
   async stop(): Promise<void> {
     if (this.#isStopped) return
     this.#isStopped = true
-    this.#applier.stop()
-    this.#admission.failAll({ kind: 'unhealthy', reason: 'the node is stopping' })
-    await this.#close()
+    this.#parts.applier.stop()
+    this.#parts.admission.failAll({ kind: 'unhealthy', reason: 'the node is stopping' })
+    await closeReplica(this.id, this.#parts, this.#engine, this.#world.logger)
   }
 
   /** Like `stop`, for a replica that is about to be reopened. Waiting callers get a retryable failure. */
@@ -644,10 +540,10 @@ export class Group<Command, Reply> {
     this.#replicaHealth.renew()
     if (this.#isStopped) return
     this.#isStopped = true
-    this.#applier.stop()
-    this.#admission.failAll({ kind: 'notLeader', leader: null })
+    this.#parts.applier.stop()
+    this.#parts.admission.failAll({ kind: 'notLeader', leader: null })
     this.#callbacks.onChange()
-    await this.#close().catch((error: unknown) =>
+    await closeReplica(this.id, this.#parts, this.#engine, this.#world.logger).catch((error: unknown) =>
       this.#world.logger.warning('closing an engine failed', { group: this.id, error }),
     )
   }
@@ -665,49 +561,21 @@ export class Group<Command, Reply> {
     this.#callbacks.onChange()
   }
 
-  /** Closes the engine even if an earlier step fails. */
-  async #close(): Promise<void> {
-    const { logger } = this.#world
-    const isDiskFull = (error: unknown): boolean => toStorageError(error).name === 'diskFull'
-    const warn = (error: unknown): void =>
-      logger.warning('the disk is too full for a last flush; the next start replays the WAL', {
-        group: this.id,
-        error,
-      })
-    try {
-      try {
-        await this.store.stop()
-      } finally {
-        // A compaction may be writing the log history, which the next replica of the group must not do at the same time.
-        await this.#compactor.stop()
-      }
-      await this.receiver.stop()
-    } catch (error) {
-      if (isDiskFull(error)) warn(error)
-      else
-        logger.error('flushing the state failed; the next start replays the WAL', { group: this.id, error })
-    }
-    await this.#engine.close().catch((error: unknown) => {
-      if (!isDiskFull(error)) throw error
-      warn(error)
-    })
-  }
-
   #pump(): void {
-    if (this.#runner.isInstalling || !this.isRunning) return
-    this.#releaseAppends()
+    if (this.#parts.runner.isInstalling || !this.isRunning) return
+    this.#appends.release()
     // Only a leader delays proposals: during a pause, or while its log is full, apply lags or its clock is uncertain. A former leader must fail them at once.
     const isFull =
-      this.#compactor.isFull || this.raft.commit - this.raft.appliedIndex >= UNAPPLIED_ENTRIES_MAX
+      this.#parts.compactor.isFull || this.raft.commit - this.raft.appliedIndex >= UNAPPLIED_ENTRIES_MAX
     const isHeld =
       this.isLeader && (this.#proposalPauses > 0 || isFull || this.#world.transport.isTimeUncertain)
-    if (!isHeld) this.#proposer.proposePending()
-    this.#reader.askRound()
-    this.#runner.run()
+    if (!isHeld) this.#parts.proposer.proposePending()
+    this.#parts.reader.askRound()
+    this.#parts.runner.run()
     this.logRepair.afterRun()
-    if (this.#isFit) this.#compactor.consider()
-    else if (this.#isSpilling && !this.#runner.isInstalling && !this.#persister.hasFailed) {
-      if (this.#failures.abandonEngineIfBehind()) this.#compactor.considerSpilling()
+    if (this.#isFit) this.#parts.compactor.consider()
+    else if (this.#isSpilling && !this.#parts.runner.isInstalling && !this.#parts.persister.hasFailed) {
+      if (this.#failures.abandonEngineIfBehind()) this.#parts.compactor.considerSpilling()
     }
     if (this.#leadership.takeChange()) {
       this.receiver.termChanged()
@@ -721,34 +589,20 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  #offerLeadership(what: string): void {
-    // A report can follow a comparison with the peers, which takes a round trip.
-    if (!this.isRunning || !this.isLeader) return
-    const { logger } = this.#world
-    if (!this.#isFit && quorumNeedsSnapshot(this.raft, this.history)) {
-      // Step down: this leader cannot send the snapshot that a follower needs, and its heartbeats keep that follower from voting
-      // for a replica that can.
-      this.resign()
-      logger.warning(`${what} for too long; stepping down`, { group: this.id })
-    } else if (this.handOver()) {
-      logger.warning(`${what} for too long; transferring leadership`, { group: this.id })
-    }
-  }
-
   #onApplied(index: LogIndex): void {
     this.raft.applied(index)
-    this.#reader.runGranted()
+    this.#parts.reader.runGranted()
     this.#callbacks.onApplied()
     this.schedule()
   }
 
   #onFlushed(): void {
     if (!this.isRunning) return
-    this.#applier.run()
+    this.#parts.applier.run()
     this.schedule()
   }
 
   #advanceTime(): void {
-    if (this.#admission.advanceTime()) this.schedule()
+    if (this.#parts.admission.advanceTime()) this.schedule()
   }
 }
