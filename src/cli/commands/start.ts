@@ -26,11 +26,11 @@ export function addStartCommand(
 }
 
 function flagOf(name: OptionName): Option {
-  const { kind, default: value, summary } = specOf(name)
-  const shown = value === null || value === false ? '' : ` (default: ${kind.show(value)})`
+  const { kind, default: value, computedDefault, summary } = specOf(name)
+  const shown = value === null || value === false ? computedDefault : kind.show(value)
   return new Option(
     kind.placeholder === '' ? `--${name}` : `--${name} <${kind.placeholder}>`,
-    `${summary}${shown}`,
+    shown === undefined ? summary : `${summary} (default: ${shown})`,
   )
 }
 

@@ -36,10 +36,10 @@ export const LISTENER_OPTIONS = {
   'max-client-memory': {
     kind: sizeKind(8 * MIB, 1_024 * 1_024 * MIB),
     default: null,
+    computedDefault: 'a quarter of the memory of the host or container, from 128MiB to 2GiB',
     summary: 'Memory budget for the request and reply buffers of all clients',
     detail:
-      'The default is a quarter of the memory of the host or container, from 128MiB to 2GiB. Beyond the ' +
-      'budget, the largest requests and replies are refused. It is separate from `max-memory`.',
+      'Beyond the budget, the largest requests and replies are refused. It is separate from `max-memory`.',
     section: 'Limits',
   },
 } as const

@@ -43,8 +43,10 @@ import {
 
 export type OptionSpec<Value> = {
   readonly kind: ValueKind<Value>
-  /** Null if the option has no default. */
+  /** Null if the option has no fixed default. */
   readonly default: NoInfer<Value> | null
+  /** Describes a default that the node determines at run time, for the help and the reference page. */
+  readonly computedDefault?: string
   /** One sentence, without its full stop. */
   readonly summary: string
   /** Further detail for operators, shown only on the reference page. */
@@ -95,10 +97,9 @@ export const OPTIONS = {
   'advertise-host': option({
     kind: hostKind,
     default: null,
-    summary: 'Host advertised to peers and clients, if different from host',
-    detail:
-      'Peers and clients must be able to resolve and reach it. With `host: 0.0.0.0`, it defaults to the ' +
-      'hostname.',
+    computedDefault: '`host`; if that is 0.0.0.0, the entry of this node in `members`, or else the host name',
+    summary: 'Host advertised to peers and clients',
+    detail: 'Peers and clients must be able to resolve and reach it.',
     section: 'Node',
   }),
   'redis-port': option({
@@ -142,7 +143,8 @@ export const OPTIONS = {
   'node-id': option({
     kind: nodeIdKind,
     default: null,
-    summary: 'Node ID, stored in the data directory; generated at the first start if not set',
+    computedDefault: 'generated at the first start; with `members`, derived from the peer address',
+    summary: 'Node ID, stored in the data directory',
     section: 'Cluster',
   }),
   members: option({
@@ -333,17 +335,18 @@ export const OPTIONS = {
   'legacy-max-value-size': option({
     kind: sizeKind(1_024, 64 * MIB),
     default: null,
+    computedDefault: 'the limit that the data directory recorded at its first start',
     summary: 'Value size limit for writes made at cluster version 1',
     detail:
-      'The data directory records it at the first start. Set it only to correct that record, to the `max-value-size` that Holdfast 0.1 ran with.',
+      'Set it only to correct the recorded limit, to the `max-value-size` that Holdfast 0.1 ran with.',
     section: 'Limits',
   }),
   'max-memory': option({
     kind: sizeKind(32 * MIB, 1_024 * 1_024 * MIB),
     default: null,
+    computedDefault: 'a quarter of the memory of the host or container, at most 512MiB',
     summary: 'Memory budget for the value cache and write buffers; the data set may be larger',
     detail:
-      'The default is a quarter of the memory of the host or container, at most 512MiB. ' +
       'The cache grows on demand to 40% of the budget, and writes not yet flushed to the storage engine use' +
       ' up to 10%. The process needs another 250 to 400 MiB, most under heavy writes, for code, RocksDB and' +
       ' its SST indexes, the WAL tail and uncollected garbage. Loaded tables use the remaining memory.',
@@ -423,9 +426,9 @@ export const OPTIONS = {
   'backup-interval': option({
     kind: durationKind(1_000, 30 * 24 * HOUR_MS),
     default: null,
-    summary: 'Interval between scheduled backups; by default 1h, or longer if backups are slow',
-    detail:
-      'If not set, the interval is one hour or three times the duration of a backup, whichever is longer.',
+    computedDefault: '1h, or three times the duration of a backup if that is longer',
+    summary: 'Interval between scheduled backups',
+    detail: 'An interval that you set is fixed: backups that take longer run back to back.',
     section: 'Backups',
   }),
   'backup-keep': option({
@@ -443,7 +446,7 @@ export const OPTIONS = {
     default: null,
     summary: 'Interval between uploads of the log to `backup-to`; enables point-in-time restore',
     detail:
-      'Try 5s. Nothing is uploaded while nothing is written. See [Backups](../operations/continuous-backup.md).',
+      'Try 5s. Nothing is uploaded while nothing is written. See [Continuous backup](../operations/continuous-backup.md).',
     section: 'Backups',
   }),
   'backup-verify': option({
@@ -480,7 +483,8 @@ export const OPTIONS = {
   'snapshot-store': option({
     kind: storeKind,
     default: null,
-    summary: 'Object store for table snapshots; without it, a single node uses its data directory',
+    computedDefault: 'the data directory on a single node; none in a larger cluster',
+    summary: 'Object store for table snapshots',
     detail:
       'A cluster of several nodes needs one store that all of them reach. It may be the same as `backup-to`. `backup-key` also encrypts snapshots.',
     section: 'Backups',
@@ -522,6 +526,7 @@ export const OPTIONS = {
   'alert-thresholds': option({
     kind: alertThresholdsKind,
     default: null,
+    computedDefault: 'the built-in threshold of each alert',
     summary: 'Thresholds of the built-in alerts, such as DiskLow=20%,NoLeader=30s,BackupFailed=off',
     detail:
       '[Alerts](monitoring.md#alerts) lists the names and defaults; the `Holdfast` prefix is optional. The level at ' +

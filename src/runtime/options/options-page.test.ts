@@ -16,6 +16,14 @@ test('every option appears on the page', () => {
   for (const name of OPTION_NAMES) assert.equal(page.split(`\n### ${name}\n`).length, 2, name)
 })
 
+test('no option describes a default and then says that it has none', () => {
+  const contradictory = renderOptionsPage()
+    .split('\n### ')
+    .filter((entry) => entry.includes('\n- Default: none\n'))
+    .filter((entry) => /(?<!disabled )by default|the default is|it defaults to|if not set/i.test(entry))
+  assert.deepEqual(contradictory, [])
+})
+
 test('the example on the page is a valid file', async () => {
   const yaml = /```yaml\n([^]*?)```/.exec(renderOptionsPage())?.[1]
   assert.ok(yaml)

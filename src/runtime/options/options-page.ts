@@ -55,7 +55,7 @@ function renderSection(section: (typeof SECTIONS)[number]): string {
 }
 
 function renderOption(name: OptionName): string {
-  const { kind, default: value, summary, detail } = specOf(name)
+  const { kind, default: value, computedDefault = 'none', summary, detail } = specOf(name)
   const flag = kind.placeholder === '' ? `--${name}` : `--${name} ${kind.placeholder}`
   const places = [
     `\`${flag}\``,
@@ -67,7 +67,7 @@ function renderOption(name: OptionName): string {
     '',
     `- ${places.join(' · ')}`,
     `- Allowed: ${kind.allowed}`,
-    `- Default: ${value === null ? 'none' : `\`${kind.show(value)}\``}`,
+    `- Default: ${value === null ? computedDefault : `\`${kind.show(value)}\``}`,
   ]
   return `\n### ${name}\n\n${rows.join('\n')}\n`
 }

@@ -19,7 +19,8 @@ export const RECOVERY_OPTIONS = {
   'raft-snapshot-threshold': {
     kind: sizeKind(64 * 1_024, 1_024 * MIB),
     default: null,
-    summary: 'Raft log size at which the log is compacted; by default 3% of max-memory, from 8MiB to 16MiB',
+    computedDefault: '3% of `max-memory`, from 8MiB to 16MiB',
+    summary: 'Raft log size at which the log is compacted',
     detail:
       'The log is held in memory. A quarter of it is retained, and a follower that lags by more catches up ' +
       "from the log history on disk. The node's groups share the threshold, down to 2MiB each.",
