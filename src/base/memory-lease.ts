@@ -58,8 +58,9 @@ export interface MemoryLease {
   /** Ends a part whose memory was allocated and is now garbage. */
   free(part: unknown): void
   /**
-   * Awaits key reads that the call makes while it allocates little else. They take nested leases, which may use this lease's
-   * memory instead of waiting for it. Settles as `reads` does, once those leases have ended.
+   * Awaits `reads`, and meanwhile lets nested leases use the memory of this lease. A call that holds a lease needs this when it
+   * reads keys: each read opens a nested lease, which could otherwise wait for the memory that its own caller holds. The caller
+   * must allocate little until the result settles. It settles as `reads` does, after those nested leases have ended or stalled.
    */
   lendTo<Result>(reads: Promise<Result>): Promise<Result>
   /** Call when the reply is encoded or the caller has gone. */

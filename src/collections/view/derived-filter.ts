@@ -20,11 +20,14 @@ type Columns = ReadonlyMap<number, SegmentColumn>
 
 /** Parsing fewer rows costs less than rewriting the filter. */
 const TESTED_ROWS_MIN = 4
-/** A test of fewer rows would gain too little from a new column, so it only keeps an existing one up to date. */
+/**
+ * A read must evaluate the filter on at least this many rows to start building a derived column. A smaller read would gain too
+ * little from the column, so it only adds the latest rows to one that is nearly complete.
+ */
 const BUILDING_ROWS_MIN = 32
-/** The rows that a read derives for each row that it tests without a scan. */
+/** A read that evaluates the filter on selected rows, instead of scanning, adds this many rows to the derived columns for each. */
 const DERIVED_PER_SELECTED_ROW = 4
-/** Limits the JSON that such a read parses for them, because a sampled search cannot yield meanwhile. */
+/** Limits the JSON that such a read parses to extend the derived columns, because a sampled search cannot yield meanwhile. */
 const SELECTION_BYTES_MAX = 4 * 1024 * 1024
 /** A segment keeps the key of each derived column on the heap, so a path with a longer one gets no column. */
 const KEY_CHARS_MAX = 2_048

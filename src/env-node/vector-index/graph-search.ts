@@ -102,7 +102,8 @@ function scanCodes(
   if (end === -1) return null
   const length = Math.max(end, RETURNED_PER_HIT_MIN * limit)
   const omitted = distances[length] as number
-  // The margin covers the errors of two distances, and the caller compares the boundary with an exact score.
+  // The boundary is the best exact score that an omitted vector can have. `roundingMarginAt` allows for the quantization errors
+  // of two approximate distances. The caller compares the boundary with exact scores, so half of that margin is enough.
   return {
     labels: labels.slice(0, length),
     boundary: query.scoreOf(omitted - query.roundingMarginAt(omitted) / 2),

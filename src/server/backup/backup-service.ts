@@ -251,7 +251,8 @@ export class BackupService {
       const codec = { compression: world.compression, key: options.key }
       const claim = await this.history.claim({ store, codec }, true)
       const { id: clusterId, isBranch, stamp, sites } = claim
-      // List the files before the freeze, so that the backup has the records up to the sequences in their names.
+      // The name of a vector index file has the sequence number of the last write in it, and a restored node opens the file only
+      // after applying that write. List the files before the backup captures the groups, so that it contains those writes.
       const indexes = (await this.#parts.indexOffers()).map((offer) => asOfSequence(offer))
       const outcome = await createBackup(
         { store, disk, clock, random, codec, manifests },

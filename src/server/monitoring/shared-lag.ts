@@ -1,7 +1,9 @@
 /**
- * Decides whether a node whose replicas have fallen behind stays ready. Lag is relative: if every node lags, as on starved
- * hosts, a load balancer that dropped them all would turn a slow cluster into an outage. So such a node asks its peers, and
- * stays ready while none of them is ready without this exception.
+ * Keeps a lagging node ready while the whole cluster lags.
+ *
+ * A node normally fails its readiness check when its replicas fall behind, so that a load balancer sends clients to the other
+ * nodes. If all nodes lag, as on hosts that lack CPU time, the load balancer would drop them all and turn a slow cluster into an
+ * outage. A lagging node therefore polls its peers, and becomes unready only if one of them is serving and has caught up.
  *
  * Failure model: a node that no peer answers becomes unready, because its own network may be the cause of its lag.
  */

@@ -62,7 +62,10 @@ const ROW_READ: ReadKind<Read> = {
   runOnGateway,
 }
 
-/** Runs an authorized read of rows, as `forwardRead` does. */
+/**
+ * Runs a `get`, `query`, `page` or `count` that the caller has already authorized. With `acceptsEncoded`, the read runs in the
+ * shard's view if possible, and may return an `EncodedValue` for a transport to send. Otherwise it runs on the gateway.
+ */
 export function runRead<Result>(
   call: Call,
   collection: Collection,

@@ -21,7 +21,10 @@ export const INDEX_DIRECTORY = 'indexes'
 const BLOCK_BYTES = 256 * 1024
 /** Not `.tmp`: the views' thread removes such files when it starts, which may be during a copy. */
 const PARTIAL_SUFFIX = '.part'
-/** At startup, every shard on every peer asks for its files. They share one listing of a directory with this many names, for this long. */
+/**
+ * The listing of the index directory is cached for `lifeMs` if it has at least `namesMin` files. When peers start, they request
+ * the files of each shard separately, and listing a large directory for every request would take quadratic time.
+ */
 const SHARED_LISTING = { namesMin: 256, lifeMs: 1_000 }
 
 type Listing = { readonly byShard: Map<string, string[]>; readonly untilMs: number }

@@ -81,7 +81,10 @@ export type Read = {
   readonly request: ViewRequest
   readonly sinceSeconds: number
   readonly checkCancelled: () => void
-  /** Set by `resolve` for a forwarded search. */
+  /**
+   * Encodes the hits in the client's format on this thread, so that the gateway only passes the bytes on. `ViewHost.resolve` sets
+   * it for a search that the gateway has forwarded without planning it (forwarded-search.ts).
+   */
   readonly encodeReply?: (reply: ViewReply) => ViewReply
 }
 
