@@ -337,8 +337,7 @@ export const OPTIONS = {
     default: null,
     computedDefault: 'the limit that the data directory recorded at its first start',
     summary: 'Value size limit for writes made at cluster version 1',
-    detail:
-      'Set it only to correct the recorded limit, to the `max-value-size` that Holdfast 0.1 ran with.',
+    detail: 'Set it only to correct the recorded limit, to the `max-value-size` that Holdfast 0.1 ran with.',
     section: 'Limits',
   }),
   'max-memory': option({
