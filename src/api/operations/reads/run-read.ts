@@ -63,7 +63,7 @@ const ROW_READ: ReadKind<Read> = {
 }
 
 /**
- * Runs a `get`, `query`, `page` or `count` that the caller has already authorized. With `acceptsEncoded`, the read runs in the
+ * Runs a `get`, `query`, `page`, `count` or `aggregate` that the caller has authorized. With `acceptsEncoded`, it runs in the
  * shard's view if possible, and may return an `EncodedValue` for a transport to send. Otherwise it runs on the gateway.
  */
 export function runRead<Result>(
