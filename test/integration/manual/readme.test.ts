@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { bucketOf } from '../../../src/collections/sharding.ts'
 import {
@@ -10,52 +11,64 @@ import {
   startNodeProcess,
   temporaryDirectory,
 } from '../holdfast-process.ts'
-import { milvusAddress } from '../milvus-client.ts'
 
 /** The tenant's bucket is in the second group, and the queue in the first. */
 const TENANT = ['acme', 'zenith', 'umbra', 'nadir'].find((name) => bucketOf(name) >= 8) ?? assert.fail()
 
-function withTenant(program: string): string {
-  return program
-    .replace(/'(posts|announcements)'/g, "'sharded_$1'")
-    .replace('schema: {', "shardBy: 'tenant', schema: { tenant: 'string',")
-    .replace("['slug']", "[['tenant', 'slug']]")
-    .replace(/\{ (slug: 'tomatoes'|id \})/g, `{ tenant: '${TENANT}', $1`)
-    .replace('[job.data.id]', '[job.data]')
+const readPage = (path: string): string => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
+const firstProgramOf = (path: string): string =>
+  /^```js\n(.*?)^```$/ms.exec(readPage(path))?.[1] ?? assert.fail(`${path} has no program`)
+
+/** Applies each replacement, and fails if one no longer matches the page. */
+function edited(program: string, ...replacements: readonly (readonly [string | RegExp, string])[]): string {
+  return replacements.reduce((text, [pattern, replacement]) => {
+    const result = text.replace(pattern, replacement)
+    assert.notEqual(result, text, `the program lacks ${pattern}`)
+    return result
+  }, program)
 }
 
-test('the examples of the README print what they show, the first also after its one-line change to connect(), and with shardBy on two groups', async (t) => {
-  const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8')
-  const examples = [...readme.matchAll(/^```js\n(.*?)^```$/gms)].map(([, code = '']) => code)
+/** Runs the program against the sources, and returns what it prints. */
+function outputOf(cwd: string, program: string, ...args: readonly string[]): string {
+  const source = `from '${import.meta.resolve('../../../src/index.ts')}'`
+  writeFileSync(join(cwd, 'program.mjs'), edited(program, ["from 'holdfast'", source]))
+  const options = { cwd, encoding: 'utf8', timeout: 120_000 } as const
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['program.mjs', ...args], options)
+  assert.equal(status, 0, stderr)
+  return stdout
+}
+
+test('the programs of the README and the quick start run embedded and on a server', async (t) => {
   const [cwd, data] = [await temporaryDirectory(t), await temporaryDirectory(t)]
   await startNodeProcess(t, data)
   const { host, port } = (await readEndpointsJson(data)).redis
-  const connected = (examples[0] ?? assert.fail())
-    .replace('{ open }', '{ connect }')
-    .replace(/open\(.*?\)/, `connect('holdfast://${host}:${port}', { strict: true })`)
-  assert.equal((await runHoldfast(t, ['cluster', 'add-group', '--wait', '--data-dir', data])).code, 0)
-  for (const example of [...examples, connected, withTenant(examples[0] ?? ''), withTenant(connected)]) {
-    const program = example
-      .replace(
-        /from '(.*)'/g,
-        (_all, name: string) =>
-          `from '${import.meta.resolve(name === 'holdfast' ? '../../../src/index.ts' : name)}'`,
-      )
-      .replace('127.0.0.1:19530', await milvusAddress(data))
-    const shown = [...example.matchAll(/console\.log\(.*\/\/ (.*\n)/g)].map(([, line]) => line).join('')
-    const { status, stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program], {
-      cwd,
-      encoding: 'utf8',
-      timeout: 120_000,
-    })
-    assert.deepEqual({ status, stdout }, { status: 0, stdout: shown }, stderr)
-  }
+  const url = `holdfast://${host}:${port}`
+
+  await t.test("the README's prints what it shows, also after its change to connect()", () => {
+    const program = firstProgramOf('README.md')
+    const shown = /console\.log\(.*\/\/ (.*\n)/.exec(program)?.[1] ?? assert.fail('it shows no result')
+    const connected = edited(program, ['{ open }', '{ connect }'], [/open\(.*?\)/, `connect('${url}')`])
+    for (const variant of [program, connected]) assert.equal(outputOf(cwd, variant), shown)
+  })
+
+  await t.test("the quick start's also works with shardBy on two groups", async () => {
+    assert.equal((await runHoldfast(t, ['cluster', 'add-group', '--wait', '--data-dir', data])).code, 0)
+    const sharded = edited(
+      firstProgramOf('docs/guide/quick-start.md'),
+      [/'(posts|announcements)'/g, "'sharded_$1'"],
+      ['schema: {', "shardBy: 'tenant', schema: { tenant: 'string',"],
+      ["['slug']", "[['tenant', 'slug']]"],
+      [/\{ (slug[ ,]|id \})/g, `{ tenant: '${TENANT}', $1`],
+      ['[job.data.id]', '[job.data]'],
+    )
+    for (const target of [[], [url]]) assert.equal(outputOf(cwd, sharded, 'basil', ...target), 'basil\n')
+  })
 })
 
-test("the README's wrong delete removes the demo's products, and its restore brings them back", async (t) => {
-  const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8')
-  const row = readme.split('\n').find((line) => line.startsWith('| [A wrong delete]')) ?? assert.fail()
-  const [snapshot, remove, restore, query] = [...row.matchAll(/`holdfast (.*?)`/g)].map(([, line]) => line)
+test("the manual's wrong delete removes the demo's products, and its restore brings them back", async (t) => {
+  const page = readPage('docs/operations/snapshots.md')
+  const commands = page.matchAll(/^holdfast (\w+ \w+ products\b.*)$/gm)
+  const [snapshot, remove, restore, query] = [...commands].map(([, line]) => line)
   const data = await temporaryDirectory(t)
   const run = async (line = ''): Promise<string> => {
     const words = [...line.matchAll(/"(.*?)"|\S+/g)].map(([word, quoted]) => quoted ?? word)
