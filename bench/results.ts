@@ -1,12 +1,11 @@
-/** The JSON files from which render.ts generates the performance page. A file has the current runs of one benchmark. */
+/** The JSON files from which render.ts generates the tables of the pages. A file has the current runs of one benchmark. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { cpus, loadavg, tmpdir, totalmem } from 'node:os'
+import { cpus, loadavg, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { HOLDFAST_VERSION } from '../src/base/version.ts'
+import type { Loads } from './reports/rounds.ts'
 
 export const RESULTS = join(import.meta.dirname, 'results')
-/** The default for reduced runs, whose figures must not reach the page. */
-export const SMOKE_RESULTS = join(tmpdir(), 'holdfast-smoke-results')
 
 export type RunRecord = {
   readonly startedAt: string
@@ -16,14 +15,20 @@ export type RunRecord = {
   readonly covers: readonly string[]
 }
 
+/** `method` names the rounds and whatever else the flags or the host decide. */
+export type Comparison = RunRecord & { readonly method: string; readonly loads: Loads }
+
+export function describeHost(): string {
+  return `Node.js ${process.versions.node}, ${cpus().length} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB`
+}
+
 export function startRun(covers: readonly string[]): RunRecord {
-  const host = `${cpus().length} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB`
   const isUnreleased = /^## Unreleased/m.test(
     readFileSync(join(import.meta.dirname, '../CHANGELOG.md'), 'utf8'),
   )
   return {
     startedAt: new Date().toISOString(),
-    environment: `Holdfast ${HOLDFAST_VERSION}${isUnreleased ? ' with the unreleased changes' : ''}, Node.js ${process.versions.node}, ${host}`,
+    environment: `Holdfast ${HOLDFAST_VERSION}${isUnreleased ? ' with the unreleased changes' : ''}, ${describeHost()}`,
     loadAverage: loadavg()[0] ?? 0,
     covers,
   }
@@ -40,14 +45,18 @@ export function saveRun(directory: string, name: string, run: RunRecord): string
   const kept = readRuns(directory, name).filter(
     ({ covers }) => !covers.every((one) => run.covers.includes(one)),
   )
-  const rounded = (_: string, value: unknown): unknown =>
-    typeof value === 'number' && !Number.isInteger(value) ? Number(value.toPrecision(4)) : value
-  // Innermost objects and arrays take one line each.
-  const text = JSON.stringify([...kept, run], rounded, 1).replace(/[[{][^[\]{}]*[\]}]/g, (leaf) =>
-    leaf.replace(/\n */g, ' '),
-  )
   const path = join(directory, `${name}.json`)
   mkdirSync(directory, { recursive: true })
-  writeFileSync(path, `${text}\n`)
+  writeResults(path, [...kept, run])
   return path
+}
+
+/** Numbers keep four digits, and innermost objects and arrays take one line each. */
+export function writeResults(path: string, results: object): void {
+  const rounded = (_: string, value: unknown): unknown =>
+    typeof value === 'number' && !Number.isInteger(value) ? Number(value.toPrecision(4)) : value
+  const text = JSON.stringify(results, rounded, 1).replace(/[[{][^[\]{}]*[\]}]/g, (leaf) =>
+    leaf.replace(/\n */g, ' '),
+  )
+  writeFileSync(path, `${text}\n`)
 }

@@ -17,7 +17,7 @@ import {
   sourceOf,
 } from './workload.ts'
 
-export const CHUNKS = {
+const CHUNKS = {
   id: 'string',
   dimension: DIMENSION,
   metric: 'L2',
@@ -39,7 +39,7 @@ export async function holdfastClient(url: string): Promise<StoreClient> {
     searchTenant: async (number) =>
       (await db.collections.get(`tenant${number}`, TENANT).search(randomVector(), { fields, limit: HITS }))
         .length,
-    close: () => db.close(),
+    [Symbol.asyncDispose]: () => db.close(),
   }
 }
 

@@ -1,24 +1,24 @@
 /**
- * An application's small calls on Holdfast and on PostgreSQL with pgvector, as rows and collections are added. Run
- * `bash bench/application/setup.sh` first; bench/README.md has the flags.
+ * An application's small calls on Holdfast and on PostgreSQL with pgvector, as rows and collections are added. Needs
+ * bench/application/setup.sh, about 25 minutes and 12 GiB of memory.
  *
- * Each size has its own servers. All are loaded first and then take turns, so sizes are compared within a round.
+ *   node bench/application/main.ts [--rows 20000,200000,2000000] [--collections 100,1000,10000] [--rounds 3] [--seconds 0.5]
+ *     [--warm-up 4000] [--busy] [--profile DIRECTORY]
+ *
+ * Each size has its own servers. All are loaded first and then take turns, so sizes are compared within a round. `--warm-up` is a number
+ * of calls, and `--busy` does not wait for the host to become idle.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { targetTable } from '../reports/targets.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { short } from '../reports/markdown.ts'
+import type { Loads, StoreRounds } from '../reports/rounds.ts'
+import { commonFlags, flag, HOLDFAST, numberList, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
+import { runCallers } from '../runner/callers.ts'
+import { type Contender, compare, measure, takeTurns } from '../runner/compare.ts'
 import { holdfastClient } from './holdfast-client.ts'
 import { postgresClient } from './postgres-client.ts'
-import {
-  type ApplicationRun,
-  applicationTargets,
-  renderApplication,
-  type Series,
-  type StoreName,
-} from './report.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, untilIdle } from './servers.ts'
 import {
   type Call,
@@ -29,10 +29,11 @@ import {
   type RowCall,
   Rows,
   type StoreClient,
+  TENANT_LOADS,
 } from './workload.ts'
 
 type Store = {
-  readonly name: StoreName
+  readonly name: string
   readonly size: number
   readonly server: MeasuredServer
   readonly client: StoreClient
@@ -40,171 +41,133 @@ type Store = {
 
 const CALLERS = 8
 const CREATIONS_PER_ROUND = 24
-/** Enough for the JIT compiler to optimise a call. */
-const WARM_UP_CALLS = 4_000
 const CALL_NAMES = Object.keys(ROW_CALLS) as RowCall[]
 const WRITES: readonly RowCall[] = ['update', 'replace']
-const IDLE_MS = 10_000
+const IDLE_SECONDS = 10
 
 const { values } = parseArgs({
   options: {
-    rows: { type: 'string' },
-    collections: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '0.5' },
+    ...commonFlags(3, 0.5),
+    rows: flag('20000,200000,2000000'),
+    collections: flag('100,1000,10000'),
+    'warm-up': flag('4000'),
     busy: { type: 'boolean', default: false },
     profile: { type: 'string' },
-    results: { type: 'string' },
   },
 })
-const rounds = numberOption('--rounds', values.rounds)
-const measureMs = numberOption('--seconds', values.seconds) * 1_000
-const sizesOf = (flag: string, list: string): number[] =>
-  list.split(',').map((text) => numberOption(flag, text))
-const rowSizes = sizesOf('--rows', values.rows ?? '20000,200000,2000000')
-const tenantSizes = sizesOf('--collections', values.collections ?? '100,1000,10000')
+const { rounds, ms, report } = startBenchmark(values)
+const warmUpCalls = numberOption('--warm-up', values['warm-up'])
+const rowSizes = numberList('--rows', values.rows)
 assert(
   rowSizes.every((size) => size % 400 === 0),
   '--rows takes multiples of 400',
 )
-const settle = (windowMs: number): Promise<void> => (values.busy ? Promise.resolve() : untilIdle(windowMs))
-const started: Store[] = []
+const settle = (windowMs = 200): Promise<void> => (values.busy ? Promise.resolve() : untilIdle(windowMs))
+await using running = new AsyncDisposableStack()
 
-async function startStores(size: number, buffersMib: number): Promise<Store[]> {
-  const [ours, theirs] = [await holdfastServer(values.profile), await postgresServer(buffersMib)]
-  started.push(
-    { name: 'holdfast', size, server: ours, client: await holdfastClient(ours.url) },
-    { name: 'postgres', size, server: theirs, client: await postgresClient(theirs.url, CALLERS) },
-  )
-  return started.slice(-2)
+async function startStores(size: number, unit: string, buffersMib: number): Promise<Store[]> {
+  const [ours, theirs] = [
+    running.use(await holdfastServer(values.profile)),
+    running.use(await postgresServer(buffersMib)),
+  ]
+  const amount = `${short(size)} ${unit}`
+  return [
+    {
+      name: `${HOLDFAST}, ${amount}`,
+      size,
+      server: ours,
+      client: running.use(await holdfastClient(ours.url)),
+    },
+    {
+      name: `${POSTGRES}, ${amount}`,
+      size,
+      server: theirs,
+      client: running.use(await postgresClient(theirs.url, CALLERS)),
+    },
+  ]
 }
 
-/** Runs the callers until `next` returns null, and returns the number of calls. */
-async function runCalls(
+/** `pick` chooses the row or the collection of a call. Each call must have `results` results. */
+function calling(
+  { name, server }: Store,
   call: Call,
   results: number,
-  next: (caller: number, turn: number) => number | null,
-): Promise<number> {
-  let calls = 0
-  const work = async (caller: number): Promise<void> => {
-    for (let turn = 0; ; turn++, calls++) {
-      const number = next(caller, turn)
-      if (number === null) return
-      assert.equal(await call(number, caller), results)
-    }
-  }
-  await Promise.all(Array.from({ length: CALLERS }, (_, caller) => work(caller)))
-  return calls
-}
-
-function callEach(call: Call, results: number, from: number, to: number): Promise<number> {
-  return runCalls(call, results, (caller, turn) =>
-    from + turn * CALLERS + caller < to ? from + turn * CALLERS + caller : null,
-  )
+  pick: (caller: number, number: number) => number,
+): Contender {
+  const check = async (caller: number, number: number): Promise<void> =>
+    assert.equal(await call(pick(caller, number), caller), results)
+  return { name, server, run: (extent) => runCallers(CALLERS, extent, check) }
 }
 
 /** Each caller has its own blocks of `block` numbers, so that two callers never write one document. */
-function callRandomly(
-  call: Call,
-  results: number,
-  size: number,
-  block: number,
-  round: number,
-): Promise<number> {
-  // The JIT compiler needs a longer warm-up than one round.
-  const endMs = performance.now() + measureMs * (round === 0 ? 2 : 1)
+function randomly(size: number, block: number): (caller: number) => number {
   const below = (limit: number): number => Math.floor(Math.random() * Math.floor(limit))
-  return runCalls(call, results, (caller) =>
-    performance.now() < endMs
-      ? (below(size / block / CALLERS) * CALLERS + caller) * block + below(block)
-      : null,
-  )
+  return (caller) => (below(size / block / CALLERS) * CALLERS + caller) * block + below(block)
 }
 
-function add(series: Series, { size, name }: Store, value: number): void {
-  series[size] ??= { holdfast: [], postgres: [] }
-  series[size][name].push(value)
+function inOrder(size: number): (caller: number, number: number) => number {
+  return (_, number) => number % size
 }
 
-/** Round 0 is a warm-up. The CPU time of a write includes the background work that follows it. */
-async function measure<Subject extends Store>(
-  stores: readonly Subject[],
-  isWrite: boolean,
-  run: (store: Subject, round: number) => Promise<number>,
-): Promise<Series> {
-  const series: Series = {}
-  for (let round = 0; round <= rounds; round++)
-    for (const store of round % 2 === 0 ? stores : stores.toReversed()) {
-      const before = store.server.cpuUs()
-      const calls = await run(store, round)
-      if (isWrite) await settle(200)
-      if (round > 0) add(series, store, (store.server.cpuUs() - before) / calls)
-    }
-  return series
-}
-
-async function measureTenants(stores: readonly Store[]): Promise<ApplicationRun['collections']> {
-  console.error('measuring a collection per tenant')
-  const [idle, memory]: [Series, Series] = [{}, {}]
-  const before = stores.map(({ server }) => server.cpuUs())
-  await sleep(IDLE_MS)
-  for (const [at, store] of stores.entries()) {
-    add(idle, store, (store.server.cpuUs() - (before[at] as number)) / IDLE_MS)
-    add(memory, store, store.server.memoryMib())
-  }
-  const search = await measure(stores, false, ({ client, size }, round) =>
-    callRandomly(client.searchTenant, HITS, size, 1, round),
-  )
-  const create = await measure(stores, true, ({ client, size }, round) => {
-    const from = size + round * CREATIONS_PER_ROUND
-    return callEach(client.createTenant, DOCUMENT_ROWS, from, from + CREATIONS_PER_ROUND)
+async function measureTenants(stores: readonly Store[]): Promise<Loads> {
+  const beforeUs = stores.map(({ server }) => server.cpuUs())
+  await sleep(1_000 * IDLE_SECONDS)
+  const idle = stores.map(({ name, server }, at) => {
+    const serverUs = (server.cpuUs() - (beforeUs[at] as number)) / IDLE_SECONDS
+    return [name, [{ serverUs, memoryMib: server.memoryMib() }]] as const
   })
-  return { create, search, idle, memory }
+  const searchers = stores.map((store) =>
+    calling(store, store.client.searchTenant, HITS, randomly(store.size, 1)),
+  )
+  const search = await compare(TENANT_LOADS.search, searchers, { callers: CALLERS, rounds, ms })
+  const create = await takeTurns(TENANT_LOADS.create, stores, rounds, (store, round) => {
+    const first = store.size + round * CREATIONS_PER_ROUND
+    const creator = calling(store, store.client.createTenant, DOCUMENT_ROWS, (_, number) => first + number)
+    return measure(creator, { calls: CREATIONS_PER_ROUND }, settle)
+  })
+  return {
+    [TENANT_LOADS.create]: create,
+    [TENANT_LOADS.search]: search,
+    [TENANT_LOADS.idle]: Object.fromEntries(idle),
+  }
 }
 
-try {
-  const tables: (Store & { readonly calls: Readonly<Record<RowCall, Call>> })[] = []
-  for (const size of rowSizes)
-    for (const store of await startStores(size, 128 + Math.ceil(size / 800))) {
-      console.error(`${store.name}: loading ${size} rows`)
-      const calls = await store.client.loadRows(new Rows(size))
-      for (const name of CALL_NAMES.filter((each) => !WRITES.includes(each))) {
-        const { results } = ROW_CALLS[name]
-        await callEach(
-          (number, caller) => calls[name](number % size, caller),
-          results,
-          0,
-          results > PAGE_ROWS ? WARM_UP_CALLS / 10 : WARM_UP_CALLS,
-        )
-      }
-      tables.push({ ...store, calls })
+const tables: (Store & { readonly calls: Readonly<Record<RowCall, Call>> })[] = []
+for (const size of rowSizes)
+  for (const store of await startStores(size, 'rows', 128 + Math.ceil(size / 800))) {
+    console.error(`loading ${store.name}`)
+    const calls = await store.client.loadRows(new Rows(size))
+    for (const name of CALL_NAMES.filter((each) => !WRITES.includes(each))) {
+      const { results } = ROW_CALLS[name]
+      await calling(store, calls[name], results, inOrder(size)).run({
+        calls: results > PAGE_ROWS ? warmUpCalls / 10 : warmUpCalls,
+      })
     }
-  const tenants: Store[] = []
-  for (const size of tenantSizes)
-    for (const store of await startStores(size, 128 + Math.ceil(size / 25))) {
-      console.error(`${store.name}: creating ${size} collections`)
-      await callEach(store.client.createTenant, DOCUMENT_ROWS, 0, size)
-      for (let pass = 0; pass < Math.max(2, WARM_UP_CALLS / size); pass++)
-        await callEach(store.client.searchTenant, HITS, 0, size)
-      tenants.push(store)
-    }
-  await settle(10_000)
-  const record = startRun(['application'])
-  const collections = await measureTenants(tenants)
-  const rows: Record<string, Series> = {}
-  for (const name of CALL_NAMES) {
-    console.error(`measuring ${name}`)
-    rows[name] = await measure(tables, WRITES.includes(name), ({ calls, size }, round) =>
-      callRandomly(calls[name], ROW_CALLS[name].results, size, DOCUMENT_ROWS, round),
-    )
+    tables.push({ ...store, calls })
   }
-  const run: ApplicationRun = { ...record, callers: CALLERS, rounds, measureMs, rows, collections }
-  const isSmoke = values.busy || (values.rows ?? values.collections ?? values.profile) !== undefined
-  console.log(`${renderApplication(run)}\n${targetTable(applicationTargets(run))}`)
-  console.error(
-    `saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'application', run)}`,
+const tenants: Store[] = []
+for (const size of numberList('--collections', values.collections))
+  for (const store of await startStores(size, 'tenants', 128 + Math.ceil(size / 25))) {
+    console.error(`loading ${store.name}`)
+    await calling(store, store.client.createTenant, DOCUMENT_ROWS, inOrder(size)).run({ calls: size })
+    await calling(store, store.client.searchTenant, HITS, inOrder(size)).run({
+      calls: Math.max(2 * size, warmUpCalls),
+    })
+    tenants.push(store)
+  }
+await settle(10_000)
+report('tenants', await measureTenants(tenants))
+const loads: Record<string, StoreRounds> = {}
+for (const name of CALL_NAMES) {
+  const { title, results } = ROW_CALLS[name]
+  const contenders = tables.map((store) =>
+    calling(store, store.calls[name], results, randomly(store.size, DOCUMENT_ROWS)),
   )
-} finally {
-  await Promise.all(started.map(({ client }) => client.close()))
-  await Promise.all(started.map(({ server }) => server.stop()))
+  loads[title] = await compare(title, contenders, {
+    callers: CALLERS,
+    rounds,
+    ms,
+    settle: WRITES.includes(name) ? settle : undefined,
+  })
 }
+report('application', loads)

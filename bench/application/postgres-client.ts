@@ -2,10 +2,7 @@
  * The application's calls on PostgreSQL, with prepared statements and a connection per caller. Every search is within a
  * tenant, so B-trees serve them all; HNSW and GIN indexes would only slow the writes.
  */
-import type { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { encodeVector } from '../vectors/postgres-vector.ts'
-import { requirePeer } from './servers.ts'
+import { type Connection, encodeVector, GENERIC_PLANS, Postgres, placeholders } from '../stores/postgres.ts'
 import {
   type Call,
   cursorOf,
@@ -24,23 +21,7 @@ import {
   sourceOf,
 } from './workload.ts'
 
-type Result = { readonly rowCount: number; readonly rows: readonly unknown[] }
-type Client = {
-  connect(): Promise<void>
-  query(copy: Writable): Writable
-  query(query: string | object): Promise<Result>
-  end(): Promise<void>
-}
-type Connections = {
-  readonly clients: readonly Client[]
-  readonly first: Client
-  /** Runs a prepared statement on the caller's connection. */
-  readonly query: (caller: number, text: string, values?: readonly unknown[]) => Promise<Result>
-}
 type Execute = (caller: number, text: string, values?: readonly unknown[]) => Promise<number>
-
-const pg = requirePeer('pg') as { readonly Client: new (url: string) => Client }
-const copy = requirePeer('pg-copy-streams') as { readonly from: (statement: string) => Writable }
 
 const COLUMNS = '(id, tenant, doc, created, views, meta, text, vector)'
 const TABLES = `
@@ -54,54 +35,43 @@ const INDEXES = `
   CREATE INDEX ON chunks ((meta->>'source'))`
 const PREWARM = "SELECT pg_prewarm(oid) FROM pg_class WHERE relname ~ '^(chunks|keys)'"
 
-export async function connectPostgres(url: string, callers: number): Promise<Connections> {
-  const clients = Array.from({ length: callers }, () => new pg.Client(url))
-  await Promise.all(clients.map((client) => client.connect()))
-  // Otherwise PostgreSQL plans the key range again for each call.
-  await Promise.all(clients.map((client) => client.query('SET plan_cache_mode = force_generic_plan')))
-  const first = clients[0] as Client
-  await first.query('CREATE EXTENSION IF NOT EXISTS vector; CREATE EXTENSION IF NOT EXISTS pg_prewarm')
-  const names = new Map<string, string>()
-  const query: Connections['query'] = (caller, text, values) => {
-    if (!names.has(text)) names.set(text, `s${names.size}`)
-    return (clients[caller] as Client).query({ name: names.get(text), text, values })
-  }
-  return { clients, first, query }
-}
-
 export async function postgresClient(url: string, callers: number): Promise<StoreClient> {
-  const { clients, first, query } = await connectPostgres(url, callers)
-  const execute: Execute = async (caller, text, values) => (await query(caller, text, values)).rowCount
+  const postgres = await Postgres.connect(url, callers, GENERIC_PLANS)
+  const connectionOf = (caller: number): Connection => postgres.connections[caller] as Connection
+  const execute: Execute = async (caller, text, values) =>
+    (await connectionOf(caller).query(text, values)).rowCount ?? 0
+  await postgres.first.execute('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
   return {
     loadRows: async (data) => {
-      await load(first, data)
+      await load(postgres.first, data)
       return rowCalls(execute, data)
     },
     createTenant: async (number, caller) => {
-      const client = clients[caller] as Client
+      const { client } = connectionOf(caller)
       await client.query(
         `CREATE TABLE tenant${number} (id text PRIMARY KEY, text text, vector vector(${DIMENSION}))`,
       )
       const values = new Rows(DOCUMENT_ROWS)
         .document(0)
         .flatMap((row) => [row.id, row.text, encodeVector(row.vector)])
-      return (await client.query({ text: `INSERT INTO tenant${number} VALUES ${placeholders(3)}`, values }))
-        .rowCount
+      // The statement runs only once, so it is not prepared.
+      return (
+        (await client.query(`INSERT INTO tenant${number} VALUES ${placeholders(DOCUMENT_ROWS, 3)}`, values))
+          .rowCount ?? 0
+      )
     },
     searchTenant: (number, caller) =>
       execute(caller, `SELECT id, text FROM tenant${number} ORDER BY vector <-> $1 LIMIT ${HITS}`, [
         encodeVector(randomVector()),
       ]),
-    close: async () => {
-      await Promise.all(clients.map((client) => client.end()))
-    },
+    [Symbol.asyncDispose]: () => postgres[Symbol.asyncDispose](),
   }
 }
 
-async function load(client: Client, data: Rows): Promise<void> {
-  await client.query(TABLES)
+async function load(connection: Connection, data: Rows): Promise<void> {
+  await connection.execute(TABLES)
   const copyLines = (target: string, lines: readonly string[]): Promise<void> =>
-    pipeline([lines.join('')], client.query(copy.from(`COPY ${target} FROM STDIN`)))
+    connection.copy(`COPY ${target} FROM STDIN`, [lines.join('')])
   for (const rows of data.batches()) {
     const vectorText = ({ vector }: Row): string =>
       vector.map((value) => Math.round(value * 1e4)).join('e-4,')
@@ -114,7 +84,7 @@ async function load(client: Client, data: Rows): Promise<void> {
       rows.map((row) => `${keyOf(row)}\t${row.meta.source}\n`),
     )
   }
-  for (const statement of [INDEXES, 'VACUUM ANALYZE', 'CHECKPOINT', PREWARM]) await client.query(statement)
+  await connection.execute(INDEXES, 'VACUUM ANALYZE', 'CHECKPOINT', PREWARM)
 }
 
 function rowCalls(execute: Execute, data: Rows): Awaited<ReturnType<StoreClient['loadRows']>> {
@@ -122,7 +92,7 @@ function rowCalls(execute: Execute, data: Rows): Awaited<ReturnType<StoreClient[
     const text = `SELECT id, text FROM chunks ${clauses}`
     return (number, caller) => execute(caller, text, valuesOf(number))
   }
-  const insert = `INSERT INTO chunks ${COLUMNS} VALUES ${placeholders(8)}`
+  const insert = `INSERT INTO chunks ${COLUMNS} VALUES ${placeholders(DOCUMENT_ROWS, 8)}`
   return {
     byId: select('WHERE id = $1', (number) => [idOf(number)]),
     byDocument: select('WHERE doc = $1', (number) => [documentOf(number)]),
@@ -158,11 +128,4 @@ function rowCalls(execute: Execute, data: Rows): Awaited<ReturnType<StoreClient[
 
 function scalarsOf({ id, tenant, doc, created, views, meta, text }: Row): (string | number)[] {
   return [id, tenant, doc, created, views, JSON.stringify(meta), text]
-}
-
-/** `($1, $2), ($3, $4), …` for the rows of one document. */
-function placeholders(columns: number): string {
-  const tuple = (row: number): string =>
-    Array.from({ length: columns }, (_, at) => `$${row * columns + at + 1}`).join()
-  return Array.from({ length: DOCUMENT_ROWS }, (_, row) => `(${tuple(row)})`).join()
 }

@@ -11,10 +11,10 @@ import {
   processTreeMib,
   residentMib,
 } from '../probes/process-usage.ts'
+import { postgresUrl, startPostgres } from '../stores/postgres-server.ts'
 import { BenchNode } from '../vectors/bench-node.ts'
-import { startPostgres } from '../vectors/servers.ts'
 
-export type MeasuredServer = {
+export type MeasuredServer = AsyncDisposable & {
   readonly url: string
   readonly pid: number
   cpuUs(): number
@@ -51,6 +51,7 @@ export async function holdfastServer(
     cpuUs: () => cpuMicroseconds([node.pid]),
     memoryMib: () => residentMib([node.pid]),
     stop: () => node.stop(),
+    [Symbol.asyncDispose]: () => node.stop(),
   }
 }
 
@@ -63,7 +64,7 @@ export async function postgresServer(buffersMib: number): Promise<MeasuredServer
     max_files_per_process: '16384',
   }
   const { address, pid, stop } = await startPostgres(temporaryDirectory(), settings)
-  return processTree(`postgres://bench@${address}/postgres`, pid, stop)
+  return processTree(postgresUrl(address), pid, stop)
 }
 
 export async function redisServer(): Promise<MeasuredServer> {
@@ -78,16 +79,19 @@ function processTree(url: string, pid: number, stop: () => Promise<void>): Measu
     cpuUs: () => processTreeCpuMicroseconds(pid),
     memoryMib: () => processTreeMib(pid),
     stop,
+    [Symbol.asyncDispose]: stop,
   }
+}
+
+export async function isIdleFor(windowMs: number): Promise<boolean> {
+  const busyMs = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
+  const before = busyMs()
+  await sleep(windowMs)
+  return busyMs() - before <= IDLE_SHARE * windowMs * cpus().length
 }
 
 /** Waits until index builds, compaction and other programs have left the host idle for `windowMs`. */
 export async function untilIdle(windowMs: number): Promise<void> {
-  const busyMs = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
-  for (let window = 1; ; window++) {
-    const before = busyMs()
-    await sleep(windowMs)
-    if (busyMs() - before <= IDLE_SHARE * windowMs * cpus().length) return
+  for (let window = 1; !(await isIdleFor(windowMs)); window++)
     if (window % 20 === 0) console.error('waiting for the host to become idle')
-  }
 }

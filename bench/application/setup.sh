@@ -17,8 +17,7 @@ cat > package.json <<JSON
     "graphile-worker": "0.18.0",
     "ioredis": "6.0.0",
     "pg": "8.23.1",
-    "pg-boss": "12.40.0",
-    "pg-copy-streams": "7.0.0"
+    "pg-boss": "12.40.0"
   }
 }
 JSON

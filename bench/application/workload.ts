@@ -26,16 +26,22 @@ export const ROW_CALLS = {
 } as const
 export type RowCall = keyof typeof ROW_CALLS
 
+/** The loads on a collection or table per tenant. */
+export const TENANT_LOADS = {
+  create: 'Create and insert ten rows',
+  search: 'Vector search',
+  idle: 'An idle second',
+} as const
+
 /** `number` selects a row or a collection, and `caller` a connection. Resolves with the number of results. */
 export type Call = (number: number, caller: number) => Promise<number>
 
-export type StoreClient = {
+export type StoreClient = AsyncDisposable & {
   /** Loads and indexes one table of `data`, and as many keys. */
   loadRows(data: Rows): Promise<Readonly<Record<RowCall, Call>>>
   /** Creates a tenant's own collection or table, and inserts one document. */
   readonly createTenant: Call
   readonly searchTenant: Call
-  close(): Promise<void>
 }
 
 export type Row = {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type * as Holdfast from '../../src/index.ts'
+import { answerTasks } from '../runner/task-process.ts'
 
 /** `location` is the node's URL for `connect`, and the data directory for `open`. */
 export type Setup = { readonly name: 'open' | 'connect'; readonly root: string; readonly location: string }
@@ -64,5 +65,4 @@ async function run({ call, calls = 0, ms = 0 }: Task): Promise<number> {
   return (1_000 * done) / (performance.now() - startMs)
 }
 
-process.on('message', (task: Task) => void run(task).then((perSecond) => process.send?.(perSecond)))
-process.send?.('ready')
+answerTasks(run)

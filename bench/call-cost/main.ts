@@ -14,7 +14,6 @@ import { numberOption } from '../../tools/number-option.ts'
 import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { holdfastServer, temporaryDirectory } from '../application/servers.ts'
-import { startTaskProcess } from '../application/task-process.ts'
 import { choose } from '../choose.ts'
 import {
   countCalls,
@@ -23,9 +22,9 @@ import {
   renderTally,
   totalOf,
 } from '../probes/thread-profiles.ts'
-import { short, table } from '../reports/markdown.ts'
-import { ratioByRound } from '../reports/round-ratios.ts'
-import { summarize } from '../reports/rounds.ts'
+import { ratioSpread, short, table } from '../reports/markdown.ts'
+import { ratioByRound, summarize } from '../reports/rounds.ts'
+import { startTaskProcess } from '../runner/task-process.ts'
 import type { CallName, Setup, Task } from './application-process.ts'
 
 type Handle = Setup['name']
@@ -69,7 +68,7 @@ async function start(name: Handle, root: string): Promise<Subject> {
     pids: server === null ? [child.pid] : [child.pid, server.pid],
     run: child.run,
     async [Symbol.asyncDispose]() {
-      await child.stop()
+      await child[Symbol.asyncDispose]()
       await server?.stop()
     },
   }
@@ -122,7 +121,7 @@ async function compareRates(handle: Handle, build: string): Promise<string> {
       call,
       short(summarize(before).median),
       short(summarize(after).median),
-      ratioByRound(after, before),
+      ratioSpread(ratioByRound(after, before)),
     ])
   }
   return table([`${handle}(), calls/s`, build, 'This checkout', 'Ratio (range)'], rows)

@@ -4,20 +4,20 @@
  * The loop is open: every 5 ms it sends a write and a read to the next node, without waiting for replies, so no client
  * timeout enters the result. The gap runs from the kill to the first success of a request that was sent after it.
  *
- *   node bench/failover/main.ts [--kills 100] [--subjects holdfast,etcd-tuned,etcd] [--samples FILE]
- *
- * Subjects take turns. `--samples` keeps the results in a file, and a later run continues from it.
+ *   node bench/failover/main.ts [--kills 100] [--subjects holdfast,etcd-tuned,etcd] [--results DIRECTORY]
  */
 import assert from 'node:assert/strict'
-import { appendFileSync, existsSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { renderColumns } from '../../src/cli/columns.ts'
 import { percentile } from '../../src/cli/drill/drill-report.ts'
+import { choose } from '../choose.ts'
+import type { StoreRounds } from '../reports/rounds.ts'
+import { type Comparison, saveRun, startRun } from '../results.ts'
+import { flag } from '../runner/benchmark.ts'
 import { type Operations, SUBJECTS, type Subject } from './subjects.ts'
 
 type Gaps = Record<keyof Operations, number>
-type Sample = Gaps & { readonly subject: string }
 
 const KINDS = ['write', 'read'] as const
 const TICK_MS = 5
@@ -25,63 +25,46 @@ const WARM_UP_MS = 100
 const WAIT_MS_MAX = 60_000
 
 const { values } = parseArgs({
-  options: {
-    kills: { type: 'string', default: '100' },
-    subjects: { type: 'string', default: Object.keys(SUBJECTS).join() },
-    samples: { type: 'string' },
-  },
+  options: { kills: flag('100'), subjects: flag(Object.keys(SUBJECTS).join()), results: { type: 'string' } },
 })
 const kills = Number(values.kills)
 assert(Number.isInteger(kills) && kills > 0, '--kills must be a positive integer')
-const lines =
-  values.samples !== undefined && existsSync(values.samples) ? readFileSync(values.samples, 'utf8') : ''
-const samples = lines
-  .split('\n')
-  .filter(Boolean)
-  .map((line) => JSON.parse(line) as Sample)
-const samplesOf = (name: string): Sample[] => samples.filter(({ subject }) => subject === name)
-const names = values.subjects.split(',')
-const running = new Map<string, Subject>()
-let isInterrupted = false
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => (isInterrupted = true))
-const unfinished = (): string[] =>
-  isInterrupted ? [] : names.filter((name) => samplesOf(name).length < kills)
+// An interrupted run must still stop its clusters.
+const interrupt = new AbortController()
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interrupt.abort())
 
-try {
-  for (const name of unfinished())
-    running.set(name, await (SUBJECTS[name] ?? assert.fail(`unknown subject ${name}`))())
-  while (unfinished().length > 0) {
-    for (const name of unfinished()) {
-      const sample = { subject: name, ...(await killLeader(running.get(name) as Subject)) }
-      samples.push(sample)
-      if (values.samples !== undefined) appendFileSync(values.samples, `${JSON.stringify(sample)}\n`)
-      console.error(`${name} ${samplesOf(name).length}: write ${sample.write} ms, read ${sample.read} ms`)
-    }
-  }
-} finally {
-  for (const subject of running.values()) await subject.stop()
+const record = startRun(['failover'])
+await using running = new AsyncDisposableStack()
+const clusters: { readonly name: string; readonly subject: Subject; readonly samples: Gaps[] }[] = []
+for (const name of choose('--subjects', values.subjects, Object.keys(SUBJECTS))) {
+  const subject = running.adopt(await (SUBJECTS[name] ?? assert.fail())(), (one) => one.stop())
+  clusters.push({ name, subject, samples: [] })
 }
+for (let kill = 1; kill <= kills; kill++)
+  for (const { name, subject, samples } of clusters) {
+    interrupt.signal.throwIfAborted()
+    const gaps = await killLeader(subject)
+    samples.push(gaps)
+    console.error(`${name} ${kill}: write ${gaps.write} ms, read ${gaps.read} ms`)
+  }
 
-const rows = names.flatMap((name) =>
+const rows = clusters.flatMap(({ name, samples }) =>
   KINDS.map((kind) => {
-    const gaps = samplesOf(name).map((sample) => sample[kind])
+    const gaps = samples.map((sample) => sample[kind])
     return [name, kind, gaps.length, ...[0.5, 0.9, 0.99, 1].map((share) => percentile(gaps, share))]
   }),
 )
 console.log(renderColumns(['SUBJECT', 'REQUEST', 'KILLS', 'P50 MS', 'P90 MS', 'P99 MS', 'MAX MS'], rows))
-
-const medianMs = (name: string, kind: keyof Gaps): number =>
-  percentile(
-    samplesOf(name).map((sample) => sample[kind]),
-    0.5,
+const gapsOf = (kind: keyof Gaps): StoreRounds =>
+  Object.fromEntries(
+    clusters.map(({ name, samples }) => [name, samples.map((sample) => ({ gapMs: sample[kind] }))]),
   )
-if (samplesOf('holdfast').length > 0 && samplesOf('etcd-tuned').length > 0)
-  for (const kind of KINDS) {
-    const ratio = medianMs('holdfast', kind) / medianMs('etcd-tuned', kind)
-    console.log(
-      `${kind}: Holdfast's p50 is ${ratio.toFixed(2)} times that of tuned etcd (target: at most 0.5)`,
-    )
-  }
+const run: Comparison = {
+  ...record,
+  method: `${kills} kills`,
+  loads: { write: gapsOf('write'), read: gapsOf('read') },
+}
+if (values.results !== undefined) console.error(`saved in ${saveRun(values.results, 'failover', run)}`)
 
 async function killLeader(subject: Subject): Promise<Gaps> {
   const { nodes } = subject

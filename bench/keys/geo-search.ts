@@ -1,8 +1,8 @@
 /**
  * GEOSEARCH around random members of one index, on one Holdfast node and on Kvrocks. Run
- * `bash test/compatibility/redis-libraries/setup.sh all` first.
+ * `bash tools/setup-conda.sh kvrocks` first.
  *
- *   node bench/keys/geo-search.ts [--points 1000000] [--rounds 3] [--seconds 4] [--results DIRECTORY]
+ *   node bench/keys/geo-search.ts [--points 1000000] [--rounds 3] [--seconds 4]
  *
  * The points are uniform in a square that grows with their number, so a search finds equally many at every size.
  */
@@ -15,10 +15,11 @@ import { connectRespClient } from '../../test/compatibility/differential/resp-cl
 import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { LoadClient } from '../load/load-client.ts'
-import { type GeoRound, type GeoRun, geoTargets, renderGeo } from '../reports/geo-report.ts'
-import { targetTable } from '../reports/targets.ts'
-import type { Sample } from '../reports/types-report.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { figuresOf } from '../load/load-task.ts'
+import { short } from '../reports/markdown.ts'
+import type { Figures, StoreRounds } from '../reports/rounds.ts'
+import { commonFlags, flag, HOLDFAST, startBenchmark } from '../runner/benchmark.ts'
+import { takeTurns } from '../runner/compare.ts'
 import { startKvrocks } from '../stores/subjects.ts'
 
 const POINTS = 1_000_000
@@ -33,19 +34,11 @@ const SEARCHES = {
   '1 km, the nearest 10': ['BYRADIUS', '1', 'km', 'ASC', 'COUNT', '10'],
 } as const
 
-const { values } = parseArgs({
-  options: {
-    points: { type: 'string', default: String(POINTS) },
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '4' },
-    results: { type: 'string' },
-  },
-})
+const { values } = parseArgs({ options: { ...commonFlags(3, 4), points: flag(String(POINTS)) } })
+const { rounds, ms, report } = startBenchmark(values)
 const points = numberOption('--points', values.points)
-const rounds = numberOption('--rounds', values.rounds)
-const measureMs = numberOption('--seconds', values.seconds) * 1_000
 
-type Store = Pick<RunningRedis, 'endpoint' | 'pid'>
+type Store = Pick<RunningRedis, 'endpoint' | 'pid'> & { readonly name: string }
 
 const memberOf = (number: number): string => String(number).padStart(KEY_DIGITS.length, '0')
 const searchAround = (member: string): string[] => ['GEOSEARCH', 'points', 'FROMMEMBER', member]
@@ -73,8 +66,8 @@ async function fill({ endpoint }: Store): Promise<unknown> {
   return near
 }
 
-async function measure({ endpoint, pid }: Store, search: readonly string[]): Promise<Sample> {
-  const { requestsPerSecond, cpuUsPerRequest } = await load.run({
+async function measure({ endpoint, pid }: Store, search: readonly string[]): Promise<Figures> {
+  const figures = await load.run({
     protocol: 'redis',
     ...endpoint,
     test: [...searchAround(KEY_DIGITS), ...search],
@@ -83,46 +76,30 @@ async function measure({ endpoint, pid }: Store, search: readonly string[]): Pro
     valueBytes: 1,
     keys: points,
     order: 'random',
-    extent: { warmUpMs: measureMs / 10, measureMs },
+    extent: { warmUpMs: ms / 10, measureMs: ms },
     pids: [pid],
   })
-  return { perSecond: requestsPerSecond, cpuUs: cpuUsPerRequest }
+  return figuresOf(figures)
 }
 
-/** The stores take turns in going first. The first round warms them up and is discarded. */
-async function measureRounds(
-  stores: Record<keyof GeoRound, Store>,
-  search: readonly string[],
-): Promise<GeoRound[]> {
-  const results: GeoRound[] = []
-  for (let round = 0; round <= rounds; round++) {
-    const early = round % 2 === 0 ? await measure(stores.kvrocks, search) : null
-    const holdfast = await measure(stores.holdfast, search)
-    const kvrocks = early ?? (await measure(stores.kvrocks, search))
-    const rates = [holdfast, kvrocks].map(({ perSecond }) => `${Math.round(perSecond)}/s`)
-    console.error(`round ${round}, ${search.join(' ')}: Holdfast ${rates[0]}, Kvrocks ${rates[1]}`)
-    if (round > 0) results.push({ holdfast, kvrocks })
-  }
-  return results
-}
-
-const record = startRun(['geo'])
 const cluster = await startCluster({ nodes: 1 })
 const kvrocks = await startKvrocks()
 const load = new LoadClient()
 try {
   const node = await cluster.leader()
-  const holdfast = { endpoint: node.redis, pid: node.pid }
-  const [ours, theirs] = await Promise.all([fill(holdfast), fill(kvrocks)])
+  const stores = [
+    { name: HOLDFAST, endpoint: node.redis, pid: node.pid },
+    { ...kvrocks, name: 'Kvrocks' },
+  ]
+  const [ours, theirs] = await Promise.all(stores.map(fill))
   assert.deepEqual(ours, theirs, 'the stores find different members')
-  const searches: Record<string, GeoRound[]> = {}
-  for (const [name, search] of Object.entries(SEARCHES))
-    searches[name] = await measureRounds({ holdfast, kvrocks }, search)
-  const run: GeoRun = { ...record, points, measureMs, searches }
-  console.log(`${renderGeo(run)}\n${targetTable(geoTargets(run))}`)
-  console.error(
-    `saved in ${saveRun(values.results ?? (points < POINTS ? SMOKE_RESULTS : RESULTS), 'geo', run)}`,
-  )
+  const searches: Record<string, StoreRounds> = {}
+  for (const [title, search] of Object.entries(SEARCHES)) {
+    // An unmeasured round warms the stores up.
+    for (const store of stores) await measure(store, search)
+    searches[title] = await takeTurns(title, stores, rounds, (store) => measure(store, search))
+  }
+  report('geo', searches, `${rounds} rounds of ${ms / 1_000} s, ${short(points)} points`)
 } finally {
   load.close()
   await Promise.all([cluster.destroy(), kvrocks.stop()])

@@ -2,9 +2,9 @@
  * Strings, lists, sets, sorted sets, streams and BullMQ on one Holdfast node, Kvrocks and redis-server, each syncing its
  * WAL before it replies. Run `bash test/compatibility/redis-libraries/setup.sh all` first.
  *
- *   node bench/keys/redis-types.ts [--rounds 3] [--seconds 5] [--pipelines 1] [--quick] [--results DIRECTORY]
+ *   node bench/keys/redis-types.ts [--rounds 3] [--seconds 5] [--pipelines 1]
  *
- * Stores take turns in rotating order, and ratios are computed within a round. An error or an empty pop ends the run.
+ * An error or an empty pop ends the run.
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
@@ -14,23 +14,15 @@ import { connectRespClient } from '../../test/compatibility/differential/resp-cl
 import { isError } from '../../test/compatibility/differential/resp-reply.ts'
 import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
 import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
-import { numberOption } from '../../tools/number-option.ts'
 import { runJobs, useExactTrimming } from '../load/bullmq-load.ts'
 import { LoadClient } from '../load/load-client.ts'
-import { CONNECTION, type LoadTask } from '../load/load-task.ts'
+import { CONNECTION, figuresOf, type LoadTask, loadTitle } from '../load/load-task.ts'
 import { measureDisk } from '../probes/disk-rate.ts'
 import { cpuMicroseconds } from '../probes/process-usage.ts'
-import { targetTable } from '../reports/targets.ts'
-import {
-  JOBS,
-  loadName,
-  renderTypes,
-  type Sample,
-  type StoreName,
-  type TypesRun,
-  typeTargets,
-} from '../reports/types-report.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { short } from '../reports/markdown.ts'
+import type { Figures, StoreRounds } from '../reports/rounds.ts'
+import { commonFlags, flag, HOLDFAST, numberList, startBenchmark } from '../runner/benchmark.ts'
+import { takeTurns } from '../runner/compare.ts'
 import { startKvrocks } from '../stores/subjects.ts'
 
 const CLIENTS = 50
@@ -40,24 +32,14 @@ const MEMBERS = 100_000_000
 const VALUE = 'v'.repeat(128)
 /** Each key starts with this many elements. For lists they are also a reserve, because connections pop at unequal rates. */
 const FIRST_ELEMENTS = 2_000
-const WARM_UP_MS = 1_000
 const DISK_MS = 300
 
-const { values } = parseArgs({
-  options: {
-    rounds: { type: 'string' },
-    seconds: { type: 'string' },
-    pipelines: { type: 'string', default: '1' },
-    quick: { type: 'boolean', default: false },
-    results: { type: 'string' },
-  },
-})
-const rounds = numberOption('--rounds', values.rounds ?? (values.quick ? '1' : '3'))
-const measureMs = numberOption('--seconds', values.seconds ?? (values.quick ? '0.5' : '5')) * 1_000
-const pipelines = values.pipelines.split(',').map((text) => numberOption('--pipelines', text))
+const { values } = parseArgs({ options: { ...commonFlags(3, 5), pipelines: flag('1') } })
+const { rounds, ms, report } = startBenchmark(values)
+const pipelines = numberList('--pipelines', values.pipelines)
 
-type Store = { readonly name: StoreName; readonly endpoint: Endpoint; readonly pid: number }
-type Load = { readonly name: string; readonly run: (store: Store, durationMs: number) => Promise<Sample> }
+type Store = { readonly name: string; readonly endpoint: Endpoint; readonly pid: number }
+type Load = { readonly name: string; readonly run: (store: Store, durationMs: number) => Promise<Figures> }
 
 function taskOf({ endpoint, pid }: Store, task: Pick<LoadTask, 'test' | 'pipeline' | 'extent'>): LoadTask {
   const keys = task.test === 'set' ? STRING_KEYS : MEMBERS
@@ -67,6 +49,7 @@ function taskOf({ endpoint, pid }: Store, task: Pick<LoadTask, 'test' | 'pipelin
 
 /** Each connection has its own key, so Kvrocks' key locks do not serialise its syncs. */
 function commandLoads(client: LoadClient, pipeline: number): Load[] {
+  // The fewest pushes of any round. Each round of RPOP takes half as many, so no list runs empty.
   const pushed = new Map<Store, number>()
   const commands = [
     ['SET'],
@@ -78,7 +61,7 @@ function commandLoads(client: LoadClient, pipeline: number): Load[] {
     ['XADD', `stream:${CONNECTION}`, '*', 'field', VALUE],
   ] as const
   return commands.map((words) => ({
-    name: loadName(words[0], pipeline),
+    name: loadTitle(words[0], pipeline),
     run: async (store, durationMs) => {
       const extent: LoadTask['extent'] =
         words[0] === 'RPOP'
@@ -87,20 +70,21 @@ function commandLoads(client: LoadClient, pipeline: number): Load[] {
       const figures = await client.run(
         taskOf(store, { test: words[0] === 'SET' ? 'set' : words, pipeline, extent }),
       )
-      if (words[0] === 'LPUSH') pushed.set(store, figures.requests)
-      return { perSecond: figures.requestsPerSecond, cpuUs: figures.cpuUsPerRequest }
+      if (words[0] === 'LPUSH')
+        pushed.set(store, Math.min(pushed.get(store) ?? figures.requests, figures.requests))
+      return figuresOf(figures)
     },
   }))
 }
 
 let queues = 0
 
-async function measureJobs(store: Store, durationMs: number): Promise<Sample> {
-  const restore = store.name === 'kvrocks' ? useExactTrimming() : null
+async function measureJobs(store: Store, durationMs: number): Promise<Figures> {
+  const restore = store.name === 'Kvrocks' ? useExactTrimming() : null
   try {
     const before = cpuMicroseconds([store.pid])
     const { jobs, perSecond } = await runJobs(store.endpoint, `queue${queues++}`, durationMs, CLIENTS)
-    return { perSecond, cpuUs: (cpuMicroseconds([store.pid]) - before) / jobs }
+    return { perSecond, serverUs: (cpuMicroseconds([store.pid]) - before) / jobs }
   } finally {
     restore?.()
   }
@@ -121,25 +105,6 @@ async function fill(load: LoadClient, store: Store): Promise<void> {
   client.close()
 }
 
-async function measure(loads: readonly Load[], stores: readonly Store[]): Promise<TypesRun['loads']> {
-  const results: Record<string, Record<StoreName, Sample>[]> = {}
-  // Round 0 warms up the stores and is discarded.
-  for (let round = 0; round <= rounds; round++) {
-    for (const { name, run } of loads) {
-      const samples = {} as Record<StoreName, Sample>
-      for (let turn = 0; turn < stores.length; turn++) {
-        const store = stores[(round + turn) % stores.length] as Store
-        samples[store.name] = await run(store, round === 0 ? Math.min(WARM_UP_MS, measureMs) : measureMs)
-      }
-      const rates = stores.map((store) => `${store.name} ${Math.round(samples[store.name].perSecond)}/s`)
-      console.error(`round ${round}, ${name}: ${rates.join(', ')}`)
-      if (round > 0) results[name] = [...(results[name] ?? []), samples]
-    }
-  }
-  return results
-}
-
-const record = startRun(['types'])
 const cluster = await startCluster({ nodes: 1 })
 const kvrocks = await startKvrocks()
 const redis = await startPeer('redis-7.2', { appendonly: 'yes', appendfsync: 'always' })
@@ -147,17 +112,22 @@ const client = new LoadClient()
 try {
   const node = await cluster.leader()
   const stores: Store[] = [
-    { name: 'holdfast', endpoint: node.redis, pid: node.pid },
-    { name: 'kvrocks', endpoint: kvrocks.endpoint, pid: kvrocks.pid },
-    { name: 'redis', endpoint: redis.endpoint, pid: redis.pid },
+    { name: HOLDFAST, endpoint: node.redis, pid: node.pid },
+    { name: 'Kvrocks', endpoint: kvrocks.endpoint, pid: kvrocks.pid },
+    { name: 'Redis', endpoint: redis.endpoint, pid: redis.pid },
   ]
   for (const store of stores) await fill(client, store)
   const commands = pipelines.flatMap((pipeline) => commandLoads(client, pipeline))
-  const loads = await measure([...commands, { name: JOBS, run: measureJobs }], stores)
-  const run: TypesRun = { ...record, measureMs, syncsPerSecond: measureDisk(DISK_MS).syncsPerSecond, loads }
-  console.log(`${renderTypes(run)}\n${targetTable(typeTargets(run))}`)
-  console.error(
-    `saved in ${saveRun(values.results ?? (values.quick ? SMOKE_RESULTS : RESULTS), 'types', run)}`,
+  const loads: Record<string, StoreRounds> = {}
+  for (const { name, run } of [...commands, { name: 'BullMQ jobs', run: measureJobs }]) {
+    // An unmeasured round warms the stores up.
+    for (const store of stores) await run(store, ms)
+    loads[name] = await takeTurns(name, stores, rounds, (store) => run(store, ms))
+  }
+  report(
+    'types',
+    loads,
+    `${rounds} rounds of ${ms / 1_000} s, a disk that sustained ${short(measureDisk(DISK_MS).syncsPerSecond)} syncs/s`,
   )
 } finally {
   client.close()

@@ -1,5 +1,6 @@
 /** The tasks and results that a load process exchanges with its parent, as plain data. */
 import type { Fence, LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import type { Figures } from '../reports/rounds.ts'
 
 /** In a command's arguments, this placeholder is replaced by the connection's number. */
 export const CONNECTION = '<connection>'
@@ -42,3 +43,26 @@ export type LoadFigures = {
 export type LoadAnswer =
   | { readonly kind: 'done'; readonly figures: LoadFigures }
   | { readonly kind: 'failed'; readonly message: string }
+
+export function loadTitle(command: string, pipeline: number): string {
+  return pipeline === 1 ? command : `${command}, pipeline ${pipeline}`
+}
+
+/** The figures that a comparison keeps. */
+export function figuresOf({
+  requestsPerSecond,
+  cpuUsPerRequest,
+  p50Ms,
+  p99Ms,
+  maxMs,
+  residentMib,
+}: LoadFigures): Figures {
+  return {
+    perSecond: requestsPerSecond,
+    serverUs: cpuUsPerRequest,
+    p50Ms,
+    p99Ms,
+    maxMs,
+    memoryMib: residentMib,
+  }
+}

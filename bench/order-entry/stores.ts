@@ -2,11 +2,12 @@
 
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { types } from 'pg'
 import { isIncrement } from '../../src/api/increment.ts'
 import type * as Library from '../../src/connect.ts'
-import { ConnectionPool } from '../application/connection-pool.ts'
-import { holdfastServer, type MeasuredServer, postgresServer, requirePeer } from '../application/servers.ts'
-import { probeEnvironment } from '../probes/thread-profiles.ts'
+import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
+import { type Build, POSTGRES } from '../runner/benchmark.ts'
+import { type Connection, Postgres } from '../stores/postgres.ts'
 import { INDEXES, SCHEMAS, TABLE_NAMES, type TableName } from './tables.ts'
 import type { Body, Selection, Table, Tables } from './workload.ts'
 
@@ -15,24 +16,16 @@ type Row = Record<string, unknown>
 export type Store = {
   readonly name: string
   readonly server: MeasuredServer
-  readonly pool?: ConnectionPool
+  readonly resizePool?: (size: number) => void
   load(table: TableName, rows: readonly Row[]): Promise<unknown>
   /** Retries until the transaction commits, or its body throws. */
   transaction(body: Body): Promise<unknown>
   dump(table: TableName): Promise<Row[]>
-  close(): Promise<unknown>
-}
-
-type Client = {
-  connect(): Promise<void>
-  query(statement: string | { name: string; text: string; values: unknown[] }): Promise<{ rows: Row[] }>
-  end(): Promise<void>
 }
 
 const LOAD_ROWS = 2_000
-/** Serialization failure and deadlock. */
-const RETRIED_CODES = ['40001', '40P01']
-const BIGINT_TYPE = 20
+/** A sequential scan of a small table takes a predicate lock on all of it, which causes needless serialization failures. */
+const SESSION_SETTINGS = { default_transaction_isolation: 'serializable', enable_seqscan: 'off' }
 const SQL_TYPES = {
   integer: 'bigint NOT NULL',
   string: 'text NOT NULL',
@@ -49,17 +42,13 @@ async function insertAll(table: Pick<Table<Row>, 'insert'>, rows: readonly Row[]
 
 /** The client and the node both come from `checkout`. */
 export async function holdfastStore(
-  name: string,
-  checkout: string,
-  options: { readonly profile?: string; readonly counts?: boolean },
+  running: AsyncDisposableStack,
+  { name, checkout }: Build,
+  profiles: string | undefined,
 ): Promise<Store> {
   const { connect } = (await import(pathToFileURL(join(checkout, 'src/connect.ts')).href)) as typeof Library
-  const server = await holdfastServer(
-    options.profile,
-    join(checkout, 'src/cli/main.js'),
-    options.counts ? probeEnvironment() : {},
-  )
-  const db = await connect(server.url, { deadlineMs: 120_000 })
+  const server = running.use(await holdfastServer(profiles, join(checkout, 'src/cli/main.js')))
+  const db = running.use(await connect(server.url, { deadlineMs: 120_000 }))
   const handles = new Map<TableName, { readonly name: string }>()
   return {
     name,
@@ -82,65 +71,42 @@ export async function holdfastStore(
       for await (const row of db.collections.get(table).scan()) rows.push(row)
       return rows
     },
-    close: () => db.close().then(() => server.stop()),
   }
 }
 
-export async function postgresStore(callers: number): Promise<Store> {
-  const pg = requirePeer('pg') as {
-    readonly Client: new (url: string) => Client
-    readonly types: { setTypeParser(type: number, parse: (text: string) => unknown): void }
+export async function postgresStore(running: AsyncDisposableStack, callers: number): Promise<Store> {
+  types.setTypeParser(types.builtins.INT8, Number)
+  const server = running.use(await postgresServer(512))
+  const postgres = running.use(await Postgres.connect(server.url, callers, SESSION_SETTINGS))
+  const { first, connections } = postgres
+  const tablesOf = (connection: Connection): Tables => {
+    const own = new Map(TABLE_NAMES.map((name) => [name, sqlTable(connection, name)]))
+    return ((name) => own.get(name) as unknown) as Tables
   }
-  pg.types.setTypeParser(BIGINT_TYPE, Number)
-  const server = await postgresServer(512)
-  const clients = Array.from({ length: callers }, () => new pg.Client(server.url))
-  await Promise.all(clients.map((client) => client.connect()))
-  const first = clients[0] as Client
-  const tables = clients.map((client) => new Map(TABLE_NAMES.map((name) => [name, sqlTable(client, name)])))
-  const pool = new ConnectionPool(callers)
+  const tables = new Map(connections.map((connection) => [connection, tablesOf(connection)]))
   return {
-    name: 'PostgreSQL',
-    pool,
+    name: POSTGRES,
     server,
+    resizePool: (size) => postgres.resize(size),
     async load(table, rows) {
       const columns = Object.entries(SCHEMAS[table]).map(([name, type]) => `${name} ${SQL_TYPES[type]}`)
-      await first.query(
+      await first.execute(
         `CREATE TABLE ${table} (id bigint PRIMARY KEY, ${columns.join()}) WITH (fillfactor = 80)`,
       )
       await insertAll(sqlTable(first, table), rows)
-      if (table in INDEXES) await first.query(`CREATE INDEX ON ${table} (${INDEXES[table]?.join()})`)
-      await first.query(`VACUUM ANALYZE ${table}`)
-      // A sequential scan of a small table takes a predicate lock on all of it, which causes needless serialization failures.
-      await Promise.all(clients.map((client) => client.query('SET enable_seqscan = off; SET jit = off')))
+      if (table in INDEXES) await first.execute(`CREATE INDEX ON ${table} (${INDEXES[table]?.join()})`)
+      await first.execute(`VACUUM ANALYZE ${table}`)
     },
-    transaction: (body) =>
-      pool.use(async (connection) => {
-        const client = clients[connection] as Client
-        for (;;) {
-          try {
-            await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
-            await body(((name) => tables[connection]?.get(name) as unknown) as Tables)
-            return await client.query('COMMIT')
-          } catch (error) {
-            await client.query('ROLLBACK')
-            if (!RETRIED_CODES.includes((error as { code: string }).code)) throw error
-          }
-        }
-      }),
-    dump: async (table) => (await first.query(`SELECT * FROM ${table}`)).rows,
-    close: () => Promise.all(clients.map((client) => client.end())).then(() => server.stop()),
+    transaction: (body) => postgres.transaction((connection) => body(tables.get(connection) as Tables)),
+    dump: (table) => first.rows(`SELECT * FROM ${table}`),
   }
 }
 
-const statementNames = new Map<string, string>()
-
-function sqlTable(client: Client, table: TableName): Table<Row> {
+function sqlTable(connection: Connection, table: TableName): Table<Row> {
   let values: unknown[] = []
   const bind = (value: unknown): string => `$${values.push(value)}`
   const run = async (text: string): Promise<Row[]> => {
-    const name = statementNames.get(text) ?? `s${statementNames.size}`
-    statementNames.set(text, name)
-    const result = client.query({ name, text, values })
+    const result = connection.query<Row>(text, values)
     values = []
     return (await result).rows
   }

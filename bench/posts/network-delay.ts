@@ -15,13 +15,12 @@ import { connect } from '../../src/connect.ts'
 import { showAddress } from '../../src/runtime/options/value-kinds.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { ConnectionPool } from '../application/connection-pool.ts'
-import { connectPostgres } from '../application/postgres-client.ts'
 import { temporaryDirectory } from '../application/servers.ts'
-import { short, table } from '../reports/markdown.ts'
-import { ratioByRound } from '../reports/round-ratios.ts'
-import { summarize } from '../reports/rounds.ts'
-import { startPostgres } from '../vectors/servers.ts'
+import { ratioSpread, short, table } from '../reports/markdown.ts'
+import { ratioByRound, summarize } from '../reports/rounds.ts'
+import { runCallers } from '../runner/callers.ts'
+import { Postgres } from '../stores/postgres.ts'
+import { postgresUrl, startPostgres } from '../stores/postgres-server.ts'
 import { holdfastClient, POSTS } from './holdfast-store.ts'
 import { loadPostgres, postgresClient } from './postgres-store.ts'
 import { type Draft, initialDrafts, type PostClient } from './workload.ts'
@@ -58,27 +57,23 @@ async function startHoldfast(cluster: FaultCluster): Promise<PostClient> {
 async function startReplicatedPostgres(running: AsyncDisposableStack, delayMs: number): Promise<PostClient> {
   const primary = await startPostgres(temporaryDirectory(), { synchronous_standby_names: '*' })
   running.defer(primary.stop)
-  const direct = `postgres://bench@${primary.address}/postgres`
+  const direct = postgresUrl(primary.address)
   const { hostname: host, port } = new URL(direct)
   const relay = await TcpRelay.start({ target: { host, port: Number(port) }, delayMs })
   running.defer(() => relay.close())
-  const delayed = `postgres://bench@${showAddress(relay.address)}/postgres`
+  const delayed = postgresUrl(showAddress(relay.address))
   running.defer((await startPostgres(temporaryDirectory(), {}, delayed)).stop)
-  const { first } = await connectPostgres(direct, 1)
-  while ((await first.query("SELECT FROM pg_stat_replication WHERE sync_state = 'sync'")).rowCount === 0)
+  await using admin = await Postgres.connect(direct, 1)
+  while ((await admin.rows("SELECT FROM pg_stat_replication WHERE sync_state = 'sync'")).length === 0)
     await sleep(100)
-  await first.end()
   await loadPostgres(direct, DRAFTS)
-  return postgresClient(delayed, new ConnectionPool(WARM_UP_CALLERS), WARM_UP_CALLERS)
+  return postgresClient(delayed, WARM_UP_CALLERS)
 }
 
-async function medianMs(call: () => Promise<unknown>, count: number): Promise<number> {
-  const latenciesMs: number[] = []
-  while (latenciesMs.length < count) {
-    const startedMs = performance.now()
-    assert(await call(), 'the call had no effect')
-    latenciesMs.push(performance.now() - startedMs)
-  }
+async function medianMs(call: () => Promise<unknown>, calls: number): Promise<number> {
+  const { latenciesMs } = await runCallers(1, { calls }, async () =>
+    assert(await call(), 'the call had no effect'),
+  )
   return summarize(latenciesMs).median
 }
 
@@ -91,7 +86,11 @@ async function compare(ours: () => Promise<unknown>, theirs: () => Promise<unkno
     oursMs.push(await medianMs(ours, option('calls')))
     theirsMs.push(await medianMs(theirs, option('calls')))
   }
-  return [short(summarize(oursMs).median), short(summarize(theirsMs).median), ratioByRound(oursMs, theirsMs)]
+  return [
+    short(summarize(oursMs).median),
+    short(summarize(theirsMs).median),
+    ratioSpread(ratioByRound(oursMs, theirsMs)),
+  ]
 }
 
 const rows: string[][] = []

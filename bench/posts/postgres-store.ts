@@ -3,8 +3,7 @@
  * READ COMMITTED sufficient. Jobs are rows, which a worker takes in batches with SKIP LOCKED.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ConnectionPool } from '../application/connection-pool.ts'
-import { connectPostgres } from '../application/postgres-client.ts'
+import { type Connection, GENERIC_PLANS, Postgres } from '../stores/postgres.ts'
 import { type Draft, HITS, JOB_CONCURRENCY, type Post, type PostClient, USER } from './workload.ts'
 
 const POLL_MS = 20
@@ -33,58 +32,45 @@ const ANNOUNCE = 'UPDATE posts SET announcements = announcements + 1 WHERE id = 
 
 /** Returns a function that reads all posts. */
 export async function loadPostgres(url: string, drafts: readonly Draft[]): Promise<() => Promise<Post[]>> {
-  const run = async (text: string, values: unknown[] = []): Promise<Post[]> => {
-    const { first } = await connectPostgres(url, 1)
-    try {
-      return (await first.query({ text, values })).rows as Post[]
-    } finally {
-      await first.end()
-    }
-  }
-  await run(TABLES)
-  await run(`INSERT INTO posts (${DRAFT}) SELECT ${DRAFT} FROM jsonb_populate_recordset(null::posts, $1)`, [
+  await using postgres = await Postgres.connect(url, 1)
+  await postgres.first.execute(TABLES)
+  await postgres.rows(
+    `INSERT INTO posts (${DRAFT}) SELECT ${DRAFT} FROM jsonb_populate_recordset(null::posts, $1)`,
     JSON.stringify(drafts),
-  ])
-  await run('VACUUM ANALYZE posts')
-  return () => run(SELECT)
+  )
+  await postgres.first.execute('VACUUM ANALYZE posts')
+  return async () => {
+    await using reader = await Postgres.connect(url, 1)
+    return await reader.rows<Post>(SELECT)
+  }
 }
 
-export async function postgresClient(
-  url: string,
-  pool: ConnectionPool,
-  callers: number,
-): Promise<PostClient> {
-  const workerConnection = callers
-  const { query, clients } = await connectPostgres(
-    Object.assign(new URL(url), { username: USER }).href,
-    callers + 1,
-  )
-  const run = async (connection: number, text: string, ...values: unknown[]): Promise<Post[]> =>
-    (await query(connection, text, values)).rows as Post[]
-  const pooled = (text: string, ...values: unknown[]): Promise<Post[]> =>
-    pool.use((connection) => run(connection, text, ...values))
+/** The job worker has a connection of its own, besides those of the pool. */
+export async function postgresClient(url: string, callers: number): Promise<PostClient> {
+  const login = Object.assign(new URL(url), { username: USER }).href
+  const [pool, worker] = [
+    await Postgres.connect(login, callers, GENERIC_PLANS),
+    await Postgres.connect(login, 1, GENERIC_PLANS),
+  ]
+  const runJobs = async (connection: Connection): Promise<number> => {
+    const jobs = await connection.rows<Post>(TAKE_JOBS)
+    for (const { id } of jobs) await connection.rows(ANNOUNCE, id)
+    return jobs.length
+  }
   const work = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) {
-      await run(workerConnection, 'BEGIN')
-      const jobs = await run(workerConnection, TAKE_JOBS)
-      for (const { id } of jobs) await run(workerConnection, ANNOUNCE, id)
-      await run(workerConnection, 'COMMIT')
-      if (jobs.length < JOB_CONCURRENCY) await sleep(POLL_MS)
-    }
+    while (!signal.aborted) if ((await worker.transaction(runJobs)) < JOB_CONCURRENCY) await sleep(POLL_MS)
   }
   return {
     publish: ({ slug, text, meta, created }) =>
-      pool.use(async (connection) => {
-        await run(connection, 'BEGIN')
-        const isTaken = (await run(connection, READ, slug)).length > 0
-        const [post] = isTaken ? [] : await run(connection, INSERT, slug, text, meta, created)
-        if (post !== undefined) await run(connection, 'INSERT INTO jobs (data) VALUES ($1)', { id: post.id })
-        await run(connection, 'COMMIT')
+      pool.transaction(async (connection) => {
+        const isTaken = (await connection.rows(READ, slug)).length > 0
+        const [post] = isTaken ? [] : await connection.rows<Post>(INSERT, slug, text, meta, created)
+        if (post !== undefined) await connection.rows('INSERT INTO jobs (data) VALUES ($1)', { id: post.id })
         return post?.id ?? null
       }),
-    read: async (slug) => (await pooled(READ, slug))[0] ?? null,
-    like: async (slug, at) => (await pooled(LIKE, slug, at))[0]?.likes,
-    search: (word) => pooled(SEARCH, word),
+    read: async (slug) => (await pool.rows<Post>(READ, slug))[0] ?? null,
+    like: async (slug, at) => (await pool.rows<Post>(LIKE, slug, at))[0]?.likes,
+    search: (word) => pool.rows<Post>(SEARCH, word),
     work() {
       const stop = new AbortController()
       const stopped = work(stop.signal)
@@ -93,7 +79,10 @@ export async function postgresClient(
         return stopped
       }
     },
-    [Symbol.asyncDispose]: async () => void (await Promise.all(clients.map((client) => client.end()))),
-    hasJobs: async () => (await pooled('SELECT id FROM jobs LIMIT 1')).length > 0,
+    hasJobs: async () => (await pool.rows('SELECT id FROM jobs LIMIT 1')).length > 0,
+    resizePool: (size) => pool.resize(size),
+    async [Symbol.asyncDispose]() {
+      for (const one of [pool, worker]) await one[Symbol.asyncDispose]()
+    },
   }
 }

@@ -1,4 +1,4 @@
-/** The requests of an application like the README's, and the check of its final state. A job announces each new post exactly once. */
+/** The requests of an application like the quick start's, and the check of its final state. A job announces each new post exactly once. */
 
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../sim/world/random.ts'
@@ -31,6 +31,8 @@ export type PostClient = AsyncDisposable & {
   /** Starts the job worker, and returns the function that stops it. */
   work(): () => Promise<void>
   hasJobs(): Promise<boolean>
+  /** Only a client with a pool of connections has this. */
+  resizePool?(size: number): void
 }
 
 /** The acknowledged writes. */

@@ -9,6 +9,8 @@ const MICROSECONDS_PER_TICK = 1_000_000 / TICKS_PER_SECOND
 const FIRST_TIME_FIELD = 11
 const TIME_FIELDS = 4
 const PARENT_FIELD = 1
+const FLAGS_FIELD = 6
+const KERNEL_THREAD_FLAG = 0x20_0000
 const MINOR_FAULTS_FIELD = 7
 
 /** The total user and system time of the processes. */
@@ -33,12 +35,30 @@ export function processTreeMib(parent: number): number {
   return readChildren(parent, pssMib).reduce((sum, mib) => sum + mib, pssMib(parent))
 }
 
-/** Skips processes that exit during the scan. */
+/**
+ * The CPU time of all processes except this one and the kernel's threads, which sync the disk for everyone. A parent inherits the time
+ * of a child that it has reaped, so the sum covers short-lived programs too. Call it only while this process has no children.
+ */
+export function otherProgramsCpuMicroseconds(): number {
+  const ticks = readProcesses((pid) => {
+    const fields = statFields(pid)
+    return pid === process.pid || (Number(fields[FLAGS_FIELD]) & KERNEL_THREAD_FLAG) !== 0
+      ? []
+      : [ticksIn(fields)]
+  })
+  return ticks.reduce((sum, one) => sum + one * MICROSECONDS_PER_TICK, 0)
+}
+
 function readChildren<Value>(parent: number, read: (pid: number) => Value): Value[] {
+  return readProcesses((pid) => (Number(statFields(pid)[PARENT_FIELD]) === parent ? [read(pid)] : []))
+}
+
+/** Skips processes that exit during the scan. */
+function readProcesses<Value>(read: (pid: number) => Value[]): Value[] {
   const pids = readdirSync('/proc').map(Number).filter(Number.isInteger)
   return pids.flatMap((pid) => {
     try {
-      return Number(statFields(pid)[PARENT_FIELD]) === parent ? [read(pid)] : []
+      return read(pid)
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException
       if (code === 'ENOENT' || code === 'ESRCH') return []

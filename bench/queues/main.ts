@@ -1,17 +1,23 @@
 /**
- * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Run
- * `bash bench/application/setup.sh` first; bench/README.md has the flags.
+ * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Needs bench/application/setup.sh.
+ *
+ *   node bench/queues/main.ts [--only exactlyOnce,holdfast,bullHoldfast,graphile,boss,bossNotify,bullRedis] [--before 0.10.0]
+ *     [--backlogs 1000,100000,1000000] [--rounds 3] [--seconds 10] [--profile DIRECTORY]
+ *
+ * With `--only`, it skips the backlogs.
  */
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connect, type Queue } from '../../src/index.ts'
-import { numberOption } from '../../tools/number-option.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
 import { choose } from '../choose.ts'
-import { summarize } from '../reports/rounds.ts'
-import { targetTable } from '../reports/targets.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { short } from '../reports/markdown.ts'
+import type { Figures, StoreRounds } from '../reports/rounds.ts'
+import { type Build, buildsOf, commonFlags, flag, numberList, startBenchmark } from '../runner/benchmark.ts'
+import { runCallers } from '../runner/callers.ts'
+import { takeTurns } from '../runner/compare.ts'
 import {
   bullMq,
   CONCURRENCY,
@@ -21,15 +27,14 @@ import {
   type Payload,
   pgBoss,
 } from './drivers.ts'
-import {
-  type Backlog,
-  type QueueName,
-  type QueueRun,
-  queueTargets,
-  renderQueues,
-  type Sample,
-  TITLES,
-} from './report.ts'
+
+/** Subjects with the same `start` share its server. */
+type Subject = {
+  readonly id: string
+  readonly name: string
+  readonly driver: Driver
+  readonly start: () => Promise<MeasuredServer>
+}
 
 /** The delay is measured at a rate that every queue sustains. */
 const DELAY_JOBS = 100
@@ -41,29 +46,24 @@ const TEXT = 'v'.repeat(100)
 
 const { values } = parseArgs({
   options: {
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '10' },
+    ...commonFlags(3, 10),
+    backlogs: flag('1000,100000,1000000'),
     only: { type: 'string' },
-    backlogs: { type: 'string' },
+    before: { type: 'string' },
     profile: { type: 'string' },
-    results: { type: 'string' },
   },
 })
-const roundCount = numberOption('--rounds', values.rounds)
-const measureMs = numberOption('--seconds', values.seconds) * 1_000
-const backlogSizes = (values.backlogs ?? '1000,100000,1000000')
-  .split(',')
-  .map((text) => numberOption('--backlogs', text))
-const names = Object.keys(TITLES) as QueueName[]
-const only = choose('--only', values.only ?? names.join(), names)
+const { rounds, ms, report } = startBenchmark(values)
+await using running = new AsyncDisposableStack()
 const payload = (): Payload => ({ addedAtMs: performance.now(), text: TEXT })
 
+/** The latencies run from an add to the start of its handler. */
 async function measure(
   driver: Driver,
   server: MeasuredServer,
   name: string,
   warmUpMs: number,
-): Promise<Sample> {
+): Promise<Figures> {
   const delays: number[] = []
   const queue = await driver(
     server.url,
@@ -72,18 +72,16 @@ async function measure(
   )
   let added = 0
   const saturate = async (durationMs: number): Promise<number> => {
-    const [first, endMs] = [added, performance.now() + durationMs]
-    const produce = async (): Promise<void> => {
-      for (; performance.now() < endMs; added++) await queue.add(payload())
-    }
-    await Promise.all(Array.from({ length: CONCURRENCY }, produce))
+    const jobs = (await runCallers(CONCURRENCY, { ms: durationMs }, () => queue.add(payload()))).latenciesMs
+      .length
+    added += jobs
     while (delays.length < added) await sleep(2)
-    return added - first
+    return jobs
   }
   // The warm-up opens the pool's connections.
   await saturate(warmUpMs)
   const [startMs, startUs] = [performance.now(), server.cpuUs()]
-  const jobs = await saturate(measureMs)
+  const jobs = await saturate(ms)
   const [elapsedMs, serverUs] = [performance.now() - startMs, server.cpuUs() - startUs]
   for (let job = 0; job < DELAY_JOBS; job++, added++)
     await Promise.all([queue.add(payload()), sleep(DELAY_INTERVAL_MS)])
@@ -95,89 +93,63 @@ async function measure(
   return {
     perSecond: (1_000 * jobs) / elapsedMs,
     serverUs: serverUs / jobs,
-    delayMs: percentile(0.5),
-    delayP99Ms: percentile(0.99),
+    p50Ms: percentile(0.5),
+    p99Ms: percentile(0.99),
   }
 }
 
-/** Server CPU time per job. Each handler adds a job, so the backlog keeps its size. */
-async function cycleJobs(queue: Queue<Payload>, server: MeasuredServer): Promise<number> {
+/** Each handler adds a job, so the backlog keeps its size. */
+async function cycleJobs(queue: Queue<Payload>, server: MeasuredServer): Promise<Figures> {
   let jobs = 0
   const startUs = server.cpuUs()
   const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
   await sleep(BACKLOG_MS)
   await worker.stop()
-  return (server.cpuUs() - startUs) / jobs
+  return { serverUs: (server.cpuUs() - startUs) / jobs, memoryMib: server.memoryMib() }
 }
 
-/** Each backlog has its own node, and the nodes take turns. Round 0 is a warm-up. */
-async function measureBacklogs(): Promise<Backlog[]> {
+/** Each backlog has its own node. */
+async function measureBacklogs(): Promise<StoreRounds> {
   const nodes = []
-  try {
-    for (const waiting of backlogSizes) {
-      console.error(`a backlog of ${waiting} jobs`)
-      const server = await holdfastServer(values.profile)
-      const db = await connect(server.url)
-      const queue = db.queues.get<Payload>('backlog')
-      nodes.push({ waiting, server, db, queue, costs: [] as number[] })
-      for (let missing = waiting; missing > 0; missing -= FILL_BATCH)
-        await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
-    }
-    for (let round = 0; round <= roundCount; round++)
-      for (const { queue, server, costs } of nodes) costs.push(await cycleJobs(queue, server))
-    return nodes.map(({ waiting, server, costs }) => ({
-      waiting,
-      serverUs: summarize(costs.slice(1)).median,
-      memoryMib: server.memoryMib(),
-    }))
-  } finally {
-    for (const { db, server } of nodes) await db.close().then(() => server.stop())
+  for (const waiting of numberList('--backlogs', values.backlogs)) {
+    console.error(`a backlog of ${waiting} jobs`)
+    const server = running.use(await holdfastServer(values.profile))
+    const queue = running.use(await connect(server.url)).queues.get<Payload>('backlog')
+    for (let missing = waiting; missing > 0; missing -= FILL_BATCH)
+      await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
+    nodes.push({ name: `${short(waiting)} waiting`, server, queue })
   }
+  // An unmeasured round warms the nodes up.
+  for (const { queue, server } of nodes) await cycleJobs(queue, server)
+  return takeTurns('Backlog', nodes, rounds, ({ queue, server }) => cycleJobs(queue, server))
 }
 
-const record = startRun(['queues'])
-const ours = (): Promise<MeasuredServer> => holdfastServer(values.profile)
+function subjectsOf({ name, checkout }: Build): Subject[] {
+  const start = (): Promise<MeasuredServer> =>
+    holdfastServer(values.profile, join(checkout, 'src/cli/main.js'))
+  return [
+    { id: 'exactlyOnce', name: `${name}, exactly once`, driver: holdfast(checkout, true), start },
+    { id: 'holdfast', name: `${name}, at least once`, driver: holdfast(checkout, false), start },
+  ]
+}
+
 const postgres = (): Promise<MeasuredServer> => postgresServer(512)
-/** Subjects with the same function share its server. */
-const subjects: Record<QueueName, readonly [Driver, () => Promise<MeasuredServer>]> = {
-  exactlyOnce: [holdfast(true), ours],
-  holdfast: [holdfast(false), ours],
-  bullRedis: [bullMq, redisServer],
-  graphile: [graphileWorker, postgres],
-  boss: [pgBoss(false), postgres],
-  bossNotify: [pgBoss(true), postgres],
-  bullHoldfast: [bullMq, holdfastServer],
-}
-const servers = new Map<() => Promise<MeasuredServer>, MeasuredServer>()
-try {
-  const rounds: Record<QueueName, Sample>[] = []
-  for (let round = 1; round <= roundCount; round++) {
-    const samples = {} as Record<QueueName, Sample>
-    for (const name of round % 2 === 0 ? only.toReversed() : only) {
-      const [driver, start] = subjects[name]
-      const server = servers.get(start) ?? (await start())
-      servers.set(start, server)
-      // The first warm-up also covers JIT compilation.
-      samples[name] = await measure(
-        driver,
-        server,
-        `${name}${round}`,
-        round === 1 ? WARM_UP_MS : WARM_UP_MS / 3,
-      )
-      console.error(`round ${round}, ${name}: ${Math.round(samples[name].perSecond)} jobs/s`)
-    }
-    rounds.push(samples)
-  }
-  const run: QueueRun = {
-    ...record,
-    measureMs,
-    rounds,
-    backlogs: values.only === undefined ? await measureBacklogs() : [],
-  }
-  const isSmoke =
-    (values.only ?? values.backlogs ?? values.profile) !== undefined || roundCount * measureMs < 30_000
-  console.log(`${renderQueues(run)}\n${targetTable(queueTargets(run))}`)
-  console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'queues', run)}`)
-} finally {
-  await Promise.all([...servers.values()].map((server) => server.stop()))
-}
+const all: readonly Subject[] = [
+  ...buildsOf(values.before).flatMap(subjectsOf),
+  { id: 'bullHoldfast', name: 'BullMQ on Holdfast', driver: bullMq, start: holdfastServer },
+  { id: 'graphile', name: 'Graphile Worker', driver: graphileWorker, start: postgres },
+  { id: 'boss', name: 'pg-boss, polling', driver: pgBoss(false), start: postgres },
+  { id: 'bossNotify', name: 'pg-boss, NOTIFY', driver: pgBoss(true), start: postgres },
+  { id: 'bullRedis', name: 'BullMQ on Redis', driver: bullMq, start: redisServer },
+]
+const ids = [...new Set(all.map(({ id }) => id))]
+const only = choose('--only', values.only ?? ids.join(), ids)
+const subjects = all.filter(({ id }) => only.includes(id))
+const servers = new Map<Subject['start'], MeasuredServer>()
+for (const { start } of subjects) if (!servers.has(start)) servers.set(start, running.use(await start()))
+const jobs = await takeTurns('Jobs', subjects, rounds, ({ id, driver, start }, round) => {
+  // The first warm-up also covers JIT compilation.
+  const warmUpMs = Math.min(ms, round === 0 ? WARM_UP_MS : WARM_UP_MS / 3)
+  return measure(driver, servers.get(start) as MeasuredServer, `${id}${round}`, warmUpMs)
+})
+report('queues', { Jobs: jobs, ...(values.only === undefined ? { Backlog: await measureBacklogs() } : {}) })

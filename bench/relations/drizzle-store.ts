@@ -1,8 +1,7 @@
 /** The page of posts through Drizzle's relational query, which sends PostgreSQL one statement with lateral joins. */
-import { pipeline } from 'node:stream/promises'
 import type { Pool } from 'pg'
-import { from as copyFrom } from 'pg-copy-streams'
 import { requirePeer } from '../application/servers.ts'
+import { Connection } from '../stores/postgres.ts'
 import { batchesOf, PAGE_POSTS, type ReadPage, SHOWN_COMMENTS } from './workload.ts'
 
 type RelationBuilders = Record<'one' | 'many', (...args: unknown[]) => unknown>
@@ -52,13 +51,14 @@ export async function loadDrizzle(
   postCount: number,
 ): Promise<Record<'drizzle' | 'drizzle, prepared', ReadPage>> {
   const client = await pool.connect()
-  await client.query(TABLES)
+  const connection = new Connection(client)
+  await connection.execute(TABLES)
   for (const [table, rows] of batchesOf(postCount)) {
     // No value has a quote, so its JSON text is valid CSV.
     const lines = rows.map((row) => JSON.stringify(Object.values(row)).slice(1, -1))
-    await pipeline([lines.join('\n')], client.query(copyFrom(`COPY ${table} FROM STDIN CSV`)))
+    await connection.copy(`COPY ${table} FROM STDIN CSV`, [lines.join('\n')])
   }
-  for (const statement of [INDEXES, 'VACUUM ANALYZE', 'CHECKPOINT', PREWARM]) await client.query(statement)
+  await connection.execute(INDEXES, 'VACUUM ANALYZE', 'CHECKPOINT', PREWARM)
   client.release()
 
   const db = drizzle({ client: pool, schema })

@@ -16,7 +16,9 @@ export function spread(summary: Summary | null, digits: number): string {
 }
 
 /** The median of the ratios, and their range if the rounds differ. */
-export function ratioSpread({ median, min, max }: Summary): string {
+export function ratioSpread(ratios: Summary | null): string {
+  if (ratios === null) return DASH
+  const { median, min, max } = ratios
   return `${short(median)}×${min === max ? '' : ` (${short(min)}–${short(max)})`}`
 }
 

@@ -1,57 +1,29 @@
 /** The measurements of a run by round, and their summaries: medians with ranges, and ratios within a round. */
 import assert from 'node:assert/strict'
-import type { LoadTest } from '../../src/cli/bench/resp-requests.ts'
-import type { LoadFigures } from '../load/load-task.ts'
-import type { SubjectName } from '../stores/subjects.ts'
 
-export type Cell = { readonly subject: SubjectName; readonly test: LoadTest; readonly pipeline: number }
-export type Figure = 'requestsPerSecond' | 'p50Ms' | 'p99Ms' | 'maxMs' | 'cpuUsPerRequest' | 'residentMib'
+/** CPU times are per call. */
+export const FIGURE_TITLES = {
+  perSecond: 'Per second',
+  cpuUs: 'Total CPU time, µs',
+  serverUs: 'Server CPU time, µs',
+  clientUs: 'Client CPU time, µs',
+  p50Ms: 'p50, ms',
+  p99Ms: 'p99, ms',
+  maxMs: 'Maximum, ms',
+  gapMs: 'Gap, ms',
+  memoryMib: 'Memory, MiB',
+  attempts: 'Attempts',
+  poolSize: 'Pool size',
+} as const
+export type Figure = keyof typeof FIGURE_TITLES
+
+/** One store in one round. */
+export type Figures = Readonly<Partial<Record<Figure, number>>>
+/** The rounds of one load, by store. */
+export type StoreRounds = Readonly<Record<string, readonly Figures[]>>
+/** By the title of the load. */
+export type Loads = Readonly<Record<string, StoreRounds>>
 export type Summary = { readonly median: number; readonly min: number; readonly max: number }
-
-export type RoundFigures = Pick<LoadFigures, Figure>
-export type SavedRounds = Readonly<Record<string, readonly RoundFigures[]>>
-
-export class Rounds {
-  readonly #figures: Map<string, readonly RoundFigures[]>
-
-  constructor(saved: SavedRounds = {}) {
-    this.#figures = new Map(Object.entries(saved))
-  }
-
-  /** Rounds must be added in order, with each cell once per round. */
-  add(
-    cell: Cell,
-    { requestsPerSecond, p50Ms, p99Ms, maxMs, cpuUsPerRequest, residentMib }: RoundFigures,
-  ): void {
-    const figures = { requestsPerSecond, p50Ms, p99Ms, maxMs, cpuUsPerRequest, residentMib }
-    this.#figures.set(keyOf(cell), [...(this.#figures.get(keyOf(cell)) ?? []), figures])
-  }
-
-  /** Null when the cell was not measured. */
-  summary(cell: Cell, figure: Figure): Summary | null {
-    const found = this.#figures.get(keyOf(cell))
-    return found === undefined ? null : summarize(found.map((figures) => figures[figure]))
-  }
-
-  /** Summarises the ratios within each round. Returns null if either side was not measured. */
-  ratio(cell: Cell, against: SubjectName, figure: Figure): Summary | null {
-    const ours = this.#figures.get(keyOf(cell))
-    const theirs = this.#figures.get(keyOf({ ...cell, subject: against }))
-    if (ours === undefined || theirs === undefined) return null
-    assert.equal(ours.length, theirs.length)
-    return summarize(ours.map((figures, round) => figures[figure] / (theirs[round] as RoundFigures)[figure]))
-  }
-
-  /** The highest latency of all rounds. */
-  worstMs(cell: Cell): number | null {
-    const found = this.#figures.get(keyOf(cell))
-    return found === undefined ? null : Math.max(...found.map(({ maxMs }) => maxMs))
-  }
-
-  toJSON(): SavedRounds {
-    return Object.fromEntries(this.#figures)
-  }
-}
 
 export function summarize(values: readonly number[]): Summary {
   assert(values.length > 0)
@@ -64,6 +36,19 @@ export function summarize(values: readonly number[]): Summary {
   }
 }
 
-function keyOf({ subject, test, pipeline }: Cell): string {
-  return `${test}/${pipeline}/${subject}`
+/** Empty if the figure was not measured. */
+export function valuesOf(rounds: readonly Figures[] | undefined, figure: Figure): number[] {
+  return (rounds ?? []).flatMap((figures) => figures[figure] ?? [])
+}
+
+/** Null if there are no values. */
+export function medianOf(values: readonly number[]): number | null {
+  return values.length === 0 ? null : summarize(values).median
+}
+
+/** Summarises the ratios within each round. Returns null if either side was not measured. */
+export function ratioByRound(ours: readonly number[], theirs: readonly number[]): Summary | null {
+  if (ours.length === 0 || theirs.length === 0) return null
+  assert.equal(ours.length, theirs.length, 'a ratio needs the same rounds on both sides')
+  return summarize(ours.map((value, round) => value / (theirs[round] as number)))
 }

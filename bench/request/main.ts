@@ -1,167 +1,165 @@
 /**
- * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls also on SQLite. Run
- * `bash bench/application/setup.sh` first; bench/README.md has the flags.
+ * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls also on SQLite. Needs
+ * bench/application/setup.sh.
+ *
+ *   node bench/request/main.ts [--only open,shared,connect,sqlite,handoffs,postgres] [--loads turns,turn,get,recent,search,commit]
+ *     [--before 0.10.0] [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
+ *
+ * `--seconds` applies to the turns of 32 callers; a load with one caller runs for at most a second. `--warm-up` is a number of calls.
+ * `--no-signals` adds each handle without abort signals. `--busy` does not wait for the host to become idle. `--profile` saves a CPU
+ * profile of each load and thread, and lists the functions with the most self time.
  */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { untilIdle } from '../application/servers.ts'
-import { choose } from '../choose.ts'
-import { countCalls, renderTally, sampleThreads, totalOf } from '../probes/thread-profiles.ts'
-import { warmUpInTurns } from '../reports/round-ratios.ts'
-import { targetTable } from '../reports/targets.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
 import {
-  type Cell,
-  type Cells,
-  HANDLES,
-  type RequestRun,
-  renderRequest,
-  requestTargets,
-  SHORT_MS,
-  SUBJECTS,
-  type SubjectName,
-} from './report.ts'
-import { type Subject, startSubject } from './subject.ts'
-import { CALLERS, LOADS, type LoadName } from './workload.ts'
+  holdfastServer,
+  type MeasuredServer,
+  postgresServer,
+  temporaryDirectory,
+  untilIdle,
+} from '../application/servers.ts'
+import { choose } from '../choose.ts'
+import { probeEnvironment, renderTally, sampleThreads, totalOf } from '../probes/thread-profiles.ts'
+import type { StoreRounds } from '../reports/rounds.ts'
+import { buildsOf, commonFlags, flag, HOLDFAST, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
+import type { Outcome } from '../runner/callers.ts'
+import { type Contender, compare, warmUp } from '../runner/compare.ts'
+import { startTaskProcess } from '../runner/task-process.ts'
+import type { Setup, Task } from './application-process.ts'
+import { CALLERS, type CallName, LOADS, type LoadName } from './workload.ts'
 
-type Measurement = {
-  readonly label: string
-  readonly subject: Subject
-  readonly load: LoadName
-  readonly cell: Cell
+type Subject = {
+  /** The processes that run Holdfast's code. */
+  readonly probed: readonly number[]
+  /** Empty if the subject lacks the load's call. */
+  readonly under: (load: LoadName) => Contender[]
 }
 
-const COUNTED_CALLS = 128
+const TITLES: Readonly<Record<Setup['name'], string>> = {
+  open: 'open()',
+  shared: 'shared',
+  connect: 'connect()',
+  sqlite: 'SQLite',
+  handoffs: 'Empty handoffs',
+  postgres: POSTGRES,
+}
+const HANDLES = ['open', 'shared', 'connect']
+const ONE_CALLER_MS = 1_000
+const PROFILE_MS = 3_000
+const PROFILE_FUNCTIONS = 25
 
 const { values } = parseArgs({
   options: {
-    only: { type: 'string' },
-    loads: { type: 'string' },
-    callers: { type: 'string' },
+    ...commonFlags(3, 10),
+    only: flag(Object.keys(TITLES).join()),
+    loads: flag(Object.keys(LOADS).join()),
+    'warm-up': flag('12000'),
+    users: flag(String(4 * CALLERS)),
     before: { type: 'string' },
-    quick: { type: 'boolean', default: false },
-    'compare-signals': { type: 'boolean', default: false },
-    rounds: { type: 'string' },
-    seconds: { type: 'string' },
-    'warm-up': { type: 'string' },
-    top: { type: 'string' },
+    'no-signals': { type: 'boolean', default: false },
+    busy: { type: 'boolean', default: false },
     profile: { type: 'string' },
-    results: { type: 'string' },
   },
 })
-const chosen = <Name extends string>(
-  flag: string,
-  list: string | undefined,
-  all: Record<Name, unknown>,
-): readonly Name[] => choose(flag, list ?? Object.keys(all).join(), Object.keys(all) as Name[])
-const names = chosen('--only', values.only, SUBJECTS)
-const loads = chosen('--loads', values.loads, LOADS)
-const rounds = numberOption('--rounds', values.rounds ?? (values.quick ? '1' : '3'))
-const measureMs = numberOption('--seconds', values.seconds ?? (values.quick ? '1' : '10')) * 1_000
-const warmUpCalls = numberOption('--warm-up', values['warm-up'] ?? (values.quick ? '500' : '12000'))
-const top = numberOption('--top', values.top ?? '25')
-const callers = values.callers === undefined ? undefined : numberOption('--callers', values.callers)
-assert((callers ?? 1) <= CALLERS, `--callers is at most ${CALLERS}`)
-const taskOf = (load: LoadName) => ({ call: LOADS[load].call, callers: callers ?? LOADS[load].callers })
-const settle = (windowMs: number): Promise<void> => (values.quick ? Promise.resolve() : untilIdle(windowMs))
+const { rounds, ms, report } = startBenchmark(values)
+const names = choose('--only', values.only, Object.keys(TITLES) as Setup['name'][])
+const loads = choose('--loads', values.loads, Object.keys(LOADS) as LoadName[])
+const warmUpCalls = numberOption('--warm-up', values['warm-up'])
+const users = numberOption('--users', values.users)
+assert(users >= CALLERS, `--users must be at least ${CALLERS}`)
+const settle = (windowMs: number): Promise<void> => (values.busy ? Promise.resolve() : untilIdle(windowMs))
+await using running = new AsyncDisposableStack()
+
+async function start(
+  title: string,
+  name: Setup['name'],
+  checkout: string,
+  hasSignals: boolean,
+): Promise<Subject> {
+  console.error(`loading ${title}`)
+  const variables = values.profile === undefined ? {} : probeEnvironment()
+  let server: MeasuredServer | undefined
+  if (name === 'postgres') server = running.use(await postgresServer(512))
+  if (name === 'connect')
+    server = running.use(await holdfastServer(undefined, join(checkout, 'src/cli/main.js'), variables))
+  const setup: Setup = {
+    name,
+    checkout,
+    users,
+    hasSignals,
+    location: server?.url ?? join(temporaryDirectory(), 'data'),
+  }
+  const path = join(import.meta.dirname, 'application-process.ts')
+  const child = running.use(await startTaskProcess<Task, Outcome>(path, setup, variables))
+  return {
+    probed: HANDLES.includes(name) ? [child.pid, ...(server === undefined ? [] : [server.pid])] : [],
+    under(load) {
+      const { call, callers } = LOADS[load]
+      let poolSize: number = callers
+      const contender: Contender = {
+        name: title,
+        server,
+        clientPids: [child.pid],
+        resizePool: name === 'postgres' ? (size) => void (poolSize = size) : undefined,
+        run: (extent) => child.run({ ...extent, call, callers, poolSize }),
+      }
+      return (child.firstMessage as CallName[]).includes(call) ? [contender] : []
+    },
+  }
+}
+
+async function profile({ probed, under }: Subject, load: LoadName, directory: string): Promise<void> {
+  for (const contender of probed.length > 0 ? under(load) : []) {
+    const label = `${contender.name} ${load}`
+    const samples = await sampleThreads(
+      probed,
+      () => contender.run({ ms: PROFILE_MS }),
+      join(directory, label),
+    )
+    console.log(
+      `${label}: self time, %\n${renderTally(samples, totalOf(samples) / 100, PROFILE_FUNCTIONS)}\n`,
+    )
+  }
+}
+
 const subjects: Subject[] = []
-const measurements: Measurement[] = []
-
-async function prepare(
-  name: SubjectName,
-  label: string,
-  root: string,
-  results: Cells,
-  hasSignals = HANDLES.includes(name),
-): Promise<void> {
-  console.error(`${label}: loading`)
-  const started = await startSubject(name, root, values.quick ? CALLERS : 4 * CALLERS)
-  const subject: Subject = { ...started, run: (task) => started.run({ ...task, hasSignals }) }
-  subjects.push(subject)
-
-  for (const load of loads.filter((each) => subject.calls.includes(LOADS[each].call))) {
-    const cell: Cell = { perSecond: [], cpuUs: [] }
-
-    results[`${name}/${load}`] = cell
-    measurements.push({ label: `${label}-${load}`, subject, load, cell })
+for (const name of names) {
+  const isHandle = HANDLES.includes(name)
+  for (const { name: build, checkout } of buildsOf(isHandle ? values.before : undefined))
+    subjects.push(
+      await start(TITLES[name] + (build === HOLDFAST ? '' : `, ${build}`), name, checkout, isHandle),
+    )
+  if (isHandle && values['no-signals'])
+    subjects.push(await start(`${TITLES[name]}, no signals`, name, PROJECT_ROOT, false))
+}
+// The vector indexes are built first, because a subject that waited for them would lose its optimized code.
+await settle(2_000)
+// A turn warms up all four calls, and the turns come first among the loads.
+const firstLoads = subjects.flatMap(({ under }) => loads.flatMap(under).slice(0, 1))
+await warmUp(firstLoads, warmUpCalls)
+await settle(2_000)
+const results: Record<string, StoreRounds> = {}
+for (const load of loads) {
+  const { title, call, callers } = LOADS[load]
+  const plan = {
+    callers,
+    rounds,
+    ms: callers > 1 ? ms : Math.min(ms, ONE_CALLER_MS),
+    settle: call === 'turn' || call === 'commit' ? () => settle(200) : undefined,
   }
+  results[title] = await compare(
+    title,
+    subjects.flatMap(({ under }) => under(load)),
+    plan,
+  )
+  if (values.profile !== undefined)
+    for (const subject of subjects) await profile(subject, load, values.profile)
 }
-
-async function warmUp(): Promise<void> {
-  await warmUpInTurns(subjects, warmUpCalls, async (subject, calls) => {
-    let isWarm = false
-    for (const { load } of measurements.filter((one) => one.subject === subject)) {
-      // A turn warms up all four calls.
-      await subject.run({ ...taskOf(load), calls: Math.ceil(isWarm ? calls / 50 : calls) })
-      isWarm ||= LOADS[load].call === 'turn'
-    }
-  })
-}
-
-/** The CPU time of a write includes the background work that follows it. */
-async function measure({ subject, load, cell }: Measurement): Promise<void> {
-  // V8 discards optimized code while a subject waits for its turn.
-  await subject.run({ ...taskOf(load), ms: SHORT_MS })
-  const startUs = subject.cpuUs()
-  const { calls, ms } = await subject.run({ ...taskOf(load), ms: load === 'turns' ? measureMs : SHORT_MS })
-  if (['turn', 'commit'].includes(LOADS[load].call)) await settle(200)
-  cell.perSecond.push((1_000 * calls) / ms)
-  cell.cpuUs.push((subject.cpuUs() - startUs) / calls)
-}
-
-async function profile({ label, subject, load }: Measurement, directory: string): Promise<void> {
-  const work = () => subject.run({ ...taskOf(load), ms: 3 * SHORT_MS })
-  const samples = await sampleThreads(subject.probed, work, join(directory, label))
-  console.log(`${label}: self time, %\n${renderTally(samples, totalOf(samples) / 100, top)}\n`)
-}
-
-async function count({ label, subject, load, cell }: Measurement): Promise<void> {
-  console.error(`${label}: counting function calls`)
-  const calls = await countCalls(subject.probed, () => subject.run({ ...taskOf(load), calls: COUNTED_CALLS }))
-  cell.functionCalls = totalOf(calls) / COUNTED_CALLS
-  console.log(`${label}: calls per operation\n${renderTally(calls, COUNTED_CALLS, top)}\n`)
-}
-
-try {
-  const run: RequestRun = { ...startRun(['request']), rounds, measureMs, cells: {} }
-  const before: Cells = {}
-  for (const name of names) {
-    await prepare(name, name, PROJECT_ROOT, run.cells)
-    if ((values.before !== undefined || values['compare-signals']) && HANDLES.includes(name))
-      await prepare(
-        name,
-        `${name}-before`,
-        checkoutOf(values.before ?? PROJECT_ROOT),
-        before,
-        !values['compare-signals'],
-      )
-  }
-  // The vector indexes are built first, because a subject that waited for them would lose its optimized code.
-  await settle(2_000)
-  await warmUp()
-  await settle(2_000)
-  for (const { label, subject, load, cell } of measurements)
-    if (label.startsWith('postgres') && taskOf(load).callers > 1)
-      cell.poolSize = (await subject.run({ ...taskOf(load), ms: SHORT_MS, tunesPool: true })).poolSize
-  for (let round = 1; round <= rounds; round++) {
-    console.error(`round ${round}`)
-    for (const load of loads)
-      for (const one of round % 2 === 0 ? measurements.toReversed() : measurements)
-        if (one.load === load) await measure(one)
-  }
-  const probed = measurements.filter(({ subject }) => subject.probed.length > 0)
-  if (values.profile !== undefined) for (const one of probed) await profile(one, values.profile)
-  if (values.top !== undefined) for (const one of probed) await count(one)
-  const targets = requestTargets(run).filter(({ measured }) => measured !== null)
-  console.log(`${renderRequest(run, before)}\n${targetTable(targets)}`)
-  const isSmoke =
-    values.quick ||
-    (values.only ?? values.seconds ?? values.loads ?? values.callers ?? values['warm-up']) !== undefined
-  console.error(`saved in ${saveRun(values.results ?? (isSmoke ? SMOKE_RESULTS : RESULTS), 'request', run)}`)
-} finally {
-  await Promise.all(subjects.map((subject) => subject.stop()))
-}
+report(
+  'request',
+  results,
+  `${rounds} rounds of ${ms / 1_000} s with ${CALLERS} callers, and of ${Math.min(ms, ONE_CALLER_MS) / 1_000} s with one`,
+)

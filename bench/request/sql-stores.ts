@@ -1,18 +1,8 @@
 /** The chat turn on PostgreSQL and on SQLite. Both use prepared statements and sync their WAL before a commit returns. */
 import assert from 'node:assert/strict'
 import { DatabaseSync } from 'node:sqlite'
-import type { ConnectionPool } from '../application/connection-pool.ts'
-import { connectPostgres } from '../application/postgres-client.ts'
-import { encodeVector } from '../vectors/postgres-vector.ts'
-import {
-  CALLERS,
-  type ChatStore,
-  DIMENSION,
-  HITS,
-  RECENT_MESSAGES,
-  type Text,
-  type User,
-} from './workload.ts'
+import { encodeVector, type Postgres, placeholders } from '../stores/postgres.ts'
+import { type ChatStore, DIMENSION, HITS, RECENT_MESSAGES, type Text, type User } from './workload.ts'
 
 const TABLES = `
   CREATE TABLE users (id uuid PRIMARY KEY, name text, sent integer);
@@ -20,6 +10,7 @@ const TABLES = `
   CREATE INDEX recent ON messages (owner, created)`
 /** An exact scan of one user's notes is faster than a filtered HNSW search. */
 const NOTES = `
+  CREATE EXTENSION vector;
   CREATE TABLE notes (id uuid PRIMARY KEY, owner uuid, body text, vector vector(${DIMENSION}) STORAGE PLAIN);
   CREATE INDEX ON notes (owner)`
 const GET = 'SELECT id, name, sent FROM users WHERE id = $1'
@@ -28,23 +19,17 @@ const SEARCH = `SELECT id, body FROM notes WHERE owner = $1 ORDER BY vector <-> 
 /** One statement, so the commit takes one round trip. */
 const COMMIT = `WITH updated AS (UPDATE users SET sent = $3 WHERE id = $2) INSERT INTO messages VALUES ($1, $2, $3, $4)`
 
-export async function postgresStore(url: string, pool: ConnectionPool): Promise<ChatStore> {
-  const { first, query: queryOn } = await connectPostgres(url, CALLERS)
-  const query = (text: string, values: unknown[]): ReturnType<typeof queryOn> =>
-    pool.use((connection) => queryOn(connection, text, values))
+export function postgresStore(postgres: Postgres): ChatStore {
   const insert = (table: string, rows: readonly object[]): Promise<unknown> => {
-    const values: unknown[] = []
-    const tuples = rows.map(
-      (row) =>
-        `(${Object.values(row)
-          .map((value) => `$${values.push(value)}`)
-          .join()})`,
+    const values = rows.flatMap((row): unknown[] => Object.values(row))
+    return postgres.query(
+      `INSERT INTO ${table} VALUES ${placeholders(rows.length, values.length / rows.length)}`,
+      values,
     )
-    return query(`INSERT INTO ${table} VALUES ${tuples.join()}`, values)
   }
   return {
     load: async (data) => {
-      await first.query(`${TABLES}; ${NOTES}`)
+      await postgres.first.execute(TABLES, NOTES)
       for (const { user, messages, notes } of data) {
         await insert('users', [user])
         await insert('messages', messages)
@@ -53,13 +38,13 @@ export async function postgresStore(url: string, pool: ConnectionPool): Promise<
           notes.map((note) => ({ ...note, vector: encodeVector(note.vector) })),
         )
       }
-      for (const statement of ['VACUUM ANALYZE', 'CHECKPOINT']) await first.query(statement)
+      await postgres.first.execute('VACUUM ANALYZE', 'CHECKPOINT')
     },
-    get: async (id) => (await query(GET, [id])).rows[0] as User,
-    recent: async (owner) => (await query(RECENT, [owner])).rows as Text[],
-    search: async (owner, vector) => (await query(SEARCH, [owner, encodeVector(vector)])).rows as Text[],
+    get: async (id) => (await postgres.rows<User>(GET, id))[0],
+    recent: (owner) => postgres.rows<Text>(RECENT, owner),
+    search: (owner, vector) => postgres.rows<Text>(SEARCH, owner, encodeVector(vector)),
     commit: async (_user, { id, owner, created, body }) =>
-      assert.equal((await query(COMMIT, [id, owner, created, body])).rowCount, 1),
+      assert.equal((await postgres.query(COMMIT, [id, owner, created, body])).rowCount, 1),
   }
 }
 

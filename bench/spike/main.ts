@@ -4,7 +4,7 @@
  * for the memory limit of the three nodes.
  *
  *   node bench/spike/main.ts [--stores open,cluster,postgres] [--loads 0.5,1,2,3,10] [--seconds 10]
- *     [--plot docs/images/spike.svg] [--table bench/results/spike.md]
+ *     [--plot bench/images/spike.svg] [--table bench/results/spike.md]
  */
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
@@ -30,7 +30,7 @@ const { values } = parseArgs({
     stores: { type: 'string', default: [...STORES.keys()].join() },
     loads: { type: 'string', default: '0.5,1,2,3,10' },
     seconds: { type: 'string', default: '10' },
-    plot: { type: 'string', default: join(PROJECT_ROOT, 'docs/images/spike.svg') },
+    plot: { type: 'string', default: join(PROJECT_ROOT, 'bench/images/spike.svg') },
     table: { type: 'string', default: join(PROJECT_ROOT, 'bench/results/spike.md') },
   },
 })

@@ -1,13 +1,8 @@
-/** The request on PostgreSQL, with prepared statements. It takes one connection of the default pool, which has a timeout. */
-import { postgresServer, requirePeer } from '../application/servers.ts'
-import { encodeVector } from '../vectors/postgres-vector.ts'
+/** The request on PostgreSQL, with prepared statements. It takes one connection of node-postgres' own pool, whose timeout sheds load. */
+import { Pool } from 'pg'
+import { postgresServer } from '../application/servers.ts'
+import { Connection, encodeVector, Postgres } from '../stores/postgres.ts'
 import { DIMENSION, HITS, MAX_WAIT_MS, PRODUCTS, productOf, type Store, TIMEOUT_MS } from './workload.ts'
-
-type Queries = {
-  query(query: string | object, values?: unknown[]): Promise<{ readonly rows: { id: number }[] }>
-}
-type Connection = Queries & { release(): void }
-type Pool = Queries & { connect(): Promise<Connection>; end(): Promise<void> }
 
 const QUERY_CANCELED = '57014'
 const TABLES = `
@@ -38,51 +33,51 @@ const STATEMENTS = {
 }
 
 export async function postgresStore(running: AsyncDisposableStack): Promise<Store> {
-  const pg = requirePeer('pg') as { readonly Pool: new (options: object) => Pool }
-  const { url } = running.adopt(await postgresServer(128), (server) => server.stop())
-  const poolWith = (options: object): Pool =>
-    running.adopt(new pg.Pool({ connectionString: url, ...options }), (one) => one.end())
-  const admin = poolWith({})
-  await admin.query(TABLES)
-  await admin.query(
+  const { url } = running.use(await postgresServer(128))
+  const { first: admin } = running.use(await Postgres.connect(url, 1))
+  await admin.execute(TABLES)
+  await admin.rows(
     `INSERT INTO products (${COLUMNS}) SELECT ${COLUMNS} FROM json_populate_recordset(null::products, $1)`,
-    [JSON.stringify(PRODUCTS)],
+    JSON.stringify(PRODUCTS),
   )
-  await admin.query(INDEXES)
-  const pool = poolWith({
+  await admin.execute(INDEXES)
+  const pool = new Pool({
+    connectionString: url,
     connectionTimeoutMillis: MAX_WAIT_MS,
     statement_timeout: TIMEOUT_MS,
     idleTimeoutMillis: 0,
   })
-  const column = async (text: string): Promise<number[]> => (await admin.query(text)).rows.map(({ id }) => id)
+  running.defer(() => pool.end())
+  const column = async (text: string): Promise<number[]> =>
+    (await admin.rows<{ id: number }>(text)).map(({ id }) => id)
   return {
     async request(number, acknowledged) {
       const { id, vector, text } = productOf(number)
-      const connection = await pool
+      const client = await pool
         .connect()
         .catch((error: Error) => (error.message.includes('timeout') ? null : Promise.reject(error)))
-      if (connection === null) return false
+      if (client === null) return false
+      const connection = new Connection(client)
       const run = (name: keyof typeof STATEMENTS, ...values: unknown[]): Promise<unknown> =>
-        connection.query({ name, text: STATEMENTS[name], values })
+        connection.query(STATEMENTS[name], values)
       try {
         await run('get', id)
         await run('aggregate')
         await run('search', encodeVector(Float32Array.from(vector)), text.replaceAll(' ', ' | '))
-        await connection.query('BEGIN')
-        await run('lock', id)
-        await run('sell', id)
-        await run('order', number, id)
-        await connection.query('COMMIT')
+        await connection.transaction(async () => {
+          await run('lock', id)
+          await run('sell', id)
+          await run('order', number, id)
+        })
         acknowledged.orders.push(number)
         await run('job', number)
         acknowledged.jobs.push(number)
         return true
       } catch (error) {
         if ((error as { readonly code?: string }).code !== QUERY_CANCELED) throw error
-        await connection.query('ROLLBACK')
         return false
       } finally {
-        connection.release()
+        client.release()
       }
     },
     readBack: async () => ({

@@ -57,7 +57,7 @@ export async function withLoads<Result>(
   }
 }
 
-/** A load task for this node. Omitted settings default to those of `npm run bench`. */
+/** A load task for this node. Omitted settings default to those of keys/main.ts. */
 export function taskFor(
   node: NodeProcess,
   task: Pick<LoadTask, 'test' | 'keys' | 'extent'> & Partial<LoadTask>,

@@ -10,6 +10,7 @@ import {
 } from '../../test/compatibility/differential/redis-server.ts'
 import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
 import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
+import { entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { etcdMissing, startEtcd } from './etcd-server.ts'
 
 type Address = { readonly host: string; readonly port: number }
@@ -29,7 +30,7 @@ export type Subject = {
 }
 
 /** In the order of the tables. */
-export const SUBJECTS = {
+const SUBJECTS = {
   'redis-memory': 'redis-server, no persistence: in memory only',
   'redis-always': 'redis-server, `appendfsync always`: on one disk',
   'redis-wait-1':
@@ -40,6 +41,8 @@ export const SUBJECTS = {
   'holdfast-1': 'Holdfast, one node: on one disk; reads are linearizable',
   'holdfast-3': 'Holdfast, three nodes, through the leader: on two of three disks; reads are linearizable',
   'holdfast-3-follower': 'the same three nodes through a follower: the same guarantee',
+  'released-1': 'the last release of Holdfast, one node',
+  'released-3': 'the last release of Holdfast, three nodes, through the leader',
 } as const satisfies Readonly<Record<string, string>>
 
 export type SubjectName = keyof typeof SUBJECTS
@@ -67,8 +70,16 @@ const STARTERS: readonly Starter[] = [
   { names: ['kvrocks'], start: async () => singleServer('kvrocks', await startKvrocks()) },
   { names: ['etcd-1'], start: () => startOneEtcd('etcd-1', 1) },
   { names: ['etcd-3'], start: () => startOneEtcd('etcd-3', 3) },
-  { names: ['holdfast-1'], start: startOneNode },
-  { names: ['holdfast-3', 'holdfast-3-follower'], start: startThreeNodes },
+  { names: ['holdfast-1'], start: () => startNodes('holdfast-1', { nodes: 1 }) },
+  { names: ['holdfast-3', 'holdfast-3-follower'], start: () => startNodes('holdfast-3', { nodes: 3 }) },
+  {
+    names: ['released-1'],
+    start: () => startNodes('released-1', { nodes: 1, program: entryPointOf(LATEST_RELEASE) }),
+  },
+  {
+    names: ['released-3'],
+    start: () => startNodes('released-3', { nodes: 3, program: entryPointOf(LATEST_RELEASE) }),
+  },
 ]
 
 export async function startSubjects(wanted: readonly SubjectName[]): Promise<Started> {
@@ -157,36 +168,24 @@ async function startOneEtcd(name: SubjectName, count: 1 | 3): Promise<Started> {
   return { subjects: [subject], stop: () => etcd.stop() }
 }
 
-async function startOneNode(): Promise<Started> {
-  const cluster = await startCluster({ nodes: 1 })
-  const subject: Subject = {
-    name: 'holdfast-1',
+async function startNodes(name: SubjectName, options: Parameters<typeof startCluster>[0]): Promise<Started> {
+  const cluster = await startCluster(options)
+  const throughLeader: Subject = {
+    name,
     protocol: 'redis',
     tests: REDIS_TESTS,
     pids: cluster.nodes.map(({ pid }) => pid),
     address: async () => (await cluster.leader()).redis,
+    ...(options.nodes === 1 ? {} : { settle: () => cluster.untilSettled() }),
   }
-  return { subjects: [subject], stop: () => cluster.destroy() }
-}
-
-async function startThreeNodes(): Promise<Started> {
-  const cluster = await startCluster({ nodes: 3 })
-  const common = {
-    protocol: 'redis',
-    tests: REDIS_TESTS,
-    pids: cluster.nodes.map(({ pid }) => pid),
-    settle: () => cluster.untilSettled(),
-  } as const
   const follower = async (): Promise<Address> => {
     const leader = await cluster.leader()
     const found = cluster.nodes.find((node) => node !== leader)
     return found?.redis ?? assert.fail('the three-node cluster has no follower')
   }
+  const throughFollower: Subject = { ...throughLeader, name: 'holdfast-3-follower', address: follower }
   return {
-    subjects: [
-      { ...common, name: 'holdfast-3', address: async () => (await cluster.leader()).redis },
-      { ...common, name: 'holdfast-3-follower', address: follower },
-    ],
+    subjects: name === 'holdfast-3' ? [throughLeader, throughFollower] : [throughLeader],
     stop: () => cluster.destroy(),
   }
 }

@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { connect, type RowOf } from '../../src/index.ts'
 import { numberOption } from '../../tools/number-option.ts'
-import { connectPostgres } from '../application/postgres-client.ts'
 import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
+import { type Connection, GENERIC_PLANS, Postgres } from '../stores/postgres.ts'
 
 const ORDERS = {
   schema: { customer: 'string', shop: 'integer', cents: 'integer', code: 'string', placed: 'date' },
@@ -38,12 +38,14 @@ const rowCount = numberOption('--rows', flags.rows)
 const backfillRows = Math.min(rowCount, numberOption('--backfill-rows', flags['backfill-rows']))
 
 await using cleanup = new AsyncDisposableStack()
-const holdfast = cleanup.adopt(await holdfastServer(), (server) => server.stop())
-const postgres = cleanup.adopt(await postgresServer(1_024), (server) => server.stop())
+const holdfast = cleanup.use(await holdfastServer())
+const postgres = cleanup.use(await postgresServer(1_024))
 const db = cleanup.use(await connect(holdfast.url))
 const bystander = cleanup.use(await connect(holdfast.url))
-const { clients, first, query } = await connectPostgres(postgres.url, 2)
-for (const client of clients) cleanup.defer(() => client.end())
+const { connections, first: admin } = cleanup.use(await Postgres.connect(postgres.url, 2, GENERIC_PLANS))
+const first = admin.client
+const query = (caller: number, text: string, values?: readonly unknown[]): ReturnType<Connection['query']> =>
+  (connections[caller] as Connection).query(text, values)
 const { collections } = db
 
 const quantile = (values: readonly number[], share: number): number =>

@@ -1,7 +1,6 @@
 /** The data sets. Their vectors are cached as raw float32 files and read in batches, so no measured process holds them all. */
 import assert from 'node:assert/strict'
 import { closeSync, existsSync, mkdirSync, openSync, readSync, renameSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import {
   DIMENSION as PICTURE_DIMENSION,
@@ -31,7 +30,8 @@ const SOURCES = {
   'fashion-mnist': (): Vectors => readPictures(),
   'fashion-mnist-correlated': (): Vectors => correlateWithFilter(readPictures()),
   wordnet: (): Promise<Vectors> => embedGlosses(QUERIES),
-  'wordnet-sample': (): Promise<Vectors> => embedGlosses(QUERIES, TEXT_SAMPLE_STRIDE),
+  'wordnet-half': (): Promise<Vectors> => embedGlosses(QUERIES, (at) => at < TEXT_ROWS / 2),
+  'wordnet-sample': (): Promise<Vectors> => embedGlosses(QUERIES, (at) => at % TEXT_SAMPLE_STRIDE === 0),
   clustered: (): Vectors => ({
     stored: clusteredVectors('rows', CLUSTERED_ROWS),
     queries: clusteredVectors('queries', QUERIES),
@@ -69,6 +69,13 @@ export const DATA_SETS = {
     isFilterOnly: true,
   },
   text: { title: 'Text', source: 'wordnet', rows: TEXT_ROWS, dimension: TEXT_DIMENSION, hasFilter: true },
+  'text-50k': {
+    title: 'Text 50k',
+    source: 'wordnet-half',
+    rows: TEXT_ROWS / 2,
+    dimension: TEXT_DIMENSION,
+    hasFilter: true,
+  },
   '10k': { ...clustered, title: 'Clustered 10k', rows: 10_000 },
   '100k': { ...clustered, title: 'Clustered 100k', rows: 100_000 },
   '1m': { ...clustered, title: 'Clustered 1M', rows: CLUSTERED_ROWS },
@@ -92,7 +99,7 @@ export type Batch = {
 }
 
 export function cachePath(name: string): string {
-  return join(tmpdir(), 'holdfast-vector-data', name)
+  return join(import.meta.dirname, '../../.programs/vector-data', name)
 }
 
 /** An interrupted write leaves no file under the final name. */

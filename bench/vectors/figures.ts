@@ -1,8 +1,8 @@
 /** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
 
-import { type Summary, summarize } from '../reports/rounds.ts'
-import type { RunRecord } from '../results.ts'
-import type { DataSetName, Scope } from './data-set.ts'
+import { type StoreRounds, type Summary, summarize } from '../reports/rounds.ts'
+import type { Comparison, RunRecord } from '../results.ts'
+import { type DataSetName, PERCENTS, type Scope } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
 import type { StoreName } from './stores.ts'
 
@@ -41,6 +41,8 @@ export type StoreOutcome = StoreFigures | { readonly failure: 'timeout' | 'error
 export type VectorRun = RunRecord & {
   readonly rows: number
   readonly timeoutSeconds: number
+  /** The duration of a round. */
+  readonly seconds?: number
   readonly stores: Partial<Record<StoreName, StoreOutcome>>
 }
 
@@ -118,6 +120,34 @@ export function ratioOf(
   const theirs = samples(figuresOf(run, peer), scope, measure)
   const ratios = ours.slice(0, theirs.length).map((value, round) => value / (theirs[round] as number))
   return ratios.length === 0 ? null : summarize(ratios)
+}
+
+/** The searches of one client as a comparison, whose loads are the scopes. Its method names the lowest recall target. */
+export function searchComparison({
+  stores,
+  rows: _rows,
+  timeoutSeconds: _timeout,
+  seconds,
+  ...record
+}: VectorRun): Comparison {
+  const loads: Record<string, StoreRounds> = {}
+  let [recall, rounds] = [1, 0]
+  for (const [store, outcome] of Object.entries(stores))
+    for (const scope of Object.keys(PERCENTS) as Scope[]) {
+      const figures = 'failure' in outcome ? undefined : outcome[scope]
+      if (figures === undefined) continue
+      loads[scope] = {
+        ...loads[scope],
+        [store]: figures.rounds.map(({ one }) => ({ perSecond: one.perSecond })),
+      }
+      recall = Math.min(recall, figures.target)
+      rounds = figures.rounds.length
+    }
+  return {
+    ...record,
+    loads,
+    method: `${rounds} rounds of ${seconds} s, one caller, a recall of at least ${recall}`,
+  }
 }
 
 function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measure): readonly number[] {

@@ -1,20 +1,21 @@
 /**
- * Compares Holdfast with other vector stores on one data set; bench/README.md lists the flags.
+ * Compares Holdfast with other vector stores on one data set; bench/vectors.md lists the flags.
  *
  * Each store builds its index alone and is swept for recall. The stores then take turns, round by round, at the highest
- * recall target that all servers, or all libraries, reach. Results are saved after every round. A store that fails or
+ * recall target that all servers, or all libraries, reach. Each round is printed, and saved with `--results`. A store that fails or
  * misses the build timeout is recorded as such, and the others continue.
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
 import { choose } from '../choose.ts'
-import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import { saveRun, startRun } from '../results.ts'
 import {
   DATA_SET_NAMES,
   DATA_SETS,
   type DataSet,
   type DataSetName,
+  PERCENTS,
   prepareVectors,
   QUERIES,
   rawMib,
@@ -47,9 +48,9 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     only: { type: 'string', default: STORE_NAMES.join(',') },
+    scopes: { type: 'string', default: Object.keys(PERCENTS).join() },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1' },
-    'headline-seconds': { type: 'string' },
     'warm-up': { type: 'string' },
     timeout: { type: 'string', default: '900' },
     rows: { type: 'string' },
@@ -63,11 +64,10 @@ const { values, positionals } = parseArgs({
 const only = choose('--only', values.only, STORE_NAMES)
 const rounds = numberOption('--rounds', values.rounds)
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
-const headlineMs = numberOption('--headline-seconds', values['headline-seconds'] ?? values.seconds) * 1_000
 const warmUpSearches = values['warm-up'] === undefined ? 0 : numberOption('--warm-up', values['warm-up'])
 const timeoutSeconds = numberOption('--timeout', values.timeout)
-const results =
-  values.results ?? (values.rows === undefined && !values['default-ef'] ? RESULTS : SMOKE_RESULTS)
+const scopes = choose('--scopes', values.scopes, Object.keys(PERCENTS) as Scope[])
+const chosenScopes = (data: DataSet): Scope[] => scopesOf(data).filter((scope) => scopes.includes(scope))
 
 type Sweep = Required<Pick<SearchFigures, 'sweep' | 'defaults'>>
 
@@ -82,6 +82,7 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
     ...startRun(values.reuse ? only : [...only, 'builds']),
     rows: data.rows,
     timeoutSeconds,
+    seconds: measureMs / 1_000,
     stores: {},
   }
   const stores = only.map((store) => new RunningStore(store, data, values.profile))
@@ -100,15 +101,17 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
     }
     for (const { store, build } of swept) {
       const figures: StoreFigures = { build, memoryMib: store.memoryMib() }
-      for (const scope of scopesOf(data)) figures[scope] = planRounds(swept, store, scope)
+      for (const scope of chosenScopes(data)) figures[scope] = planRounds(swept, store, scope)
       run.stores[store.name] = figures
     }
-    for (const scope of scopesOf(data)) for (const { store } of swept) await warmUp(run, store, scope)
+    for (const scope of chosenScopes(data)) for (const { store } of swept) await warmUp(run, store, scope)
     for (let round = 1; round <= rounds; round++) {
       // A store's compiler and garbage collector can run into the next turn, so no store always follows the same one.
       const order = round % 2 === 1 ? swept : swept.toReversed()
-      for (const scope of scopesOf(data)) for (const { store } of order) await measureRound(run, store, scope)
-      say(`saved round ${round} in ${saveRun(results, `vectors-${name}`, run)}`)
+      for (const scope of chosenScopes(data))
+        for (const { store } of order) await measureRound(run, store, scope)
+      if (values.results !== undefined)
+        say(`saved round ${round} in ${saveRun(values.results, `vectors-${name}`, run)}`)
     }
   } finally {
     for (const store of stores) await store.destroy()
@@ -142,7 +145,7 @@ async function buildOrJoin(
 async function buildAndSweep(store: RunningStore, data: DataSet, earlier: readonly Swept[]): Promise<Swept> {
   const build = await buildOrJoin(store, data, earlier)
   const sweeps: Swept['sweeps'] = {}
-  for (const scope of scopesOf(data)) sweeps[scope] = await sweep(store, data, scope)
+  for (const scope of chosenScopes(data)) sweeps[scope] = await sweep(store, data, scope)
   say(`${store.name}: ${store.memoryMib().toFixed(0)} MiB for ${rawMib(data).toFixed(0)} MiB of vectors`)
   return { store, build, sweeps }
 }
@@ -202,8 +205,7 @@ async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): 
   const planned = figures[scope] ?? assert.fail()
   const { target, rounds: measured } = planned
   const searches = { effort: effortOf(planned), scope, measureMs, searchesMin: 1 }
-  const oneMs = ['library', 'zvec'].includes(store.name) ? headlineMs : measureMs
-  const one = (await store.search({ ...searches, measureMs: oneMs, clients: 1 })).cost
+  const one = (await store.search({ ...searches, clients: 1 })).cost
   const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
   measured.push({ one, eight })
   figures.memoryMib = store.memoryMib()
@@ -234,6 +236,6 @@ for (const name of choose('data set', positionals.join(',') || DATA_SET_NAMES.jo
       await store.destroy()
     }
   }
-  for (const scope of scopesOf(data)) readTruth(data, scope)
+  for (const scope of chosenScopes(data)) readTruth(data, scope)
   if (!values.prepare) await compare(name, data)
 }

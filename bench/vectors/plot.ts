@@ -10,7 +10,6 @@ const COLOURS: Readonly<Record<StoreName, string>> = {
   released: '#56b4e9',
   'released-connect': '#999999',
   pgvector: '#0072b2',
-  'milvus-lite': '#009e73',
   library: '#d55e00',
   'released-library': '#56b4e9',
   zvec: '#000000',

@@ -14,7 +14,15 @@ import { renderPlot } from './plot.ts'
 import { renderServers } from './report.ts'
 import { vectorTargets } from './targets.ts'
 
-const NONE: VectorResults = { 'fashion-mnist': [], correlated: [], text: [], '10k': [], '100k': [], '1m': [] }
+const NONE: VectorResults = {
+  'fashion-mnist': [],
+  correlated: [],
+  text: [],
+  'text-50k': [],
+  '10k': [],
+  '100k': [],
+  '1m': [],
+}
 
 function point(recall: number, perSecond = 100): SweepPoint {
   return { effort: 10, recall, perSecond, p99Ms: 1, cpuUs: 1, clientCpuUs: 1 }
@@ -91,14 +99,16 @@ describe('the vector results on the page', () => {
   const stores = {
     holdfast: store([200]),
     pgvector: store([100]),
-    'milvus-lite': { failure: 'timeout' },
+    released: { failure: 'timeout' },
   } as const
   const results = { ...NONE, '1m': [run(stores)] }
 
   it('show losses in bold, and a peer that timed out', () => {
     const text = renderServers(results)
-    assert.match(text, /1 client \| 5,000 \|\n.*pgvector \| \*\*0.50×\*\* \|\n.*Milvus Lite \| – \|/)
-    assert.match(text, /index, s \| 10 \|\n.*pgvector \| 1.00× \|\n.*Milvus Lite \| timeout \(600 s\) \|/)
+    assert.match(text, /1 client \| 5,000 \|\n.*pgvector \| \*\*0.50×\*\* \|\n.*gRPC \| – \|/)
+    assert.match(text, /index, s \| 10 \|\n.*pgvector \| 1.00× \|/)
+    const late = renderServers({ ...NONE, '1m': [run({ ...stores, pgvector: { failure: 'timeout' } })] })
+    assert.match(late, /index, s \| 10 \|\n.*pgvector \| timeout \(600 s\) \|/)
   })
 
   it('show the recall with the default ef', () => {

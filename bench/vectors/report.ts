@@ -1,4 +1,4 @@
-/** The vector tables of the performance page: Holdfast's figures, and under each its ratio to every peer. */
+/** The vector tables of bench/vectors.md: Holdfast's figures, and under each its ratio to every peer. */
 import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
 import {
   DATA_SET_NAMES,
@@ -78,7 +78,7 @@ export function renderServers(results: VectorResults): string {
           ?.restartSeconds ?? null)
       : null
   return render(results, 'Holdfast gRPC', [
-    ...comparisonRows(results, 'holdfast', ['pgvector', 'milvus-lite', 'released']),
+    ...comparisonRows(results, 'holdfast', ['pgvector', 'released']),
     ['Restart to a complete index, s', (column) => short(restart(column))],
   ])
 }

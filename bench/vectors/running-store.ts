@@ -65,7 +65,9 @@ export class RunningStore {
     await builder.run({ kind: 'build', ...this.#task() }, timeoutMs)
     if (this.#server !== null) await this.#untilIdle()
     await this.#stop()
-    renameSync(this.#directory, cached)
+    // Unlike `renameSync`, this works across file systems.
+    execFileSync('mv', ['-T', this.#directory, `${cached}.partial`])
+    renameSync(`${cached}.partial`, cached)
     mkdirSync(this.#directory)
     return cached
   }

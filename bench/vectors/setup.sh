@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
 # Installs the stores that bench/vectors compares Holdfast with, and the tools that prepare its data sets, into .programs.
-# None of them is a dependency of Holdfast. Needs Linux with glibc, micromamba and Python 3.11.
+# None of them is a dependency of Holdfast. Needs Linux with glibc, and micromamba.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 bash tools/setup-conda.sh pgvector
-bash tools/setup-python.sh milvus-lite
 npm ci --prefix test/compatibility/retrieval --loglevel=error
 
 mkdir -p .programs/vector-peers
@@ -20,9 +19,7 @@ cat > package.json <<JSON
     "@lancedb/lancedb-linux-$architecture-gnu": "0.40.0",
     "@zvec/zvec": "0.7.0",
     "@zvec/bindings-linux-$architecture": "0.7.0",
-    "apache-arrow": "18.1.0",
-    "pg": "8.23.1",
-    "pg-copy-streams": "7.0.0"
+    "apache-arrow": "18.1.0"
   }
 }
 JSON

@@ -5,7 +5,7 @@ import type { StoreDriver } from './store.ts'
 export type Store = {
   readonly title: string
   /** Null for a library, which runs in the process that searches it. */
-  readonly server: 'holdfast' | 'released' | 'postgres' | 'milvus-lite' | null
+  readonly server: 'holdfast' | 'released' | 'postgres' | null
   /** Searches the server that this store has built, through another protocol. */
   readonly guestOf?: 'holdfast' | 'released'
   /** With `--reuse`, it opens a copy of this store's directory, so that both search the same graph. */
@@ -44,11 +44,6 @@ export const STORES = {
     title: 'pgvector',
     server: 'postgres',
     driver: async () => (await import('./stores/pgvector.ts')).pgvector,
-  },
-  'milvus-lite': {
-    title: 'Milvus Lite',
-    server: 'milvus-lite',
-    driver: async () => (await import('./stores/milvus.ts')).milvusLite,
   },
   library: {
     title: 'Holdfast open()',

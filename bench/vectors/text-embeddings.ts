@@ -10,12 +10,12 @@ type Model = (texts: readonly string[], options: object) => Promise<{ readonly d
 type Transformers = { readonly pipeline: (task: string, model: string, options: object) => Promise<Model> }
 
 /**
- * Embeds one in every `stride` documents. The queries are the first words of other glosses. Vectors have unit length, so L2 ranks
+ * Embeds the documents whose positions `isChosen` accepts. The queries are the first words of other glosses. Vectors have unit length, so L2 ranks
  * them as cosine does.
  */
 export async function embedGlosses(
   queryCount: number,
-  stride = 1,
+  isChosen: (position: number) => boolean = () => true,
 ): Promise<{ readonly stored: Float32Array; readonly queries: Float32Array }> {
   const requireExample = createRequire(new URL('../../examples/rag/models/package.json', import.meta.url))
   const { pipeline } = requireExample('@huggingface/transformers') as Transformers
@@ -24,7 +24,7 @@ export async function embedGlosses(
     session_options: { intraOpNumThreads: 1 },
   })
   const { documents, queries } = readWordnet(queryCount)
-  const sample = documents.filter((_, at) => at % stride === 0)
+  const sample = documents.filter((_, at) => isChosen(at))
   return { stored: await embed(model, sample), queries: await embed(model, queries) }
 }
 

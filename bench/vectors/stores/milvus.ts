@@ -1,12 +1,12 @@
 /**
- * Servers of the Milvus protocol: a Holdfast node and Milvus Lite. Searches use the official Node.js SDK with strong
+ * A Holdfast node through the Milvus protocol. Searches use the official Node.js SDK with strong
  * consistency. Inserts are column-based gRPC requests, the counterpart of PostgreSQL's binary COPY.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { succeeded } from '../../../test/integration/milvus-client.ts'
-import { type DataSet, filterOf, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
+import { type DataSet, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
 import { type Configure, type Place, type StoreDriver, writeConcurrently } from '../store.ts'
 import { connectPlainly, encode, insertRequest, send } from './milvus-messages.ts'
 
@@ -36,29 +36,10 @@ export const holdfast: StoreDriver = {
     })
   },
   open: async (place) => {
-    const configure = await open(place, uncachedFilters())
+    const configure = await open(place)
     await untilIndexed(place.address, place.data.rows)
     return configure
   },
-}
-
-/** Milvus Lite builds its indexes (FAISS HNSW, M 16, efConstruction 200) synchronously during the load. */
-export const milvusLite: StoreDriver = {
-  build: async (place, timed) => {
-    const client = await connect(place.address)
-    await create(client, place.data)
-    await timed(async () => {
-      await insert(place)
-      await succeeded(client.flush({ collection_names: [collection_name] }))
-      const indexes = [
-        { field_name: 'vector', index_type: 'HNSW', metric_type: 'L2' },
-        ...(place.data.hasFilter ? [{ field_name: 'share', index_type: 'INVERTED' }] : []),
-      ]
-      for (const index of indexes) await succeeded(client.createIndex({ collection_name, ...index }))
-      await succeeded(client.loadCollectionSync({ collection_name }))
-    })
-  },
-  open: (place) => open(place, filterOf),
 }
 
 export async function untilIndexed(
@@ -75,7 +56,8 @@ export async function untilIndexed(
   await client.closeConnection()
 }
 
-async function open({ address }: Place, nextFilter: typeof filterOf): Promise<Configure> {
+async function open({ address }: Place): Promise<Configure> {
+  const nextFilter = uncachedFilters()
   const client = await connect(address)
   await succeeded(client.loadCollectionSync({ collection_name }))
   return (ef, scope) => {

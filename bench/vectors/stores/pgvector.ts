@@ -4,24 +4,11 @@
  * filter, a B-tree and iterative scans, between which the planner chooses.
  */
 import assert from 'node:assert/strict'
-import type { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
+import { encodeVector, Postgres } from '../../stores/postgres.ts'
+import { postgresUrl } from '../../stores/postgres-server.ts'
 import { type DataSet, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
-import { encodeVector } from '../postgres-vector.ts'
-import { CLIENTS_MAX, requirePeer, type StoreDriver } from '../store.ts'
-
-type CopyStream = Writable & { readonly submit: unknown }
-type Client = {
-  connect(): Promise<void>
-  query(copy: CopyStream): CopyStream
-  query(query: string | object): Promise<{ readonly rows: readonly { readonly id: number }[] }>
-  on(event: 'notice', listener: (notice: Error) => void): void
-  end(): Promise<void>
-}
-
-const pg = requirePeer('pg') as { readonly Client: new (url: string) => Client }
-const copy = requirePeer('pg-copy-streams') as { readonly from: (statement: string) => CopyStream }
+import { CLIENTS_MAX, type StoreDriver } from '../store.ts'
 
 /** The signature, then empty flags and an empty extension. */
 const COPY_HEADER = Buffer.from('PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0', 'latin1')
@@ -29,7 +16,8 @@ const COPY_TRAILER = Buffer.from([0xff, 0xff])
 
 export const pgvector: StoreDriver = {
   build: async ({ address, data }, timed) => {
-    const client = await connect(address)
+    await using postgres = await Postgres.connect(postgresUrl(address), 1)
+    const { client } = postgres.first
     // pgvector sends a notice if the graph outgrows maintenance_work_mem, which makes the build much slower.
     client.on('notice', ({ message }) => console.error(`pgvector: ${message}`))
     await client.query('SET min_parallel_table_scan_size = 0')
@@ -39,7 +27,7 @@ export const pgvector: StoreDriver = {
     )
     const { connectivity, expansionAdd } = settingsFor(data.dimension)
     await timed(async () => {
-      await pipeline(copyData(data), client.query(copy.from('COPY items FROM STDIN (FORMAT BINARY)')))
+      await postgres.first.copy('COPY items FROM STDIN (FORMAT BINARY)', copyData(data))
       await client.query('ALTER TABLE items ADD PRIMARY KEY (id)')
       if (data.hasFilter) await client.query('CREATE INDEX ON items (share)')
       await client.query(
@@ -49,29 +37,22 @@ export const pgvector: StoreDriver = {
     })
     // Otherwise autovacuum would run during the measurements.
     await client.query('VACUUM items')
-    await client.end()
   },
   open: async ({ address }) => {
-    const clients = await Promise.all(Array.from({ length: CLIENTS_MAX }, () => connect(address)))
-    await clients[0]?.query("SELECT pg_prewarm('items'), pg_prewarm('items_hnsw')")
+    const { connections, first } = await Postgres.connect(postgresUrl(address), CLIENTS_MAX)
+    await first.execute("SELECT pg_prewarm('items'), pg_prewarm('items_hnsw')")
     return async (ef, scope) => {
       // A cached plan would not reflect the cost of the new ef_search.
       const settings = `SET hnsw.ef_search = ${ef ?? 'DEFAULT'}; SET hnsw.iterative_scan = ${scope !== 'all' ? 'relaxed_order' : 'off'}; DISCARD PLANS`
-      for (const client of clients) await client.query(settings)
+      for (const connection of connections) await connection.execute(settings)
       const text = `SELECT id FROM items ${scope !== 'all' ? `WHERE ${filterOf(scope)}` : ''} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
       return async (vector, at) => {
-        const client = clients[at] ?? assert.fail(`no client ${at}`)
-        const { rows } = await client.query({ name: scope, text, values: [encodeVector(vector)] })
+        const connection = connections[at] ?? assert.fail(`no client ${at}`)
+        const { rows } = await connection.query<{ id: number }>(text, [encodeVector(vector)])
         return rows.map(({ id }) => id)
       }
     }
   },
-}
-
-async function connect(address: string): Promise<Client> {
-  const client = new pg.Client(`postgres://bench@${address}/postgres`)
-  await client.connect()
-  return client
 }
 
 /** A tuple is a 16-bit field count, then a 32-bit length and the bytes of each field, all big-endian. */

@@ -4,12 +4,11 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { endProcess } from '../../test/support/end-process.ts'
 
-export type TaskProcess<Task, Done> = {
+export type TaskProcess<Task, Done> = AsyncDisposable & {
   readonly pid: number
   readonly firstMessage: unknown
   /** Rejects if the process exits. */
   readonly run: (task: Task) => Promise<Done>
-  stop(): Promise<unknown>
 }
 
 export async function startTaskProcess<Task extends object, Done>(
@@ -17,7 +16,9 @@ export async function startTaskProcess<Task extends object, Done>(
   setup: { readonly name: string },
   variables: Readonly<Record<string, string>> = {},
 ): Promise<TaskProcess<Task, Done>> {
-  const child = fork(path, [JSON.stringify(setup)], { env: { ...process.env, ...variables } })
+  // A reply can hold 100,000 latencies, which JSON would encode too slowly.
+  const options = { env: { ...process.env, ...variables }, serialization: 'advanced' } as const
+  const child = fork(path, [JSON.stringify(setup)], options)
   const exited = once(child, 'exit').then(() => assert.fail(`the application process ${setup.name} exited`))
   const reply = async (): Promise<unknown> => (await Promise.race([once(child, 'message'), exited]))[0]
   return {
@@ -27,6 +28,15 @@ export async function startTaskProcess<Task extends object, Done>(
       child.send(task)
       return reply() as Promise<Done>
     },
-    stop: () => endProcess(child),
+    [Symbol.asyncDispose]: () => endProcess(child),
   }
+}
+
+/** The child's side. A task that fails ends the process. */
+export function answerTasks<Task>(
+  run: (task: Task) => Promise<unknown>,
+  firstMessage: unknown = 'ready',
+): void {
+  process.on('message', (task: Task) => void run(task).then((result) => process.send?.(result)))
+  process.send?.(firstMessage)
 }

@@ -1,0 +1,166 @@
+/** The headline figures: which benchmarks measure them, with which flags, and which of their results each row shows. */
+import { LATEST_RELEASE } from '../../tools/previous-release.ts'
+import type { Figure } from '../reports/rounds.ts'
+import { HOLDFAST, POSTGRES } from '../runner/benchmark.ts'
+
+export const PREVIOUS = LATEST_RELEASE.name
+
+export type Benchmark = {
+  readonly title: string
+  /** A script in bench/ with its flags. */
+  readonly command: string
+  /** Further flags for a smoke test. A repeated flag overrides the earlier one. */
+  readonly quick: string
+  /** The name of the file in which the script saves its results. */
+  readonly results: string
+}
+
+const QUICK = '--rounds 1 --seconds 0.2'
+const KEYS = { quick: `${QUICK} --keys 2000`, results: 'keys' }
+
+/** Together, they take about 12 minutes. Every peer has the same rounds and warm-up as Holdfast. */
+export const BENCHMARKS = {
+  posts: {
+    title: 'Posts',
+    command: `posts/main.ts --before ${PREVIOUS} --seconds 5`,
+    quick: `${QUICK} --warm-up 24 --posts 500`,
+    results: 'posts',
+  },
+  chat: {
+    title: 'Chat turns',
+    command: `request/main.ts --before ${PREVIOUS} --only open,postgres --loads turns,turn --seconds 5`,
+    quick: `${QUICK} --warm-up 24 --users 32 --busy`,
+    results: 'request',
+  },
+  orders: {
+    title: 'TPC-C-like transactions',
+    command: `order-entry/main.ts --before ${PREVIOUS} --callers 8 --seconds 5`,
+    quick: `${QUICK} --warm-up 24 --warehouses 1 --items 500 --customers 30`,
+    results: 'order-entry',
+  },
+  jobs: {
+    title: 'Jobs',
+    command: `queues/main.ts --before ${PREVIOUS} --only exactlyOnce,holdfast,bullRedis --seconds 4`,
+    quick: QUICK,
+    results: 'queues',
+  },
+  keys: {
+    title: 'Keys on one node',
+    ...KEYS,
+    command:
+      'keys/main.ts --only holdfast-1,released-1,kvrocks,redis-always --tests set,get --pipelines 1 --rounds 3',
+  },
+  replicated: {
+    title: 'Keys on three nodes',
+    ...KEYS,
+    command: 'keys/main.ts --only holdfast-3,released-3,etcd-3 --tests set --pipelines 1 --rounds 3',
+  },
+  vectors: {
+    title: 'Searches',
+    command:
+      'vectors/main.ts text-50k --only holdfast,connect,released,released-connect,pgvector,library,released-library,zvec ' +
+      '--scopes all,selective --seconds 0.5 --warm-up 2000 --reuse',
+    quick: `${QUICK} --warm-up 10 --rows 1000`,
+    results: 'vectors-text-50k',
+  },
+  failover: {
+    title: 'Failover',
+    command: 'failover/main.ts --kills 8',
+    quick: '--kills 1',
+    results: 'failover',
+  },
+} as const satisfies Readonly<Record<string, Benchmark>>
+
+/** `load`, `ours`, `previous` and the values of `peers` are names in the benchmark's results. */
+export type Row = {
+  readonly title: string
+  readonly benchmark: keyof typeof BENCHMARKS
+  readonly load: string
+  /** The default is a rate. */
+  readonly figure?: Extract<Figure, 'gapMs'>
+  readonly ours: string
+  /** The last release. */
+  readonly previous?: string
+  /** By their titles. */
+  readonly peers: Readonly<Record<string, string>>
+  readonly isInReadme?: true
+}
+
+const TABLES = { ours: HOLDFAST, previous: PREVIOUS, peers: { PostgreSQL: POSTGRES } }
+const CHAT = { ...TABLES, benchmark: 'chat', ours: 'open()', previous: `open(), ${PREVIOUS}` } as const
+const JOBS = { benchmark: 'jobs', load: 'Jobs', peers: { 'BullMQ on Redis': 'BullMQ on Redis' } } as const
+const ONE_NODE = {
+  benchmark: 'keys',
+  ours: 'holdfast-1',
+  previous: 'released-1',
+  peers: { Kvrocks: 'kvrocks', Redis: 'redis-always' },
+} as const
+const SEARCH = {
+  benchmark: 'vectors',
+  ours: 'library',
+  previous: 'released-library',
+  peers: { zvec: 'zvec' },
+} as const
+
+export const ROWS = {
+  posts: {
+    ...TABLES,
+    title: 'Posts and their jobs, `connect()`, 32 callers',
+    benchmark: 'posts',
+    load: 'Requests',
+    isInReadme: true,
+  },
+  chat: { ...CHAT, title: 'Chat turns, `open()`, 32 callers', load: 'Turn, 32 callers', isInReadme: true },
+  'chat-one-caller': { ...CHAT, title: 'Chat turns, `open()`, one caller', load: 'Turn, one caller' },
+  orders: { ...TABLES, title: 'TPC-C-like transactions, 8 callers', benchmark: 'orders', load: 'Callers: 8' },
+  'jobs-exactly-once': {
+    ...JOBS,
+    title: 'Exactly-once jobs',
+    ours: `${HOLDFAST}, exactly once`,
+    previous: `${PREVIOUS}, exactly once`,
+    isInReadme: true,
+  },
+  jobs: {
+    ...JOBS,
+    title: 'At-least-once jobs',
+    ours: `${HOLDFAST}, at least once`,
+    previous: `${PREVIOUS}, at least once`,
+  },
+  set: { ...ONE_NODE, title: 'Synced SET, one node', load: 'SET', isInReadme: true },
+  get: { ...ONE_NODE, title: 'GET, one node', load: 'GET' },
+  'set-replicated': {
+    title: 'Synced SET, three nodes',
+    benchmark: 'replicated',
+    load: 'SET',
+    ours: 'holdfast-3',
+    previous: 'released-3',
+    peers: { etcd: 'etcd-3' },
+  },
+  search: { ...SEARCH, title: 'Search of 50,000 embeddings, `open()`', load: 'all', isInReadme: true },
+  'search-filtered': {
+    ...SEARCH,
+    title: 'That search with a 1% filter',
+    load: 'selective',
+    isInReadme: true,
+  },
+  'search-remote': {
+    title: 'Search of 50,000 embeddings, `connect()`',
+    benchmark: 'vectors',
+    load: 'all',
+    ours: 'connect',
+    previous: 'released-connect',
+    peers: { pgvector: 'pgvector' },
+  },
+  failover: {
+    title: 'Pause of writes after `kill -9` of the leader',
+    benchmark: 'failover',
+    load: 'write',
+    figure: 'gapMs',
+    ours: 'holdfast',
+    peers: { etcd: 'etcd', 'tuned etcd': 'etcd-tuned' },
+    isInReadme: true,
+  },
+} as const satisfies Readonly<Record<string, Row>>
+
+export type RowName = keyof typeof ROWS
+export const ROW_NAMES = Object.keys(ROWS) as readonly RowName[]

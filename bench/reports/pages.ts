@@ -1,0 +1,131 @@
+/** Every page that has generated blocks, and the plot, as the saved results in bench/results determine them. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
+import { type Headline, renderHeadline } from '../headline/figures.ts'
+import { type Comparison, RESULTS, readRuns } from '../results.ts'
+import { HOLDFAST, POSTGRES } from '../runner/benchmark.ts'
+import { DATA_SET_NAMES } from '../vectors/data-set.ts'
+import type { VectorResults, VectorRun } from '../vectors/figures.ts'
+import { renderPlot } from '../vectors/plot.ts'
+import { renderConnectSearches, renderLibraries, renderServers } from '../vectors/report.ts'
+import { vectorTargets } from '../vectors/targets.ts'
+import { renderFigure, renderLoad } from './comparison.ts'
+import {
+  applicationGoals,
+  connectGoals,
+  geoGoals,
+  keyGoals,
+  queueGoals,
+  requestGoals,
+  typeGoals,
+} from './goals.ts'
+import { fillBlock } from './markdown.ts'
+import type { Loads } from './rounds.ts'
+import { targetTable } from './targets.ts'
+
+export const HEADLINE_FILE = join(RESULTS, 'headline.json')
+
+export function readHeadline(): Headline {
+  return JSON.parse(readFileSync(HEADLINE_FILE, 'utf8')) as Headline
+}
+
+function readComparison(name: string): Comparison {
+  const run = readRuns<Comparison>(RESULTS, name).at(-1)
+  if (run === undefined) throw new Error(`${RESULTS} has no ${name}.json`)
+  return run
+}
+
+const loadsOf = (name: string): Loads => readComparison(name).loads
+
+/** The tables of a saved comparison, followed by its method, release and host. */
+function block(name: string, tables: (loads: Loads) => readonly string[]): string {
+  const { loads, method, environment } = readComparison(name)
+  return [...tables(loads), `Medians of ${method}. Measured with ${environment}.\n`].join('\n')
+}
+
+function tableBlocks(): Record<string, string> {
+  return {
+    request: block('request', (loads) => [
+      renderFigure(loads, 'perSecond', [
+        ['open()', POSTGRES],
+        ['connect()', POSTGRES],
+      ]),
+      renderFigure(loads, 'cpuUs'),
+    ]),
+    application: block('application', (loads) => [renderFigure(loads, 'serverUs')]),
+    tenants: block('tenants', (loads) => [renderFigure(loads, 'serverUs'), renderFigure(loads, 'memoryMib')]),
+  }
+}
+
+function keyBlocks(): Record<string, string> {
+  const against = (...peers: string[]) => peers.map((peer) => [HOLDFAST, peer] as const)
+  return {
+    keys: block('keys', (loads) => [
+      renderFigure(loads, 'perSecond'),
+      renderLoad('SET', loads['SET'] ?? {}, null),
+    ]),
+    types: block('types', (loads) => [
+      renderFigure(loads, 'perSecond', against('Kvrocks', 'Redis')),
+      renderFigure(loads, 'serverUs'),
+    ]),
+    connect: block('connect', (loads) => [
+      renderFigure(loads, 'perSecond', [['connect()', 'Other client']]),
+      renderFigure(loads, 'clientUs'),
+      renderFigure(loads, 'serverUs'),
+    ]),
+    geo: block('geo', (loads) => [
+      renderFigure(loads, 'perSecond', against('Kvrocks')),
+      renderFigure(loads, 'serverUs'),
+    ]),
+    queues: block('queues', ({ Jobs: jobs = {}, Backlog: backlogs = {} }) => [
+      renderLoad('Queue', jobs, 'BullMQ on Redis'),
+      renderLoad('Jobs in Holdfast', backlogs, null),
+    ]),
+  }
+}
+
+function targetBlock(vectors: VectorResults): string {
+  return targetTable([
+    ...requestGoals(loadsOf('request')),
+    ...applicationGoals(loadsOf('application'), loadsOf('tenants')),
+    ...queueGoals(loadsOf('queues')),
+    ...vectorTargets(vectors),
+    ...keyGoals(loadsOf('keys')),
+    ...typeGoals(loadsOf('types')),
+    ...connectGoals(loadsOf('connect')),
+    ...geoGoals(loadsOf('geo')),
+  ])
+}
+
+/** The complete text of each file, by its path in the repository. */
+export function renderPages(): ReadonlyMap<string, string> {
+  const headline = readHeadline()
+  const vectors = Object.fromEntries(
+    DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(RESULTS, `vectors-${name}`)]),
+  ) as VectorResults
+  const blocks: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+    'README.md': { headline: renderHeadline(headline, 'readme') },
+    'docs/reference/performance.md': { headline: renderHeadline(headline, 'reference') },
+    'bench/tables.md': tableBlocks(),
+    'bench/keys.md': keyBlocks(),
+    'bench/vectors.md': {
+      searches: renderConnectSearches(vectors),
+      servers: renderServers(vectors),
+      libraries: renderLibraries(vectors),
+    },
+    'bench/targets.md': { targets: targetBlock(vectors) },
+  }
+  const pages = Object.entries(blocks).map(([file, texts]) => {
+    const page = readFileSync(join(PROJECT_ROOT, file), 'utf8')
+    return [
+      file,
+      Object.entries(texts).reduce((filled, [name, text]) => fillBlock(filled, name, text), page),
+    ] as const
+  })
+  return new Map([...pages, ['bench/images/recall-throughput.svg', renderPlot(vectors)]])
+}
+
+export function writePages(): void {
+  for (const [file, text] of renderPages()) writeFileSync(join(PROJECT_ROOT, file), text)
+}
