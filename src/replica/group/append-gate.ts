@@ -10,7 +10,10 @@ import type { GroupOptions } from '../common/group-options.ts'
 import type { SpaceGate } from '../common/space-gate.ts'
 import type { GroupHooks, GroupParts } from './group-parts.ts'
 
-/** A follower that is catching up takes no further entries while it has this multiple of the log's size limit to apply. */
+/**
+ * Limits the memory of a follower that is catching up. It delays the leader's appends while its unapplied entries take more than
+ * this factor times `logBytesMax`, because it cannot compact them before it has applied them.
+ */
 const CATCH_UP_BACKLOG_FACTOR = 2
 
 type Context = {
