@@ -36,9 +36,12 @@ test('an engine bounds its batches by its largest values, which it saves or else
     }
   }
   await reopen((engine) => engine.write(RECORDS.map((record) => ({ kind: 'put', ...record }))))
-  await reopen()
+  await reopen(async (engine) => assert.equal((await engine.getMany(KEYS, 'bounded')).length, 5))
   await rm(join(directory, 'e', 'WITNESS'))
-  await reopen((engine) => engine.range(ALL))
+  await reopen(async (engine) => {
+    assert.equal((await engine.getMany(KEYS, 'bounded')).length, 1)
+    await engine.range(ALL)
+  })
 })
 
 test('one large key does not shrink the batches, however often it is written', () => {

@@ -18,19 +18,20 @@ export type SavedSizes = {
 }
 
 export class LargestValues {
-  readonly #isComplete: boolean
+  /** See `SavedSizes`. */
+  readonly isComplete: boolean
   /** The memory that a batch may take beside its largest record. */
   readonly #batchBytesMax: number
   #sizes: SavedSizes['sizes']
 
   constructor({ sizes, isComplete }: SavedSizes, batchBytesMax: number) {
     this.#sizes = sizes
-    this.#isComplete = isComplete
+    this.isComplete = isComplete
     this.#batchBytesMax = batchBytesMax
   }
 
   get saved(): SavedSizes {
-    return { sizes: this.#sizes, isComplete: this.#isComplete }
+    return { sizes: this.#sizes, isComplete: this.isComplete }
   }
 
   /** No value outside the list is larger. */
@@ -49,7 +50,7 @@ export class LargestValues {
 
   /** Whether a value may be large enough to need small batches. */
   get hasLarge(): boolean {
-    return this.#sizes.length > 0 || !this.#isComplete
+    return this.#sizes.length > 0 || !this.isComplete
   }
 
   /** The number of records that fit into a batch even if they are the largest. */

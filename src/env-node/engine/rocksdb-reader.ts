@@ -10,7 +10,7 @@ import type RocksDB from 'rocksdb-native'
 import type { RocksIterator } from 'rocksdb-native'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { KeyValue } from '../../base/machine.ts'
-import type { BatchSize, EngineRange } from '../../env/engine.ts'
+import type { BatchSize, EngineRange, PrefixMode } from '../../env/engine.ts'
 import { freeBuffer } from './free-buffer.ts'
 import type { LargestValues } from './largest-values.ts'
 
@@ -29,10 +29,12 @@ const BATCH_GROWTH = 4
 export async function readValues(
   database: RocksDB,
   keys: readonly ByteString[],
-  { isFrozen, isPrefix, largest }: { isFrozen: boolean; isPrefix: boolean; largest: LargestValues },
+  { isFrozen, isPrefix, largest }: { isFrozen: boolean; isPrefix: PrefixMode; largest: LargestValues },
 ): Promise<(ByteString | null)[]> {
-  const isLimited = isPrefix && keys.length > 1
-  const values = await readMany(database, isLimited ? keys.slice(0, largest.batchRecordsMax) : keys, isFrozen)
+  const isLimited = isPrefix !== false && keys.length > 1
+  const recordsMax = (): number =>
+    isPrefix === 'bounded' && !largest.isComplete ? 1 : largest.batchRecordsMax
+  const values = await readMany(database, isLimited ? keys.slice(0, recordsMax()) : keys, isFrozen)
   values.forEach((value, at) => largest.add(keys[at] as ByteString, value?.length ?? 0))
   return values
 }
