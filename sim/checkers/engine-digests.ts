@@ -12,6 +12,7 @@ import {
   APPLIED_KEY,
   decodeApplied,
   EVERYTHING,
+  isInstalled,
   makeEngineKeys,
 } from '../../src/replica/state/engine-records.ts'
 
@@ -20,7 +21,14 @@ const PAGE_RECORDS = 1_000
 /** Reports that the engine `name` has reached the applied index `index`. */
 export type OnState = (name: string, index: number, digest: number) => void
 
-export function digestingStore(store: EngineStore, onState: OnState): EngineStore {
+/** Whether an engine has a record, or had it when a snapshot replaced its state. The store serves that state a little longer. */
+export type HasRecord = (engineKey: string) => boolean
+
+export function digestingStore(
+  store: EngineStore,
+  onState: OnState,
+  onOpened?: (name: string, has: HasRecord) => void,
+): EngineStore {
   return {
     open: async (name) => {
       const engine = await store.open(name)
@@ -31,6 +39,7 @@ export function digestingStore(store: EngineStore, onState: OnState): EngineStor
         await engine.close()
         throw error
       }
+      onOpened?.(name, (engineKey) => records.has(engineKey))
       return digesting(engine, records, (index, digest) => onState(name, index, digest))
     },
     destroy: (name) => store.destroy(name),
@@ -56,10 +65,10 @@ function digesting(
     write: async (operations) => {
       await engine.write(operations)
       let applied: string | null = null
-      for (const operation of operations) {
-        records.apply(operation)
+      for (const operation of operations)
         if (operation.kind === 'put' && operation.key === APPLIED_KEY) applied = operation.value
-      }
+      const isInstall = applied !== null && isInstalled(applied)
+      for (const operation of operations) records.apply(operation, isInstall)
       if (applied === null) return
       const { position, commandsAhead, epochs } = decodeApplied(applied)
       // Skip a partly applied entry, because other replicas may have stopped at a different command within it.
@@ -91,8 +100,14 @@ class RecordSums {
   readonly #spaces = new Map<string, Sum>()
   /** Each record's contribution to the digest, by engine key. */
   readonly #records = new Map<string, Summand>()
+  /** The keys that installed snapshots have deleted. */
+  readonly #superseded = new Set<string>()
 
-  apply(operation: EngineOperation): void {
+  has(engineKey: string): boolean {
+    return this.#records.has(engineKey) || this.#superseded.has(engineKey)
+  }
+
+  apply(operation: EngineOperation, isInstall = false): void {
     switch (operation.kind) {
       case 'put':
         this.#put(operation.key, operation.value)
@@ -102,7 +117,9 @@ class RecordSums {
         return
       case 'deleteRange':
         for (const key of this.#records.keys()) {
-          if (key >= operation.from && key < operation.to) this.#remove(key)
+          if (key < operation.from || key >= operation.to) continue
+          this.#remove(key)
+          if (isInstall) this.#superseded.add(key)
         }
     }
   }

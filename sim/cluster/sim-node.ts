@@ -13,7 +13,7 @@ import { setLanguageLoaders } from '../../src/collections/text/language-librarie
 import type { Clock } from '../../src/env/clock.ts'
 import { sleep } from '../../src/env/clock.ts'
 import type { DiskOperation } from '../../src/env/disk.ts'
-import { EngineFault } from '../../src/env/engine.ts'
+import { EngineFault, type EngineStore } from '../../src/env/engine.ts'
 import type { Address } from '../../src/env/network.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
@@ -28,7 +28,8 @@ import { subStore } from '../../src/storage/objects/store-prefix.ts'
 import { createSimHasher } from '../access/sim-hasher.ts'
 import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
-import { digestingStore } from '../checkers/engine-digests.ts'
+import { digestingStore, type OnState } from '../checkers/engine-digests.ts'
+import { FilterAnswers } from '../checkers/filter-answers.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import { SimEngineSpace } from '../disk/engine-space.ts'
 import { createMemoryEngineStore, type EngineCall, type MemoryEngineStore } from '../disk/memory-engine.ts'
@@ -125,6 +126,7 @@ export class SimNode {
   #watch = new CallWatch()
   #onRestoredReplica: (() => void) | null = null
   readonly frames: FrameFaultInjector
+  readonly filters: FilterAnswers = new FilterAnswers((error) => this.#report(error))
   /** The maximum extra latency of each engine call. */
   engineDelayMsMax = 0
   /** No engine call completes before this time of the scheduler. */
@@ -249,8 +251,8 @@ export class SimNode {
       createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER }))
     this.#lostListeners = []
     this.views.onLost = (listener) => void this.#lostListeners.push(listener)
-    const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
+    const engines = this.#checkedEngines(engineSpace)
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))
     const world = {
       clock: watchClock(clock, watch),
@@ -258,9 +260,7 @@ export class SimNode {
       disk: watchDisk(this.#disk.disk(), watch),
       network: watchNetwork(network, watch),
       engines: watchEngines(
-        slowEngineStore(engineSpace?.wrap(engines) ?? engines, clock, () =>
-          this.#engineLatencyMs(engineLatency),
-        ),
+        slowEngineStore(engines, clock, () => this.#engineLatencyMs(engineLatency)),
         watch,
       ),
       logger,
@@ -270,6 +270,7 @@ export class SimNode {
       passwordHasher: createSimHasher(random, () => sleep(clock, SCRYPT_MS)),
       ...(engineSpace === null ? {} : { engineSpace }),
       makeRaft: this.#makeRaft,
+      observeFilters: this.filters.observe,
       ...backupWorld(this.#world, watch),
       ...this.#releaseWorld(),
     }
@@ -366,10 +367,17 @@ export class SimNode {
     return { makeMachines: machinesOfRelease(release, onUnknown) }
   }
 
+  #checkedEngines(space: SimEngineSpace | null): EngineStore {
+    const onState: OnState = (name, index, digest) => this.#onState(name, index, digest)
+    const engines = digestingStore(this.#engines, onState, this.filters.onEngineOpened)
+    return space?.wrap(engines) ?? engines
+  }
+
   #onState(name: string, index: number, digest: number): void {
     const watched = this.#watched.find(({ group }) => name === `group-${group}`)
     // A snapshot is being installed into an engine whose replica does not exist yet.
     if (watched === undefined) return
+    this.filters.onFlushed(watched.group)
     try {
       this.#world.checkerOf(watched.group).applied(watched.id, makeLogIndex(index), digest)
     } catch (error) {

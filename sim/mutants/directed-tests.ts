@@ -5,6 +5,7 @@
  */
 
 import { BACKUP_TESTS } from './backups.ts'
+import { FILTER_TESTS } from './filters.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
 import { QUORUM_LOSS_TESTS } from './quorum-loss.ts'
@@ -65,6 +66,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'unless it serves the slots of its shards',
   },
   ...BACKUP_TESTS,
+  ...FILTER_TESTS,
   ...OUTBOX_TESTS,
   ...RECOVERY_TESTS,
   ...QUORUM_LOSS_TESTS,

@@ -21,6 +21,7 @@ import { COLLECTION_MUTANTS } from './collections.ts'
 import { CUT_MUTANTS } from './cuts.ts'
 import { EXECUTOR_MUTANTS } from './executor.ts'
 import { FIELD_MUTANTS } from './fields.ts'
+import { FILTER_MUTANTS } from './filters.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
 import { HOST_MUTANTS } from './hosts.ts'
@@ -82,6 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECOVERY_MUTANTS,
   ...QUORUM_LOSS_MUTANTS,
   ...FIELD_MUTANTS,
+  ...FILTER_MUTANTS,
   ...UPSERT_MUTANTS,
   ...INTEGRITY_MUTANTS,
   ...TRANSACTION_MUTANTS,

@@ -2,6 +2,7 @@
 import type { DiskOperation } from '../../src/env/disk.ts'
 import type { ProcessMemory } from '../../src/env/memory.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/common/group-options.ts'
+import type { FilterScanLimits } from '../../src/replica/state/store-limits.ts'
 import type { MachineClock } from '../cluster/sim-node.ts'
 import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
 import { type BalancingPlan, drawBalancing } from '../workloads/balancing-plan.ts'
@@ -291,6 +292,15 @@ function drawFetchLimits(random: SimRandom): Pick<GroupOptions['store'], 'ioBatc
   return random.chance(0.25) ? { ioBatches: { firstReads: random.pick([1, 4]), bytesMax: 0 } } : {}
 }
 
+/** Scans that start early and have many pages, so that they overlap other work. */
+function drawFilterScan(random: SimRandom): FilterScanLimits {
+  return {
+    missesBeforeScan: random.pick([1, 8]),
+    pageRecords: random.pick([1, 4, 1_024]),
+    pauseMs: { min: random.pick([1, 20, 300]), max: 1_000 },
+  }
+}
+
 /** Limits so small that snapshots, log compactions, flushes and fetches happen constantly. */
 function smallGroupOptions(random: SimRandom, mustCompact: boolean): Partial<GroupOptions> {
   const flushBytes = random.pick([1, 16]) * KIB
@@ -312,6 +322,7 @@ function smallGroupOptions(random: SimRandom, mustCompact: boolean): Partial<Gro
       overlayBytesMax: flushBytes * random.pick([2, 8]),
       cacheBytes: random.pick([0, 4, 1_000]) * KIB,
       ...drawFetchLimits(random.fork('trips')),
+      filterScan: drawFilterScan(random.fork('filter scans')),
     },
     logBytesMax: random.pick(mustCompact ? [0.25, 1] : [1, 20, 500]) * KIB,
     logKeepBytes: random.pick(mustCompact ? [0, 1] : [0, 1, 20]) * KIB,

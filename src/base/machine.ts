@@ -97,6 +97,17 @@ export interface MachineView {
   range(range: KeyRange): RangePart | undefined
 }
 
+/** The keys that commands look up before they write them, for which the host may keep Bloom filters. */
+export type FilteredKeys = {
+  /** The prefix that the key shares with the others of its filter, or null. The byte after it must be below 0xff. */
+  readonly prefixOf: (key: ByteString) => ByteString | null
+  /** With a counter, the host may scan the prefix to build its filter. Without one, a filter starts only while it is empty. */
+  readonly counterOf: (prefix: ByteString) => KeyCounter | null
+}
+
+/** A record that holds the approximate number of keys with a prefix. */
+export type KeyCounter = { readonly key: ByteString; readonly decode: (value: ByteString | null) => number }
+
 /** `value: null` deletes. `partition` is the record's slot, or META_PARTITION. */
 export type Write = {
   readonly partition: number
@@ -241,11 +252,7 @@ export interface Machine<Command, Reply> {
    * A query that exceeds `UNLEASED_BYTES_MAX` still takes a lease.
    */
   readsOnlyMetadata?(command: Command): boolean
-  /**
-   * For a key that commands look up before they write it, the prefix for which the host may keep a Bloom filter; otherwise null.
-   * The byte after the prefix must be below 0xff.
-   */
-  readonly filterPrefixOf?: (key: ByteString) => ByteString | null
+  readonly filteredKeys?: FilteredKeys
   /** Whether a command neither stores nor returns the values that it reads, so that the host may let it read more of them. */
   onlyDeletes?(command: Command): boolean
   query(

@@ -153,6 +153,11 @@ export function databaseOfKeyRecord(recordKey: ByteString): number {
   return KEY_PREFIXES.indexOf(recordKey[0] as string)
 }
 
+/** The prefix of all key records in the database of a key record; null for any other record. The high byte of a slot follows it. */
+export function databasePrefixOf(recordKey: ByteString): ByteString | null {
+  return isKeyRecord(recordKey) ? recordKey.charAt(0) : null
+}
+
 /** slot · 2^32 + hash: the key's position in SCAN order. */
 export function positionOfKeyRecord(recordKey: ByteString): number {
   assert(isKeyRecord(recordKey) && recordKey.length >= KEY_RECORD_HEADER_BYTES)

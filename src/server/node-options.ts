@@ -27,7 +27,7 @@ import type { Random } from '../env/random.ts'
 import type { CallHandlerFactory, KeySession } from '../redis/call-handler.ts'
 import type { DiagnosticsRequest } from '../redis/monitoring/diagnostics-request.ts'
 import type { GroupOptions } from '../replica/common/group-options.ts'
-import type { MakeRaft } from '../replica/group/group-factory.ts'
+import type { MakeRaft, ObserveFilters } from '../replica/group/group-factory.ts'
 import type { AlertThresholds } from './alerts/alert-thresholds.ts'
 import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { FinishedBackup } from './backup/backup-status.ts'
@@ -83,6 +83,7 @@ export type World = {
   readonly lua?: LuaRuntime
   /** For the simulator: see replica/group/group-factory.ts. */
   readonly makeRaft?: MakeRaft
+  readonly observeFilters?: ObserveFilters
   /** For the simulator: the state machines of another release. */
   readonly makeMachines?: (maxValueBytes: number, v1MaxValueBytes: () => number) => Machines
 }

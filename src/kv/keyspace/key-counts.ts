@@ -4,8 +4,9 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
+import type { KeyCounter } from '../../base/machine.ts'
 import { NO_EXPIRY } from '../record.ts'
-import { expiryCountsKey, keyCountKey, readU64, u64Bytes } from '../record-keys.ts'
+import { databaseOfKeyRecord, expiryCountsKey, keyCountKey, readU64, u64Bytes } from '../record-keys.ts'
 
 /** Four counters, or changes to them, per database in order. Missing elements are 0. */
 export type KeyCounts = readonly number[]
@@ -83,6 +84,16 @@ export function readCounts(read: ReadRecord, database: number): DatabaseCounts |
     expiring: counterOf(expiries, 0),
     expirySumMs: counterOf(expiries, 1) * LOW_PART + counterOf(expiries, 2),
   }
+}
+
+/** The counter of the keys with a `databasePrefixOf`; null for any other prefix. */
+export function keyCounterOf(prefix: ByteString): KeyCounter | null {
+  const database = databaseOfKeyRecord(prefix)
+  return database === -1 ? null : { key: keyCountKey(database), decode: decodeKeyCount }
+}
+
+function decodeKeyCount(stored: ByteString | null): number {
+  return counterOf(stored, 0)
 }
 
 function counterOf(stored: ByteString | null, index: number): number {

@@ -2,6 +2,7 @@
 
 import type { StorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { UNLIMITED_LEASES } from '../../base/memory-lease.ts'
 import type { OperationLatencies } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Engine, EngineStore } from '../../env/engine.ts'
@@ -19,6 +20,8 @@ import type { SlowDisks } from '../health/disk-watch.ts'
 import { groupEngineName, type OpenedState } from '../lifecycle/open-group.ts'
 import { placeholderState } from '../lifecycle/reopened-state.ts'
 import type { LogRetention } from '../log/log-holds.ts'
+import { ReadMemory } from '../memory/read-memory.ts'
+import type { Filtering, FilterObserver } from '../state/filter-scanner.ts'
 import { StateStore } from '../state/state-store.ts'
 import type { CopyPacer } from '../stream/copy-pacer.ts'
 import type { Transport } from '../transport/transport.ts'
@@ -31,6 +34,8 @@ export type AnyGroup = Group<any, any>
 
 export type MakeRaft = (group: GroupId, options: RaftOptions, state: RaftState) => Raft
 
+export type ObserveFilters = (group: GroupId) => FilterObserver
+
 export type GroupFactoryWorld = {
   readonly clock: Clock
   readonly random: Random
@@ -42,6 +47,8 @@ export type GroupFactoryWorld = {
   readonly incarnation: number
   /** Creates a group's Raft core. The simulator wraps it in a checker. */
   readonly makeRaft?: MakeRaft
+  /** For the simulator, which checks every answer of a group's filters. */
+  readonly observeFilters?: ObserveFilters
   readonly space?: SpaceGate
   readonly retention?: LogRetention
   /** Without it, a replica that needs compacted entries always gets a snapshot. */
@@ -110,6 +117,25 @@ export class GroupFactory {
     })
   }
 
+  #filteringOf(group: GroupId, raft: Raft, machine: GroupMachine['machine']): Filtering | undefined {
+    const keys = machine.filteredKeys
+    if (keys === undefined) return undefined
+    const { clock, logger, space, observeFilters } = this.#world
+    const memory = new ReadMemory(space?.workingMemory ?? UNLIMITED_LEASES)
+    return {
+      keys,
+      clock,
+      replayIndex: raft.lastIndex,
+      openLease: () => memory.open(true),
+      onScanError: (error) =>
+        logger.warning('the scan for the key filter failed; lookups of absent keys read the engine', {
+          group,
+          error,
+        }),
+      observer: observeFilters?.(group),
+    }
+  }
+
   #make(id: GroupId, engine: Engine, state: OpenedState, fault?: ReplicaFault): AnyGroup {
     const { machine, advanceTime, makesStateGrow, preparer } = this.#callbacks.machineOf(id)
     const groupOptions = shareOf(this.#options, this.#callbacks.dataGroups())
@@ -133,7 +159,7 @@ export class GroupFactory {
         isReturning: state.isReturning === true,
         ...(fault === undefined ? {} : { fault }),
         makeStore: (callbacks) =>
-          new StateStore(engine, state, groupOptions.store, callbacks, machine.filterPrefixOf),
+          new StateStore(engine, state, groupOptions.store, callbacks, this.#filteringOf(id, raft, machine)),
       },
       { ...this.#world, nextStream: () => ++this.#lastStream, shortage, disks },
       groupOptions,

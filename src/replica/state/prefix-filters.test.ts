@@ -1,64 +1,70 @@
+/** The sizes, budgets and lifetimes of filters. filter-scanner.test.ts tests them inside a store. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createMemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
-import { INITIAL_APPLIED } from '../../../test/support/replica-helpers.ts'
-import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import type { FilteredKeys } from '../../base/machine.ts'
 import { hashOf } from './location-index.ts'
 import { PrefixFilters } from './prefix-filters.ts'
-import { StateStore } from './state-store.ts'
-import { StoredHash } from './stored-hash.ts'
 
-function filled(count: number, bytesMax: number) {
-  const filters = new PrefixFilters((key) => key.slice(0, 1), bytesMax)
-  const keys = Array.from({ length: count }, (_, at) => `a${at}`)
+/** The prefix 's' is scanned, and all others are probed. */
+const KEYS: FilteredKeys = {
+  prefixOf: (key) => key.slice(0, 1),
+  counterOf: (prefix) => (prefix === 's' ? { key: '', decode: () => 0 } : null),
+}
+
+function fill(filters: PrefixFilters, prefix: string, count: number) {
+  const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`)
   for (const range of filters.unknownRanges(keys)) filters.learn(range, true)
-  for (const key of keys) filters.written(key, hashOf(key), false)
+  if (prefix === 's') assert(filters.beginScan(prefix, 0))
+  filters.completeScan(prefix)
+  for (const key of keys) filters.add(key, hashOf(key))
   return { filters, keys, isAbsent: (key: string) => filters.isAbsent(key, hashOf(key)) }
 }
 
-test('a filter excludes no written key, and most others', () => {
-  const { keys, isAbsent } = filled(50_000, 200_000)
-  assert.deepEqual(keys.filter(isAbsent), [])
-  assert(keys.filter((key) => isAbsent(`${key}x`)).length > 0.9 * keys.length)
-  assert(!isAbsent('b1'))
-})
+const filled = (prefix: string, count: number, bytesMax: number) =>
+  fill(new PrefixFilters(KEYS, bytesMax), prefix, count)
 
-test('a filter is freed when it exceeds the budget, or one of its keys is deleted', () => {
-  const [large, expired] = [filled(2_000, 4_000), filled(10, 4_000)]
-  expired.filters.written('a1', hashOf('a1'), true)
-  for (const { filters, isAbsent } of [large, expired])
-    assert.deepEqual([filters.bytes, isAbsent('ax')], [0, false])
-})
-
-for (const source of ['later write', 'unflushed write', 'flushed write', 'snapshot'])
-  test(`the filter of a store does not hide a record (${source})`, async () => {
-    const store = new StateStore(
-      await createMemoryEngineStore().open('e'),
-      { applied: INITIAL_APPLIED, hash: new StoredHash() },
-      { flushRecords: 4, flushBytes: 10_000, overlayBytesMax: 20_000, cacheBytes: 100_000 },
-      { onFlushed: () => {}, onFailure: assert.ifError },
-      (key) => key.slice(0, 1),
-    )
-    const position = { term: makeTerm(1), index: makeLogIndex(1) }
-    const isEarlier = source.endsWith('flushed write')
-    if (!isEarlier) await store.fetch(['a2'], [])
-    if (source === 'snapshot') {
-      const epoch = store.allocateEpoch()
-      await store.staging.put(epoch, [{ key: 'a1', value: '1' }])
-      await store.install(
-        { ...INITIAL_APPLIED, position, epochs: { data: epoch, meta: epoch } },
-        new StoredHash(),
-      )
-    } else {
-      store.write([{ partition: 0, key: 'a1', value: '1', before: null }], false, null, 0)
-      store.finishEntry(position, 0, 1, INITIAL_APPLIED.membership)
-    }
-    if (source === 'flushed write') await store.flushAll()
-    if (isEarlier) await store.fetch(['a2'], [])
-    await store.flushAll()
-    store.evictValues('all')
-    assert.deepEqual(
-      [store.get('a1'), store.get('a3')],
-      [undefined, source === 'later write' ? null : undefined],
-    )
+for (const [kind, prefix] of [
+  ['probed', 'a'],
+  ['scanned', 's'],
+] as const) {
+  test(`a ${kind} filter that has grown excludes no written key, and nearly all others`, () => {
+    const { filters, keys, isAbsent } = filled(prefix, 50_000, 200_000)
+    assert.deepEqual(keys.filter(isAbsent), [])
+    assert(keys.filter((key) => isAbsent(`${key}x`)).length > 0.99 * keys.length)
+    assert(!isAbsent('b1'))
+    assert(filters.bytes <= 200_000)
   })
+
+  test(`a ${kind} filter that outgrows its budget is freed`, () => {
+    const { filters, keys, isAbsent } = filled(prefix, 4_000, 4_000)
+    assert.deepEqual([filters.bytes, isAbsent(`${prefix}x`), keys.filter(isAbsent)], [0, false, []])
+  })
+}
+
+test('a probed filter is freed when one of its keys is deleted', () => {
+  const { filters, isAbsent } = filled('a', 10, 4_000)
+  filters.remove('a1')
+  assert.deepEqual([filters.bytes, isAbsent('ax')], [0, false])
+})
+
+test('a scanned filter is freed once half of its keys are deleted, but not by one key that is deleted repeatedly', () => {
+  const { filters, keys, isAbsent } = filled('s', 1_000, 16_000)
+  for (let round = 0; round < 5_000; round++) {
+    filters.remove('s0')
+    filters.add('s0', hashOf('s0'))
+  }
+  for (const key of keys.slice(0, 450)) filters.remove(key)
+  assert(isAbsent('sx'))
+  for (const key of keys.slice(450, 500)) filters.remove(key)
+  assert.deepEqual([filters.bytes, isAbsent('sx')], [0, false])
+})
+
+test('a scanned filter gives way to probed ones, and to a smaller budget', () => {
+  const scanned = filled('s', 12_000, 40_000)
+  assert(scanned.isAbsent('sx'))
+  const probed = fill(scanned.filters, 'a', 5_000)
+  assert.deepEqual([scanned.isAbsent('sx'), probed.isAbsent('ax')], [false, true])
+  const { filters } = filled('s', 10_000, 40_000)
+  filters.limit(10_000)
+  assert.equal(filters.bytes, 0)
+})

@@ -25,9 +25,9 @@ import {
 } from '../../env/engine.ts'
 import { type Fetched, fetchOnce, type Guard, IO_BATCH_LIMITS } from './engine-fetch.ts'
 import { APPLIED_KEY, type AppliedRecord, type EngineKeys, encodeApplied } from './engine-records.ts'
+import { type Filtering, FilterScanner } from './filter-scanner.ts'
 import { FrozenState } from './frozen-state.ts'
 import { overlayEngineSnapshot } from './overlaid-snapshot.ts'
-import type { PrefixOf } from './prefix-filters.ts'
 import { type KeySpan, type PageLimits, type RecordPage, readPage } from './record-pages.ts'
 import { StagingArea } from './staging-area.ts'
 import { type Batch, type FoundState, StateMemory } from './state-memory.ts'
@@ -47,6 +47,7 @@ export class StateStore {
   readonly #engine: Engine
   #limits: StateStoreLimits
   readonly #memory: StateMemory
+  readonly #scanner: FilterScanner | undefined
   readonly #onFlushed: () => void
   readonly #onFailure: (error: unknown) => void
   #applied: AppliedRecord
@@ -84,11 +85,13 @@ export class StateStore {
     found: FoundState,
     limits: StateStoreLimits,
     callbacks: { readonly onFlushed: () => void; readonly onFailure: (error: unknown) => void },
-    filterPrefixOf?: PrefixOf,
+    filtering?: Filtering,
   ) {
     this.#engine = engine
     this.#limits = limits
-    this.#memory = new StateMemory(found, limits.cacheBytes, filterPrefixOf)
+    this.#memory = new StateMemory(found, limits.cacheBytes, filtering?.keys, filtering?.observer?.onAbsent)
+    const scanned = { engine, memory: this.#memory, isInstalling: () => this.#isInstalling }
+    this.#scanner = filtering && new FilterScanner(scanned, filtering, limits.filterScan)
     this.#applied = found.applied
     this.#timeMs = found.applied.timeMs
     this.#scope = found.applied.scope
@@ -255,6 +258,7 @@ export class StateStore {
   #keep(fetched: Fetched, probes?: readonly KeyRange[]): boolean {
     if (!this.isCurrent(fetched)) return false
     this.#memory.keep(fetched, probes)
+    this.#scanner?.onFetched(fetched.values, this.#applied.position.index)
     return true
   }
 
@@ -503,6 +507,7 @@ export class StateStore {
    * flushed afterwards, and callers that wait for a flush are rejected.
    */
   async stop(): Promise<void> {
+    this.#scanner?.stop()
     if (this.#failure === null && !this.#isMidEntry && !this.#isInstalling) await this.flushAll()
     this.#isStopped = true
     this.#wakeIdle()
