@@ -3,114 +3,127 @@
  * Holdfast's figures are those of `holdfast drill recovery`. Its times include the start of the node; those of Kvrocks do not.
  *
  *   bash tools/setup-conda.sh kvrocks
- *   node bench/failover/recovery.ts [--megabytes 1000] [--outage-seconds 60]
+ *   node bench/failover/recovery.ts [--megabytes 500] [--value-bytes 1000] [--copy-rates unlimited,default] [--outage-seconds 20]
+ *
+ * Each store is loaded once, and gets one new replica for each copy rate. `--outage-seconds 0` skips the catch-up.
  */
-import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { Redis } from 'ioredis'
-import { VALUE_BYTES } from '../../src/cli/drill/key-series.ts'
+import { DEFAULT_VALUE_BYTES } from '../../src/cli/drill/drill-plan.ts'
 import type { RecoveryDrillResult } from '../../src/cli/drill/run-recovery-drills.ts'
+import type { CopyRate } from '../../src/cluster/catalog.ts'
+import { DEFAULT_COPY_RATE } from '../../src/cluster/copy-rate.ts'
+import { copyRateKind } from '../../src/runtime/options/recovery-options.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
-import { cpuMicroseconds } from '../probes/process-usage.ts'
-import { startKvrocks } from '../stores/subjects.ts'
+import { DASH, table } from '../reports/markdown.ts'
+import { type Measured, measureKvrocks, type RecoveryPlan } from './recovery-kvrocks.ts'
 
 const WRITES_PER_SECOND = 500
-const LOAD_BATCH_KEYS = 250
-const POLL_MS = 20
 
-/** `senderCpuMs` includes the CPU time of the steady writes. */
-type Measured = {
-  readonly store: string
-  readonly recovery: string
-  readonly ms: number
-  readonly senderCpuMs: number
+function readPlan(): RecoveryPlan {
+  const { values } = parseArgs({
+    options: {
+      megabytes: { type: 'string', default: '500' },
+      'value-bytes': { type: 'string', default: String(DEFAULT_VALUE_BYTES) },
+      'copy-rates': { type: 'string', default: 'unlimited,default' },
+      'outage-seconds': { type: 'string', default: '20' },
+    },
+  })
+  return {
+    dataBytes: Math.round(numberOption('--megabytes', values.megabytes) * 1e6),
+    valueBytes: numberOption('--value-bytes', values['value-bytes']),
+    copyRates: values['copy-rates'].split(',').map((text) => {
+      const rate = text === 'default' ? DEFAULT_COPY_RATE : copyRateKind.parse(text)
+      if (rate === null) throw new Error(`each of --copy-rates must be default, ${copyRateKind.allowed}`)
+      return rate
+    }),
+    outageSeconds: numberOption('--outage-seconds', values['outage-seconds']),
+    writesPerSecond: WRITES_PER_SECOND,
+  }
 }
 
-const { values } = parseArgs({
-  options: {
-    megabytes: { type: 'string', default: '1000' },
-    'outage-seconds': { type: 'string', default: '60' },
-  },
-})
-const megabytes = numberOption('--megabytes', values.megabytes)
-const outageSeconds = numberOption('--outage-seconds', values['outage-seconds'])
+function measureHoldfast(plan: RecoveryPlan): Measured[] {
+  const directory = mkdtempSync(join(tmpdir(), 'holdfast-recovery-'))
+  const outage = plan.outageSeconds === 0 ? [] : [`outage:${plan.outageSeconds}s`]
+  try {
+    return plan.copyRates.flatMap((rate, at) =>
+      runDrills(plan, directory, rate, ['replacement', ...(at === plan.copyRates.length - 1 ? outage : [])]),
+    )
+  } finally {
+    rmSync(directory, { recursive: true })
+  }
+}
 
-function measureHoldfast(): Measured[] {
-  const words = ['drill', 'recovery', '--json', `--data=${megabytes}MB`, `--writes=${WRITES_PER_SECOND}`]
-  const command = [join(PROJECT_ROOT, 'src/cli/main.js'), ...words, 'replacement', `outage:${outageSeconds}s`]
+function runDrills(
+  plan: RecoveryPlan,
+  directory: string,
+  copyRate: CopyRate,
+  drills: readonly string[],
+): Measured[] {
+  const flags = {
+    data: plan.dataBytes,
+    'value-size': plan.valueBytes,
+    writes: plan.writesPerSecond,
+    dir: directory,
+  }
+  const words = Object.entries(flags).map(([name, value]) => `--${name}=${value}`)
+  const command = [join(PROJECT_ROOT, 'src/cli/main.js'), 'drill', 'recovery', '--json', ...words, ...drills]
   const output = execFileSync(process.execPath, command, {
     encoding: 'utf8',
+    env: { ...process.env, HOLDFAST_COPY_RATE: String(copyRate) },
     stdio: ['ignore', 'pipe', 'inherit'],
   })
-  return (JSON.parse(output) as { results: RecoveryDrillResult[] }).results.flatMap(({ drill, recoveries }) =>
-    recoveries.map(({ node, redundancyMs, cpuMs }) => ({
+  const { results } = JSON.parse(output) as { results: RecoveryDrillResult[] }
+  return results.flatMap(({ drill, recoveries, usualP99Ms }) =>
+    recoveries.map(({ node, redundancyMs, cpuMs, copyKinds, bytesPerSecond, p99Ms }) => ({
       store: 'Holdfast',
-      recovery: drill,
+      copyRate: drill === 'replacement' ? copyRate : null,
+      kind: copyKinds.join(', then ') || 'log history',
       ms: redundancyMs,
+      bytesPerSecond,
       // The leader both sends and serves the writes, so it is the busiest of the other nodes.
       senderCpuMs: Math.max(...Object.entries(cpuMs).map(([id, ms]) => (id === node ? 0 : ms))),
+      usualP99Ms: usualP99Ms?.write,
+      p99Ms: p99Ms.write,
     })),
   )
 }
 
-async function measureKvrocks(): Promise<Measured[]> {
-  const [primary, replica] = [await startKvrocks(), await startKvrocks()]
-  const [source, target] = [new Redis(primary.endpoint), new Redis(replica.endpoint)]
-  let keys = 0
-  const write = (count: number): Promise<unknown> =>
-    source.mset(...Array.from({ length: count }, () => [`key:${keys++}`, randomBytes(VALUE_BYTES)]).flat())
-  const time = async (recovery: string, begin: () => unknown): Promise<Measured> => {
-    const [startMs, cpuBefore] = [performance.now(), cpuMicroseconds([primary.pid])]
-    await begin()
-    await untilCaughtUp(source, target)
-    const senderCpuMs = (cpuMicroseconds([primary.pid]) - cpuBefore) / 1_000
-    return { store: 'Kvrocks', recovery, ms: Math.round(performance.now() - startMs), senderCpuMs }
-  }
-  while (keys * VALUE_BYTES < megabytes * 1e6) await write(LOAD_BATCH_KEYS)
-  const pending = new Set<Promise<unknown>>()
-  const writer = setInterval(() => {
-    for (let at = 0; at < (WRITES_PER_SECOND * POLL_MS) / 1_000; at++) {
-      const written: Promise<unknown> = write(1).then(() => pending.delete(written))
-      pending.add(written)
-    }
-  }, POLL_MS)
-  try {
-    const copy = await time('replacement', () => target.slaveof(primary.endpoint.host, primary.endpoint.port))
-    process.kill(replica.pid, 'SIGSTOP')
-    // Close the connection, or its buffers would take a part of the missed writes.
-    await source.call('CLIENT', 'KILL', 'TYPE', 'slave')
-    await sleep(outageSeconds * 1_000)
-    return [copy, await time('outage', () => process.kill(replica.pid, 'SIGCONT'))]
-  } finally {
-    clearInterval(writer)
-    await Promise.all(pending)
-    process.kill(replica.pid, 'SIGCONT')
-    for (const client of [source, target]) client.disconnect()
-    for (const server of [replica, primary]) await server.stop()
-  }
+function render(plan: RecoveryPlan, holdfast: readonly Measured[], kvrocks: readonly Measured[]): string {
+  const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
+  const speed = (bytesPerSecond: number | null): string =>
+    bytesPerSecond === null ? DASH : `${Math.round(bytesPerSecond / 2 ** 20)} MiB/s`
+  const milliseconds = (ms: number | undefined): string => ms?.toFixed(1) ?? DASH
+  const rowOf = (one: Measured, peer: Measured): string[] => [
+    one.copyRate === null
+      ? 'A catch-up'
+      : `A new replica, ${one.copyRate === 'unlimited' ? one.copyRate : speed(one.copyRate)}`,
+    `${one.store} (${one.kind})`,
+    seconds(one.ms),
+    `${(one.ms / peer.ms).toFixed(2)}×`,
+    speed(one.copyRate === null ? null : one.bytesPerSecond),
+    seconds(one.senderCpuMs),
+    `${milliseconds(one.usualP99Ms)} / ${milliseconds(one.p99Ms)} ms`,
+  ]
+  const rows = kvrocks.flatMap((peer, at) => [rowOf(holdfast[at] as Measured, peer), rowOf(peer, peer)])
+  const headings = [
+    'Recovery',
+    'Store',
+    'Time',
+    'Against Kvrocks',
+    'Rate of the copy',
+    "Sender's CPU time",
+    'p99 of writes, usual / during',
+  ]
+  const title = `${plan.dataBytes / 1e6} MB in values of ${plan.valueBytes} bytes, under ${plan.writesPerSecond} writes a second`
+  return `${title}\n\n${table(headings, rows)}`
 }
 
-/** Resolves once the replica has everything that the primary had one poll earlier. */
-async function untilCaughtUp(source: Redis, target: Redis): Promise<void> {
-  const offsetOf = async (client: Redis, field: string): Promise<number> => {
-    // A replica refuses commands while it opens the files that it has received.
-    const info = await client.info('replication').catch((error: Error) => {
-      assert.match(error.message, /LOADING/)
-      return ''
-    })
-    return Number(new RegExp(`${field}:(\\d+)`).exec(info)?.[1] ?? -1)
-  }
-  for (;;) {
-    const goal = await offsetOf(source, 'master_repl_offset')
-    assert(goal > 0, 'the primary reports no offset')
-    await sleep(POLL_MS)
-    if ((await offsetOf(target, 'slave_repl_offset')) >= goal) return
-  }
-}
-
-console.table([...(await measureKvrocks()), ...measureHoldfast()])
+const plan = readPlan()
+// Holdfast runs first, because its drill checks the sizes and the free disk space.
+const holdfast = measureHoldfast(plan)
+console.log(render(plan, holdfast, await measureKvrocks(plan)))

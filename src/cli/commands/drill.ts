@@ -1,6 +1,6 @@
 /** `holdfast drill`: rehearses faults and measures failovers on a temporary local cluster. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { durationKind, sizeKind } from '../../runtime/options/value-kinds.ts'
+import { durationKind, sizeKind, type ValueKind } from '../../runtime/options/value-kinds.ts'
 import type { RestoreDrillFlags } from '../backup/backup-flags.ts'
 import type { CommandContext } from '../command-context.ts'
 import {
@@ -22,6 +22,7 @@ import { withConfigFlag } from './node-flags.ts'
 const OUTAGE_MS_DEFAULT = 20_000
 const OUTAGE = durationKind(1_000, 24 * 3_600_000)
 const DATA = sizeKind(2 ** 20, 16 * 2 ** 40)
+const VALUE_SIZE = sizeKind(32, 64 * 1024)
 
 export function addDrillCommand(
   program: Command,
@@ -100,11 +101,16 @@ function addRecoveryCommand(drill: Command, context: CommandContext, finish: (co
       (text: string, earlier: readonly RecoveryStep[] | undefined) => [...(earlier ?? []), parseStep(text)],
     )
     .addOption(
-      new Option('--data <SIZE>', 'size of the values to load, 1 KB each')
+      new Option('--data <SIZE>', 'total size of the values to load')
         .default(1e9, '1GB')
-        .argParser(parseDataSize),
+        .argParser(sizeParser(DATA)),
     )
-    .option('--writes <N>', 'writes of 1 KB per second during the drills', count(0, 100_000), 500)
+    .option(
+      '--value-size <SIZE>',
+      'size of each value (default: that of a kept --dir, or 1KB)',
+      sizeParser(VALUE_SIZE),
+    )
+    .option('--writes <N>', 'writes of one value per second during the drills', count(0, 100_000), 500)
     .option(
       '--dir <DIR>',
       'keep the nodes and their logs here, so that a later drill need not load them again',
@@ -155,10 +161,12 @@ function parseStep(text: string): RecoveryStep {
   return { drill, outageMs }
 }
 
-function parseDataSize(text: string): number {
-  const bytes = DATA.parse(text)
-  if (bytes === null) throw new InvalidArgumentError(`It must be ${DATA.allowed}.`)
-  return bytes
+function sizeParser(kind: ValueKind<number>): (text: string) => number {
+  return (text) => {
+    const bytes = kind.parse(text)
+    if (bytes === null) throw new InvalidArgumentError(`It must be ${kind.allowed}.`)
+    return bytes
+  }
 }
 
 function addFailoverCommand(drill: Command, context: CommandContext, finish: (code: number) => void): void {

@@ -24,7 +24,7 @@ const LOG_LINES_KEPT = 10
  * The only HOLDFAST_ variables that the nodes inherit. Others could make a node join a real cluster, or write to that
  * cluster's backup store.
  */
-const INHERITED_OPTIONS = /^HOLDFAST_(HEARTBEAT|ELECTION_TIMEOUT)$/
+const INHERITED_OPTIONS = /^HOLDFAST_(HEARTBEAT|ELECTION_TIMEOUT|COPY_RATE)$/
 
 export type DrillNode = {
   readonly id: string

@@ -33,9 +33,12 @@ export type RecoveryDrillName = keyof typeof RECOVERY_DRILLS
 /** Only the outage drills have `outageMs`. */
 export type RecoveryStep = { readonly drill: RecoveryDrillName; readonly outageMs?: number }
 
-/** `data` is in bytes, and `writes` per second. */
+export const DEFAULT_VALUE_BYTES = 1_000
+
+/** `data` and `valueSize` are in bytes, and `writes` per second. */
 export type RecoveryDrillFlags = FaultDrillFlags & {
   readonly data: number
+  readonly valueSize?: number
   readonly writes: number
   readonly dir?: string
 }

@@ -3,15 +3,20 @@ import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { deflateSync } from 'node:zlib'
 import type { Database } from '../../api/api.ts'
-import { KeySeries, VALUE_BYTES } from './key-series.ts'
+import { DEFAULT_VALUE_BYTES } from './drill-plan.ts'
+import { KeySeries } from './key-series.ts'
 
-const series = new KeySeries('test')
+const series = new KeySeries('test', DEFAULT_VALUE_BYTES)
 
 test('values are incompressible, and the same whether they are generated alone or in a batch', () => {
-  const values = series.values(5_000_000_000, 20)
-  assert.deepEqual(values[7], series.value(5_000_000_007))
-  assert(deflateSync(Buffer.concat(values)).length >= 20 * VALUE_BYTES)
-  assert.notDeepEqual(series.value(0), new KeySeries('other').value(0))
+  for (const valueBytes of [32, 100, DEFAULT_VALUE_BYTES]) {
+    const sized = new KeySeries('test', valueBytes)
+    const values = sized.values(5_000_000_000, 20)
+    assert.deepEqual(values[7], sized.value(5_000_000_007))
+    assert.equal(Buffer.concat(values).length, 20 * valueBytes)
+    assert(deflateSync(Buffer.concat(values)).length >= 20 * valueBytes)
+    assert.notDeepEqual(sized.value(0), new KeySeries('other', valueBytes).value(0))
+  }
 })
 
 test('the audit counts missing, wrong and duplicated values', async () => {

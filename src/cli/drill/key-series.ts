@@ -7,17 +7,18 @@ import { createCipheriv, createHash } from 'node:crypto'
 import type { Database } from '../../api/api.ts'
 import type { Audit } from './drill-plan.ts'
 
-export const VALUE_BYTES = 1_000
 const CIPHER_BLOCK_BYTES = 16
-const BLOCKS_PER_VALUE = Math.ceil(VALUE_BYTES / CIPHER_BLOCK_BYTES)
-const STRIDE_BYTES = BLOCKS_PER_VALUE * CIPHER_BLOCK_BYTES
-const AUDIT_BATCH_KEYS = 500
+const AUDIT_BATCH_BYTES = 500_000
+/** A batch of small values ends at this many keys, so that one command does not occupy a node for long. */
+const BATCH_KEYS_MAX = 1_000
 
 export class KeySeries {
+  readonly valueBytes: number
   readonly #prefix: string
   readonly #cipherKey: Buffer
 
-  constructor(prefix: string) {
+  constructor(prefix: string, valueBytes: number) {
+    this.valueBytes = valueBytes
     this.#prefix = prefix
     this.#cipherKey = createHash('sha256').update(prefix).digest()
   }
@@ -26,35 +27,43 @@ export class KeySeries {
     return `${this.#prefix}:${number}`
   }
 
+  /** The number of keys in a batch whose values have about this size. */
+  batchKeys(bytes: number): number {
+    return Math.min(BATCH_KEYS_MAX, Math.ceil(bytes / this.valueBytes))
+  }
+
   value(number: number): Buffer {
     return this.values(number, 1)[0] as Buffer
   }
 
   /** The values of `count` consecutive keys. */
   values(first: number, count: number): Buffer[] {
+    const blocksPerValue = Math.ceil(this.valueBytes / CIPHER_BLOCK_BYTES)
+    const strideBytes = blocksPerValue * CIPHER_BLOCK_BYTES
     const counter = Buffer.alloc(CIPHER_BLOCK_BYTES)
-    counter.writeBigUInt64BE(BigInt(first * BLOCKS_PER_VALUE), 8)
+    counter.writeBigUInt64BE(BigInt(first * blocksPerValue), 8)
     const stream = createCipheriv('aes-256-ctr', this.#cipherKey, counter).update(
-      Buffer.alloc(count * STRIDE_BYTES),
+      Buffer.alloc(count * strideBytes),
     )
     return Array.from({ length: count }, (_, at) =>
-      stream.subarray(at * STRIDE_BYTES, at * STRIDE_BYTES + VALUE_BYTES),
+      stream.subarray(at * strideBytes, at * strideBytes + this.valueBytes),
     )
   }
 
   /** Reads the keys. A missing or wrong value counts as lost, and one that was appended more than once as duplicated. */
   async audit(db: Database, numbers: readonly number[]): Promise<Audit> {
     let [lostWrites, doubledWrites] = [0, 0]
-    for (let from = 0; from < numbers.length; from += AUDIT_BATCH_KEYS) {
-      const batch = numbers.slice(from, from + AUDIT_BATCH_KEYS)
+    const batchKeys = this.batchKeys(AUDIT_BATCH_BYTES)
+    for (let from = 0; from < numbers.length; from += batchKeys) {
+      const batch = numbers.slice(from, from + batchKeys)
       const values = (await db.keys.bytes.command(
         'MGET',
         ...batch.map((number) => this.key(number)),
       )) as (Uint8Array | null)[]
       for (const [at, number] of batch.entries()) {
         const found = values[at] ?? new Uint8Array()
-        if (!this.value(number).equals(found.subarray(0, VALUE_BYTES))) lostWrites += 1
-        else if (found.length > VALUE_BYTES) doubledWrites += 1
+        if (!this.value(number).equals(found.subarray(0, this.valueBytes))) lostWrites += 1
+        else if (found.length > this.valueBytes) doubledWrites += 1
       }
     }
     return { lostWrites, doubledWrites }

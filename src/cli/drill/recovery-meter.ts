@@ -11,7 +11,7 @@ import { findStopBlockers, type StatusRound } from '../../server/diagnosis/stop-
 import type { DrillNode } from './drill-cluster.ts'
 import { showDataSize } from './drill-report.ts'
 import { DATA_GROUP } from './fault-cluster.ts'
-import type { LoadedCluster } from './loaded-cluster.ts'
+import type { CopyKind, LoadedCluster } from './loaded-cluster.ts'
 import type { Rehearsal } from './rehearsal.ts'
 import type { Latencies, SteadyLoad } from './steady-load.ts'
 
@@ -25,9 +25,13 @@ const STALL_MS_MIN = 120_000
 const READ_BYTES_PER_MS = 20_000
 /** Replicating the steady writes takes up to this multiple of their size. Only bytes beyond that show progress. */
 const WRITE_OVERHEAD_FACTOR = 1.5
+/** Small values take up to this much more each, whatever their size. */
+const WRITE_OVERHEAD_BYTES = 500
 /** More than heartbeats and forwarded reads add in `STALL_MS_MIN`. */
 const PROGRESS_BYTES_MIN = 10_000_000
 const DATA_RECEIVED_TIMES_MAX = 10
+/** A rate leaves out this share of the bytes at each end, and so the node's start and the installation of a copy. */
+const RATE_MARGIN = 0.1
 
 export type Recovery = {
   readonly node: string
@@ -41,6 +45,9 @@ export type Recovery = {
   readonly dataBytes: number
   /** The copies of the data group that started in that time. */
   readonly copies: number
+  readonly copyKinds: readonly CopyKind[]
+  /** The rate at which the node received the middle 80% of the recovery's bytes. Null if they arrived too quickly to tell. */
+  readonly bytesPerSecond: number | null
   readonly p99Ms: Latencies
   /** The CPU time of each node during the recovery, including that for the load. */
   readonly cpuMs: Readonly<Record<string, number>>
@@ -112,9 +119,10 @@ export function watchProgress(
   }: Pick<RecoveryRig, 'cluster' | 'initialBytes'> & { readonly load: Pick<SteadyLoad, 'writtenBytes'> },
   nodes: readonly DrillNode[],
 ): (statuses: StatusRound) => void {
+  const overheadFactor = Math.max(WRITE_OVERHEAD_FACTOR, 1 + WRITE_OVERHEAD_BYTES / cluster.series.valueBytes)
   const surplusBytes = (): number =>
     nodes.reduce(
-      (sum, node) => sum + cluster.usageOf(node).receivedBytes - WRITE_OVERHEAD_FACTOR * load.writtenBytes,
+      (sum, node) => sum + cluster.usageOf(node).receivedBytes - overheadFactor * load.writtenBytes,
       0,
     )
   const startBytes = surplusBytes()
@@ -145,6 +153,20 @@ export function watchProgress(
   }
 }
 
+/** `bytes` had been received at `atMs`. */
+type Sample = { readonly atMs: number; readonly bytes: number }
+
+/** See `Recovery.bytesPerSecond`. The first sample is from the start of the recovery. */
+export function sustainedRate(samples: readonly Sample[]): number | null {
+  const startBytes = samples[0]?.bytes ?? 0
+  const totalBytes = (samples.at(-1)?.bytes ?? 0) - startBytes
+  const [first, last] = [RATE_MARGIN, 1 - RATE_MARGIN].map((share) =>
+    samples.find(({ bytes }) => bytes - startBytes >= share * totalBytes),
+  )
+  if (first === undefined || last === undefined || last.atMs === first.atMs) return null
+  return Math.round(((last.bytes - first.bytes) * 1_000) / (last.atMs - first.atMs))
+}
+
 export class RecoveryMeter {
   readonly #rig: RecoveryRig
   readonly #node: DrillNode
@@ -158,6 +180,7 @@ export class RecoveryMeter {
     readonly cpuMs: ReadonlyMap<DrillNode, number>
     readonly checkProgress: (statuses: StatusRound) => void
   } | null = null
+  readonly #samples: Sample[] = []
   #peakDiskBytes = 0
   #diskMeasuredMs = Number.NEGATIVE_INFINITY
   #notedMs = 0
@@ -168,17 +191,22 @@ export class RecoveryMeter {
     this.#node = node
     const { cluster, load } = rig
     const { receivedBytes } = cluster.usageOf(node)
-    this.#atFault = { receivedBytes, writtenBytes: load.writtenBytes, copies: cluster.copySenders.length }
+    this.#atFault = { receivedBytes, writtenBytes: load.writtenBytes, copies: cluster.copies.length }
   }
 
-  /** The bytes that the node has received, apart from the steady writes, as a share of the data. */
+  /** The bytes that the node has received, apart from the steady writes, as a share of the data with its keys. */
   get copiedShare(): number {
-    return (this.#sentBytes - this.#missedBytes) / this.#rig.initialBytes
+    const { cluster, initialBytes } = this.#rig
+    return (this.#sentBytes / cluster.recordFactor - this.#missedBytes) / initialBytes
   }
 
   /** The sender of the latest copy, if one has started. */
   get copySender(): DrillNode | undefined {
-    return this.#rig.cluster.copySenders.slice(this.#atFault.copies).at(-1)
+    return this.#copies.at(-1)?.sender
+  }
+
+  get #copies(): LoadedCluster['copies'] {
+    return this.#rig.cluster.copies.slice(this.#atFault.copies)
   }
 
   get #sentBytes(): number {
@@ -200,6 +228,13 @@ export class RecoveryMeter {
     }
     this.#notedMs = performance.now()
     load.takeLatencies()
+    this.#sample()
+    cluster.onUsage = () => this.#sample()
+  }
+
+  #sample(): void {
+    const bytes = this.#sentBytes
+    if (bytes !== this.#samples.at(-1)?.bytes) this.#samples.push({ atMs: performance.now(), bytes })
   }
 
   /** Waits until the node has received this share of the data. */
@@ -220,6 +255,7 @@ export class RecoveryMeter {
   async finish(): Promise<Recovery> {
     const { cluster, drill, load, initialBytes } = this.#rig
     await untilRedundant(cluster, () => this.#poll())
+    cluster.onUsage = null
     const { startMs, cpuMs } = this.#running ?? assert.fail()
     drill.note('healed', 'every group has three caught-up voters')
     return {
@@ -228,7 +264,9 @@ export class RecoveryMeter {
       sentBytes: this.#sentBytes,
       missedBytes: this.#missedBytes,
       dataBytes: initialBytes + load.writtenBytes,
-      copies: cluster.copySenders.length - this.#atFault.copies,
+      copies: this.#copies.length,
+      copyKinds: this.#copies.map(({ kind }) => kind),
+      bytesPerSecond: sustainedRate(this.#samples),
       p99Ms: load.takeLatencies(),
       cpuMs: Object.fromEntries(
         [...cpuMs].map(([node, ms]) => [node.id, Math.round(cluster.usageOf(node).cpuMs - ms)]),

@@ -40,7 +40,11 @@ type Measurements = {
 
 export type RecoveryDrillResult = Outcome &
   Verdict &
-  Measurements & { readonly drill: RecoveryDrillName; readonly outageMs?: number }
+  Measurements & {
+    readonly drill: RecoveryDrillName
+    readonly outageMs?: number
+    readonly valueBytes: number
+  }
 
 export function runRecoveryDrills(
   steps: readonly RecoveryStep[],
@@ -50,7 +54,8 @@ export function runRecoveryDrills(
   const print = printerOf(flags, context)
   return exitCodeOf(context, async (interrupt) => {
     const directory = flags.dir === undefined ? undefined : resolve(flags.dir)
-    const cluster = new LoadedCluster({ directory, launcherOf: context.launcherOfDrillNode }, interrupt)
+    const options = { directory, valueBytes: flags.valueSize, launcherOf: context.launcherOfDrillNode }
+    const cluster = new LoadedCluster(options, interrupt)
     const results: RecoveryDrillResult[] = []
     await cluster.use(async () => {
       await cluster.requireDiskSpace(flags.data)
@@ -82,11 +87,13 @@ async function runStep(
   const { losesQuorum = false } = RECOVERY_SCRIPTS[step.drill]
   const writes = losesQuorum ? 0 : flags.writes
   const name = step.outageMs === undefined ? step.drill : `${step.drill}:${showDuration(step.outageMs)}`
-  print(`\n${name}: three nodes under ${writes} writes a second`)
+  const { valueBytes } = cluster.series
+  print(`\n${name}: three nodes under ${writes} writes a second, with values of ${showDataSize(valueBytes)}`)
   const start = { startMs: performance.now(), describeHost: watchHost() }
   const outcome = await rehearse(step, writes, cluster, print)
   return {
     ...step,
+    valueBytes,
     ...outcome,
     ...conclude(outcome, losesQuorum ? Number.POSITIVE_INFINITY : flags.maxPause, start),
   }
@@ -98,7 +105,7 @@ async function rehearse(
   cluster: LoadedCluster,
   print: (line: string) => void,
 ): Promise<Outcome & Measurements> {
-  const load = new SteadyLoad(cluster.loadedKeys)
+  const load = new SteadyLoad(cluster.series, cluster.loadedKeys)
   const { callers } = load
   const drill = new Rehearsal(cluster, callers, (entry) => print(renderEntry(entry)))
   const { timeline } = drill
@@ -137,14 +144,14 @@ function renderMeasurements(result: RecoveryDrillResult): string[] {
   const { baseline } = RECOVERY_SCRIPTS[result.drill]
   const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
   const lines = recoveries.flatMap((recovery) => {
-    const { node, redundancyMs, sentBytes, copies, p99Ms, cpuMs, peakDiskBytes, dataBytes } = recovery
+    const { node, redundancyMs, sentBytes, p99Ms, cpuMs, peakDiskBytes, dataBytes } = recovery
     const latencies = (['write', 'read'] as const).flatMap((kind) =>
       p99Ms[kind] === undefined ? [] : `${kind}s ${p99Ms[kind]} ms (usually ${usualP99Ms[kind] ?? '-'} ms)`,
     )
     const what = baseline === 'dataBytes' ? 'of data' : 'that it missed'
     return [
       `Recovery of ${node}: redundancy returned after ${seconds(redundancyMs)}`,
-      `  sent       ${compare(sentBytes, recovery[baseline])} ${what}; ${copies} ${copies === 1 ? 'copy' : 'copies'} started`,
+      `  sent       ${compare(sentBytes, recovery[baseline])} ${what}; ${describeCopies(recovery)}`,
       `  p99        ${latencies.join(', ')}; ${writesPerSecond} writes a second`,
       `  CPU time   ${Object.entries(cpuMs)
         .map(([id, ms]) => `${id} ${seconds(ms)}`)
@@ -156,6 +163,13 @@ function renderMeasurements(result: RecoveryDrillResult): string[] {
     (what) => `The copy may have ended before ${what}. Repeat the drill with more --data.`,
   )
   return [...lines, ...late]
+}
+
+function describeCopies({ copies, copyKinds, bytesPerSecond }: Recovery): string {
+  const started = `${copies} ${copies === 1 ? 'copy' : 'copies'} started`
+  if (copies === 0) return started
+  const rate = bytesPerSecond === null ? '' : `; ${showDataSize(bytesPerSecond)}/s`
+  return `${started} (${copyKinds.join(', ')})${rate}`
 }
 
 function compare(bytes: number, baseBytes: number): string {

@@ -12,10 +12,7 @@ import { connectDatabase } from '../../library/remote/connect.ts'
 import { auditThrough, Callers, sumAudits } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 import { percentile } from './drill-report.ts'
-import { KeySeries, VALUE_BYTES } from './key-series.ts'
-
-/** The keys that the drill loads before its first fault. */
-export const LOADED_KEYS: KeySeries = new KeySeries('loaded')
+import { KeySeries } from './key-series.ts'
 
 const TICK_MS = 10
 const READERS = 2
@@ -29,8 +26,9 @@ export type Latencies = { readonly write?: number; readonly read?: number }
 
 export class SteadyLoad {
   readonly callers: Callers = new Callers()
+  readonly #loaded: KeySeries
   readonly #loadedKeys: number
-  readonly #written = new KeySeries(`written:${randomUUID().slice(0, 8)}`)
+  readonly #written: KeySeries
   readonly #acknowledged: number[] = []
   #latenciesMs: Record<keyof Latencies, number[]> = { write: [], read: [] }
   #db: Database | null = null
@@ -39,13 +37,16 @@ export class SteadyLoad {
   #startMs = 0
   #endMs: number | null = null
 
-  constructor(loadedKeys: number) {
+  /** The first `loadedKeys` keys of `loaded` exist. The writes have values of the same size. */
+  constructor(loaded: KeySeries, loadedKeys: number) {
+    this.#loaded = loaded
+    this.#written = new KeySeries(`written:${randomUUID().slice(0, 8)}`, loaded.valueBytes)
     this.#loadedKeys = loadedKeys
   }
 
   /** The size of the acknowledged values. */
   get writtenBytes(): number {
-    return this.#acknowledged.length * VALUE_BYTES
+    return this.#acknowledged.length * this.#written.valueBytes
   }
 
   get writesPerSecond(): number {
@@ -86,7 +87,7 @@ export class SteadyLoad {
   audit(urls: readonly string[]): Promise<Audit> {
     const sample = [...new Set(Array.from({ length: SAMPLE_KEYS }, () => randomInt(this.#loadedKeys)))]
     return auditThrough(urls, connectDatabase, async (db) =>
-      sumAudits([await this.#written.audit(db, this.#acknowledged), await LOADED_KEYS.audit(db, sample)]),
+      sumAudits([await this.#written.audit(db, this.#acknowledged), await this.#loaded.audit(db, sample)]),
     )
   }
 
@@ -114,10 +115,10 @@ export class SteadyLoad {
   #read(db: Database): Promise<void> {
     return this.#time('read', async () => {
       const number = randomInt(this.#loadedKeys)
-      const value = await db.keys.getBytes(LOADED_KEYS.key(number))
+      const value = await db.keys.getBytes(this.#loaded.key(number))
       assert(
-        value !== null && LOADED_KEYS.value(number).equals(value),
-        `${LOADED_KEYS.key(number)} has lost its value`,
+        value !== null && this.#loaded.value(number).equals(value),
+        `${this.#loaded.key(number)} has lost its value`,
       )
     })
   }

@@ -24,7 +24,7 @@ async function runDrills(
 
 test('drills share a kept directory, also after Ctrl-C in the middle of a replacement', async (t) => {
   const dir = `--dir=${await temporaryDirectory(t)}`
-  const interrupted = startHoldfast(t, [...COMMAND, dir, 'replacement'])
+  const interrupted = startHoldfast(t, [...COMMAND, dir, '--value-size=500', 'replacement'])
   for (const line of [/loaded 30 MB of/, /replacement: three nodes/, /n4 starts with --join/])
     await interrupted.waitForOutput(line)
   interrupted.kill('SIGINT')
@@ -36,6 +36,7 @@ test('drills share a kept directory, also after Ctrl-C in the middle of a replac
     results.map(({ drill }) => drill),
     ['outage-new-leader', 'lost-sender', 'corrupt-block'],
   )
+  assert.equal(results[0]?.valueBytes, 500)
   const [outage, replacement, repair] = results.map(({ recoveries }) => recoveries[0])
   assert(outage !== undefined && replacement !== undefined && repair !== undefined)
   assert(
@@ -59,6 +60,7 @@ test('bad input is refused before a node starts', async (t) => {
     [['outage:5'], /outage must be a duration with a unit/],
     [['replacement:5s'], /Only an outage takes a duration/],
     [['--data=much'], /must be a size/],
+    [['--value-size=1'], /must be a size/],
     [[`--dir=${directory}`], /is not empty/],
     [['--data=16TiB', `--dir=${join(directory, 'new')}`], /of free disk space/],
   ] as const
