@@ -144,6 +144,18 @@ const BUGS: readonly Bug[] = [
     'installed during its scan',
   ],
   [
+    'filter-answer-survives-a-write',
+    'a key that a command writes after the filter reported it absent',
+    edit(MEMORY, '    this.#lastAbsent = null\n    // Cache', '    // Cache'),
+    'old value after a write',
+  ],
+  [
+    'filter-answer-survives-a-snapshot',
+    'a key that a snapshot brings after the filter reported it absent',
+    edit(MEMORY, '    this.#lastAbsent = null\n    this.#overlay', '    this.#overlay'),
+    'old value after a snapshot',
+  ],
+  [
     'filter-scan-ends-in-an-install',
     'keys that an install has deleted from the engine, and that the store still serves',
     edit(SCANNER, ' || isInstalling() || ', ' || '),

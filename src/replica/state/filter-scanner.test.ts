@@ -213,6 +213,17 @@ for (const when of ['during', 'after'])
     await assertFilter(store, [EARLY], 'answers')
   })
 
+for (const source of ['write', 'snapshot'])
+  test(`a key that was reported absent has an old value after a ${source}`, async () => {
+    const { store, scan } = await open()
+    await scan()
+    assert.equal(store.get(EARLY), null)
+    await (source === 'write' ? write(store, [EARLY], 'v') : (await stage(store, [EARLY]))())
+    await store.flushAll()
+    store.evictValues('all')
+    assert.deepEqual(store.unknownOldValues([{ partition: 0, key: EARLY, value: 'w' }], false, null), [EARLY])
+  })
+
 test('a scan does not mistake the deletions of an unfinished install for its end', async () => {
   const { store, engine, seen, beginScan, finishScan } = await open()
   const install = await stage(store, [EARLY])
