@@ -11,8 +11,8 @@
  * same term.
  *
  * Stickiness: a replica that has heard from a live leader within an election timeout grants no other
- * campaign. Stickiness ends on that timeout, when the leader's connection closes, or when the replica itself
- * campaigns. Pre-vote and check-quorum therefore cannot deadlock: any fault that cuts the leader off from a
+ * campaign. Stickiness ends on that timeout, when the leader's connection closes, or when the leader or the
+ * replica itself campaigns. Pre-vote and check-quorum therefore cannot deadlock: any fault that cuts the leader off from a
  * quorum also makes that quorum forget it. A replica stuck in a higher term answers heartbeats with that
  * term, so that the leader steps down and both continue in a later term.
  */
@@ -200,6 +200,8 @@ export function isLeaderAlive(core: Core): boolean {
 export function handlePreVote(core: Core, message: PreVote): void {
   if (isLeaderAlive(core) || isVoteBeingWritten(core)) core.heldPreVote = message
   else answerPreVote(core, message)
+  // A leader that asks for a later term has stepped down, so its followers need not wait for their timeouts.
+  if (message.term > core.term && core.heldPreVote === message) peerClosed(core, message.from)
 }
 
 /** Returns true if the pre-vote was granted. */

@@ -162,6 +162,8 @@ export function tickLeader(core: Core): void {
     core.electionElapsed = 0
     if (!isQuorumActive(core)) {
       becomeFollower(core, core.term, null)
+      // The followers may still hear this replica. Its pre-vote saves them an election timeout (election.ts).
+      core.hintedCampaignIn = 1
       return
     }
   }

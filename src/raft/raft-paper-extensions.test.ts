@@ -169,6 +169,21 @@ test('thesis §6.2: a leader steps down without a quorum, and rejects proposals 
   assert.equal(harness.raft.status().uncommittedBytes, 10)
 })
 
+test('the pre-vote of a leader that has stepped down ends the wait of its followers', () => {
+  const leader = new RaftHarness().lead(2)
+  while (leader.raft.role === 'leader') leader.tick(1)
+  leader.tick(1)
+  assert.equal(leader.raft.role, 'preCandidate')
+
+  const follower = new RaftHarness()
+  follower.append(2, 1, position(0, 0), [])
+  follower.step('preVote', { from: id(2), term: term(1), lastLog: position(0, 0) })
+  assert.equal(follower.raft.leader, 2, 'a late pre-vote for the current term changes nothing')
+  follower.step('preVote', { from: id(2), term: term(2), lastLog: position(0, 0) })
+  follower.tick(2)
+  assert.equal(follower.raft.role, 'preCandidate')
+})
+
 test('thesis §3.10: leadership is transferred to an up-to-date voter, which campaigns immediately', () => {
   const leader = new RaftHarness().lead(2)
   leader.acknowledge(3, 1)
