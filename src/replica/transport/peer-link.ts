@@ -83,6 +83,7 @@ export class PeerLink {
   #pingedMs: number | null = null
   #roundTrips = new RecentDurations(ROUND_TRIP_SAMPLES)
   #silentPings = 0
+  #keepaliveMs = Number.NEGATIVE_INFINITY
   #chunksAtPing = 0
   #isPeerBusy = false
   #stopKeepalives: (() => void) | undefined
@@ -140,7 +141,13 @@ export class PeerLink {
     if (known < incarnation) this.#connection?.abandon()
   }
 
+  /** The time since the peer last showed that its event loop is stalled, but its process alive. */
+  get sinceKeepaliveMs(): number {
+    return this.#world.clock.monotonicMs() - this.#keepaliveMs
+  }
+
   onKeepalive(): void {
+    this.#keepaliveMs = this.#world.clock.monotonicMs()
     this.#isPeerBusy = true
   }
 

@@ -163,6 +163,10 @@ export class Transport {
     return this.#links.get(peer)?.isResponsive ?? false
   }
 
+  sinceKeepaliveMs(peer: ReplicaId): number {
+    return this.#links.get(peer)?.sinceKeepaliveMs ?? Number.POSITIVE_INFINITY
+  }
+
   /** The round-trip times of recent pings on the current connection; null if there are none. */
   roundTrip(peer: ReplicaId): DurationSummary | null {
     return this.#links.get(peer)?.roundTrip ?? null

@@ -37,7 +37,10 @@ type Handler = (args: readonly Reply[], from: ReplicaId) => Reply | Promise<Repl
 
 export type GatewayPeersOptions = {
   readonly clock: Clock
-  readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected' | 'isResponsive'>
+  readonly transport: Pick<
+    Transport,
+    'handle' | 'request' | 'isConnected' | 'isResponsive' | 'sinceKeepaliveMs'
+  >
   /** Null until the node is a member. */
   readonly self: () => ReplicaId | null
   readonly members: () => readonly ReplicaId[]
@@ -73,6 +76,11 @@ export class GatewayPeers {
   /** Whether the peer is connected and answers pings. */
   isResponsive(peer: ReplicaId): boolean {
     return this.#options.transport.isResponsive(peer)
+  }
+
+  /** The time since the peer last sent a keepalive, as it does while its event loop is stalled. */
+  sinceKeepaliveMs(peer: ReplicaId): number {
+    return this.#options.transport.sinceKeepaliveMs(peer)
   }
 
   /** The other members, connected or not. */

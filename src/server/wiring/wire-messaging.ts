@@ -44,7 +44,8 @@ export function wireMessaging(
     members: () => node.cluster.members,
   })
   const incarnation = (): number => node.identity.incarnation
-  const bus = new MessageBus({ clock, peers, incarnation, subscriptions, configuration })
+  const { electionTimeoutMs } = node.options
+  const bus = new MessageBus({ clock, peers, incarnation, electionTimeoutMs, subscriptions, configuration })
   const receivers = new ReceiverCounts(clock, peers, subscriptions)
   if (node.scripts !== null) node.scripts.receivers = receivers
   const feed = new EventFeed({

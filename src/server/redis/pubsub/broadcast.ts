@@ -10,10 +10,11 @@
 import type { ReplicaId } from '../../../base/ids.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Reply } from '../../../kv/reply.ts'
+import { transferAllowanceMs } from '../../routing/retry-policy.ts'
 import { asList, asNumber, type GatewayPeers } from '../gateway-peers.ts'
 
-const RELAY_AFTER_MS = 250
-const POLL_MS = 100
+const RELAY_AFTER_MS_MAX = 250
+const POLL_MS = 25
 /** The first message of a batch carries the batch's ID in this field, which releases before 0.9 ignore. */
 const ID_FIELD = 3
 
@@ -21,6 +22,7 @@ export type BroadcastOptions = {
   readonly clock: Clock
   readonly peers: GatewayPeers
   readonly incarnation: () => number
+  readonly electionTimeoutMs: number
 }
 
 /** The number of receivers of each message on one member. */
@@ -32,6 +34,8 @@ export class Broadcast {
   readonly #delivered = new Map<number, readonly [incarnation: number, sequence: number]>()
   /** By member, the unacknowledged batches that have not been relayed, oldest first. Calling one relays it. */
   readonly #unrelayed = new Map<ReplicaId, Set<() => void>>()
+  /** By member, when it counts as silent unless a direct request to it ends first. */
+  readonly #dueMs = new Map<ReplicaId, number>()
   #lastSequence = 0
 
   /** `deliver` passes an encoded message to the local subscribers, and returns their number. */
@@ -51,19 +55,37 @@ export class Broadcast {
 
   /** Resolves with the counts of each other member. They are empty for a member that did not answer. */
   send(messages: readonly (readonly Reply[])[]): Promise<Counts[]> {
-    const { peers, incarnation } = this.#options
+    const { clock, peers, incarnation, electionTimeoutMs } = this.#options
+    const bytes = messages.reduce(
+      (sum, [, payload]) => sum + (typeof payload === 'string' ? payload.length : 0),
+      0,
+    )
     const id = [incarnation(), ++this.#lastSequence]
     const batch = messages.map((message, at) => (at === 0 ? [...message, id] : message))
-    return Promise.all(peers.members().map((member) => this.#sendTo(member, batch)))
+    return Promise.all(
+      peers.members().map((member) => {
+        const dueMs =
+          (this.#dueMs.get(member) ?? clock.monotonicMs() + electionTimeoutMs) + transferAllowanceMs(bytes)
+        this.#dueMs.set(member, dueMs)
+        return this.#sendTo(member, batch, dueMs)
+      }),
+    )
   }
 
-  /** The publisher's later commands wait for the result, so a member that no longer answers pings gets only a short wait. */
-  #sendTo(member: ReplicaId, batch: readonly Reply[]): Promise<Counts> {
-    const { clock, peers } = this.#options
+  /** A member gets an election timeout to acknowledge a batch, and longer while its keepalives show that it is busy. */
+  #isSilent(member: ReplicaId, dueMs: number): boolean {
+    const { clock, peers, electionTimeoutMs } = this.#options
+    const isOverdue = clock.monotonicMs() >= dueMs
+    return !peers.isResponsive(member) || (isOverdue && peers.sinceKeepaliveMs(member) >= electionTimeoutMs)
+  }
+
+  /** The publisher's later commands wait for the result, so a silent member gets only a short wait. */
+  #sendTo(member: ReplicaId, batch: readonly Reply[], dueMs: number): Promise<Counts> {
+    const { clock, peers, electionTimeoutMs } = this.#options
     const { promise, resolve } = Promise.withResolvers<Counts>()
     const unrelayed = this.#unrelayed.get(member) ?? new Set()
     let hasDirectFailed = false
-    const isDirectLost = (): boolean => hasDirectFailed || !peers.isResponsive(member)
+    const isDirectLost = (): boolean => hasDirectFailed || this.#isSilent(member, dueMs)
     const poll = (): void => {
       if (isDirectLost()) resolve([])
       else timer = clock.setTimer(POLL_MS, poll)
@@ -76,9 +98,10 @@ export class Broadcast {
         (counts) => (counts.length > 0 || isDirectLost()) && resolve(counts),
       )
     }
-    let timer = clock.setTimer(RELAY_AFTER_MS, relay)
+    let timer = clock.setTimer(Math.min(RELAY_AFTER_MS_MAX, electionTimeoutMs / 2), relay)
     this.#unrelayed.set(member, unrelayed.add(relay))
     void peers.call(member, 'publish', batch).then((counts) => {
+      this.#dueMs.delete(member)
       if (Array.isArray(counts)) return resolve(counts)
       hasDirectFailed = true
       if (unrelayed.has(relay)) relay()
