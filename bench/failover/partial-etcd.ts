@@ -1,55 +1,57 @@
 /**
  * etcd in the partial-failure benchmark, with its default settings and its own Go client (etcd-client/main.go).
  *
- * Links use the drills' relays. etcd has no disk interface to wrap, so strace delays its fsync and fdatasync calls. Each instance
+ * Silent connections use the drills' relays. etcd has no disk interface to wrap, so strace delays its fsync and fdatasync calls. Each instance
  * of the application has three callers that write and one that reads, as with Holdfast.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { INSTANCES } from '../../src/cli/drill/application-load.ts'
 import { Callers, CheckedCounter, sumAudits } from '../../src/cli/drill/callers.ts'
 import type { Audit } from '../../src/cli/drill/drill-plan.ts'
 import { SLOW_SYNC_MS } from '../../src/cli/drill/fault-cluster.ts'
-import { type RelayOptions, TcpRelay } from '../../src/cli/drill/tcp-relay.ts'
+import { TcpRelay } from '../../src/cli/drill/tcp-relay.ts'
 import { DEFAULT_POLICY } from '../../src/client/policy.ts'
 import type { Address } from '../../src/env/network.ts'
 import { showAddress } from '../../src/runtime/options/value-kinds.ts'
 import { endProcess } from '../../test/support/end-process.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { etcdMissing, startEtcd } from '../stores/etcd-server.ts'
-import type { System } from './partial-faults.ts'
+import { dropPackets, type System } from './partial-faults.ts'
 
 const CLIENT = join(PROJECT_ROOT, '.programs/etcd-client')
-const MEMBERS = [0, 1, 2]
+const MEMBERS = 3
 const WRITERS = 3
 const HUNG_SYNC_MS = 1_000_000
 
 type Call = (operation: 'put' | 'get', key: string) => Promise<number>
 
-export function etcdSystem(): System {
+export function buildEtcdClient(): void {
   assert.equal(etcdMissing(), undefined)
   execFileSync('go', ['build', '-buildvcs=false', '-o', CLIENT], {
     cwd: join(import.meta.dirname, 'etcd-client'),
     stdio: 'inherit',
   })
-  return async (fault, measure) => {
+}
+
+/** Call `buildEtcdClient` first. */
+export function etcdSystem(): System {
+  return async (fault, network, measure) => {
     if (fault.kind === 'clock' || fault.kind === 'hung-control-leader') return null
-    const links = new Links()
-    const etcd = await startEtcd(
-      3,
-      [],
-      fault.kind === 'broken-link' ? (...args) => links.relayPeer(...args) : undefined,
-    )
+    const etcd = await startEtcd(MEMBERS, [], (at) => ({
+      host: network.hosts[at + 1] as string,
+      launcher: network.launcher(at + 1),
+    }))
+    const relays: TcpRelay[] = []
     const callers = new Callers()
     const clients: ChildProcess[] = []
     const tracers: ChildProcess[] = []
     try {
       const listed = fault.kind === 'silent' ? etcd.addresses.slice(0, fault.addresses) : []
-      const relays = await Promise.all(listed.map((target) => links.start(target)))
+      for (const target of listed) relays.push(await TcpRelay.start({ target }))
       const endpoints = fault.kind === 'silent' ? relays.map(({ address }) => address) : etcd.addresses
       const audit = startLoad(callers, () => startClient(endpoints, clients))
       return await measure({
@@ -57,15 +59,18 @@ export function etcdSystem(): System {
         inject: async () => {
           const { port } = await etcd.leader()
           const leader = etcd.addresses.findIndex((address) => address.port === port)
-          const follower = (leader + 1) % MEMBERS.length
+          const follower = (leader + 1) % MEMBERS
           if (fault.kind === 'silent') for (const relay of relays) relay.silenceOpenConnections()
-          else if (fault.kind === 'broken-link') links.cut(leader, follower)
+          else if (fault.kind === 'packets') dropPackets(network, fault, leader, follower)
           else if (fault.kind === 'slow-leader')
             tracers.push(await delaySyncs(etcd.pids[leader] as number, SLOW_SYNC_MS))
-          else tracers.push(await delaySyncs(etcd.pids[follower] as number, HUNG_SYNC_MS))
+          else {
+            const victim = fault.kind === 'hung-leader' ? leader : follower
+            tracers.push(await delaySyncs(etcd.pids[victim] as number, HUNG_SYNC_MS))
+          }
         },
         repair: async () => {
-          links.restore()
+          network.heal()
           await Promise.all(tracers.map(endProcess))
         },
         audit,
@@ -73,7 +78,7 @@ export function etcdSystem(): System {
     } finally {
       callers.close()
       await Promise.all([...clients, ...tracers].map(endProcess))
-      links.close()
+      for (const relay of relays) relay.close()
       await etcd.stop()
     }
   }
@@ -124,47 +129,4 @@ async function delaySyncs(pid: number, delayMs: number): Promise<ChildProcess> {
   await once(tracer, 'spawn')
   assert.match(String(await once(tracer.stderr, 'data')), /attached/)
   return tracer
-}
-
-/** The relays of one cluster. */
-class Links {
-  readonly #relays: TcpRelay[] = []
-  /** The relay of each pair of members, by `FROM>TO`. */
-  readonly #peers = new Map<string, TcpRelay>()
-
-  async start(target: RelayOptions['target']): Promise<TcpRelay> {
-    const relay = await TcpRelay.start({ target })
-    this.#relays.push(relay)
-    return relay
-  }
-
-  /**
-   * All peers dial a member at the one address that it advertises. A relay at that address finds the dialling process, and passes
-   * the connection to the relay of that pair.
-   */
-  async relayPeer(to: number, address: Address, pids: () => readonly number[]): Promise<Address> {
-    for (const from of MEMBERS) this.#peers.set(`${from}>${to}`, await this.start(address))
-    // A connection has no owner if its process has already closed it.
-    const route = (client: Socket): Address =>
-      this.#peers.get(`${pids().indexOf(ownerOf(client))}>${to}`)?.address ?? address
-    return (await this.start(route)).address
-  }
-
-  cut(one: number, other: number): void {
-    for (const pair of [`${one}>${other}`, `${other}>${one}`]) (this.#peers.get(pair) as TcpRelay).cut()
-  }
-
-  restore(): void {
-    for (const relay of this.#peers.values()) relay.restore()
-  }
-
-  close(): void {
-    for (const relay of this.#relays) relay.close()
-  }
-}
-
-/** The ID of the process at the other end of a loopback connection, or NaN. */
-function ownerOf({ remotePort = 0, localPort = 0 }: Socket): number {
-  const filter = `sport = :${remotePort} and dport = :${localPort}`
-  return Number(/pid=(\d+)/.exec(execFileSync('ss', ['-Htnp', filter], { encoding: 'utf8' }))?.[1])
 }

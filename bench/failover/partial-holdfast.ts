@@ -1,22 +1,47 @@
 /** Holdfast in the partial-failure benchmark. The nodes and the client are of the same version. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
+import type { ChildNode, ChildOptions } from '../../src/cli/demo/child-node.ts'
 import { ApplicationLoad, type Library } from '../../src/cli/drill/application-load.ts'
 import { type DrillNode, makeDrillDirectory } from '../../src/cli/drill/drill-cluster.ts'
-import { DATA_GROUP, FaultCluster, SLOW_SYNC_MS } from '../../src/cli/drill/fault-cluster.ts'
+import {
+  DATA_GROUP,
+  FaultCluster,
+  type FaultClusterOptions,
+  SLOW_SYNC_MS,
+} from '../../src/cli/drill/fault-cluster.ts'
 import { connect, increment } from '../../src/connect.ts'
+import type { PacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
 import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
-import { CLOCK_ERROR_MS, type Fault, type System } from './partial-faults.ts'
+import { CLOCK_ERROR_MS, dropPackets, type Fault, type System } from './partial-faults.ts'
+
+/** Runs each node in a network namespace of its own. */
+class NamespacedCluster extends FaultCluster {
+  readonly network: PacketNetwork
+
+  constructor(network: PacketNetwork, options: FaultClusterOptions) {
+    super(makeDrillDirectory(), new AbortController().signal, options)
+    this.network = network
+  }
+
+  protected override hostOf(node: DrillNode): string {
+    return this.network.hosts[this.nodes.indexOf(node) + 1] as string
+  }
+
+  protected override spawn(node: DrillNode, options: ChildOptions): ChildNode {
+    const launcher = this.network.launcher(this.nodes.indexOf(node) + 1)
+    return super.spawn(node, { ...options, launcher, flags: [...options.flags, '--force-insecure-bind'] })
+  }
+}
 
 export async function holdfastSystem(version: '0.8.0' | 'checkout'): Promise<System> {
   const isReleased = version === '0.8.0'
   const library = isReleased
     ? ((await importFromRelease(RELEASE_0_8, 'src/connect.ts')) as Library)
     : { connect, increment }
-  return (fault, measure) => {
-    const cluster = new FaultCluster(makeDrillDirectory(), new AbortController().signal, {
+  return (fault, network, measure) => {
+    const cluster = new NamespacedCluster(network, {
       ...(fault.kind === 'silent' && { relays: ['clients'] }),
-      ...(fault.kind === 'broken-link' && { relays: ['peers'] }),
       ...(isReleased && { program: new URL('released-node.ts', import.meta.url) }),
     })
     return cluster.use(async () => {
@@ -30,7 +55,7 @@ export async function holdfastSystem(version: '0.8.0' | 'checkout'): Promise<Sys
           inject: () => inject(cluster, fault),
           repair: () => {
             for (const node of nodes) cluster.inject(node, {})
-            cluster.restorePeerLinks()
+            network.heal()
           },
           audit: () => load.audit(nodes.map((node) => cluster.url([node]))),
         })
@@ -49,15 +74,24 @@ async function bootstrap(cluster: FaultCluster, { kind }: Fault): Promise<void> 
   await cluster.makeLeader(DATA_GROUP, cluster.nodes.find((node) => node !== controlLeader) as DrillNode)
 }
 
-async function inject(cluster: FaultCluster, fault: Fault): Promise<void> {
+async function inject(cluster: NamespacedCluster, fault: Fault): Promise<void> {
   const leader = await cluster.leaderOf(DATA_GROUP)
   switch (fault.kind) {
     case 'silent':
       return cluster.silenceClients()
     case 'hung-follower':
       return cluster.inject(await busiestFollower(cluster, leader), { disk: 'hung' })
-    case 'broken-link':
-      return cluster.cutLink(leader, await busiestFollower(cluster, leader))
+    case 'hung-leader':
+      return cluster.inject(leader, { disk: 'hung' })
+    case 'packets': {
+      const { network, nodes } = cluster
+      return dropPackets(
+        network,
+        fault,
+        nodes.indexOf(leader),
+        nodes.indexOf(await busiestFollower(cluster, leader)),
+      )
+    }
     case 'hung-control-leader':
       return cluster.inject(await cluster.leaderOf(CONTROL_GROUP), { disk: 'hung' })
     case 'slow-leader':

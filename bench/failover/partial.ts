@@ -1,9 +1,10 @@
 /**
- * What an application experiences during a partial failure, on this checkout, on release 0.8.0 and on etcd.
+ * What an application experiences during a partial failure, on this checkout, on etcd and optionally on release 0.8.0.
  *
- *   node bench/failover/partial.ts [--faults NAME,…] [--systems 0.8.0,checkout,etcd] [--seconds 16]
+ *   node bench/failover/partial.ts [--faults NAME,…] [--systems checkout,etcd,0.8.0] [--seconds 16]
  *
- * The faults, the load and the measurement are those of `holdfast drill`. Each cell of the table is one run on a new cluster
+ * It needs root, because each node runs in a private network namespace, behind a switch that can drop its packets.
+ * The load and the measurement are those of `holdfast drill`. Each cell of the table is one run on a new cluster
  * with default settings. The fault lasts for `--seconds`, by default longer than the clients' deadline, and the callers then get as
  * long again to finish. `>` marks a pause that had not ended by then, and a pause about as long as the fault may have
  * ended only because of the repair.
@@ -11,13 +12,22 @@
  * Exits with 1 if a run breaks down, or if on this checkout a call fails or does not end, or a write is lost or duplicated.
  */
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import type { CallReport } from '../../src/cli/drill/callers.ts'
 import type { Audit } from '../../src/cli/drill/drill-plan.ts'
+import { startPacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
+import {
+  namespacesMissing,
+  rerunInNamespaces,
+  unmountAtExit,
+} from '../../test/faults/nemesis/network/private-namespaces.ts'
 import { DASH, table } from '../reports/markdown.ts'
 import { etcdVersion } from '../stores/etcd-server.ts'
-import { etcdSystem } from './partial-etcd.ts'
+import { buildEtcdClient, etcdSystem } from './partial-etcd.ts'
 import { FAULTS, type LoadedCluster, type System } from './partial-faults.ts'
 import { holdfastSystem } from './partial-holdfast.ts'
 
@@ -34,12 +44,20 @@ const WARM_UP_MS_MAX = 60_000
 const { values } = parseArgs({
   options: {
     faults: { type: 'string', default: Object.keys(FAULTS).join() },
-    systems: { type: 'string', default: Object.keys(SYSTEMS).join() },
+    systems: { type: 'string', default: 'checkout,etcd' },
     seconds: { type: 'string', default: '16' },
+    /** Set when the run is already in its own namespaces. */
+    inside: { type: 'boolean', default: false },
   },
 })
 const faultMs = Number(values.seconds) * 1_000
 assert(faultMs > 0, '--seconds must be positive')
+if (!values.inside) {
+  assert.equal(await namespacesMissing(), null)
+  // The namespaces have no route to a module proxy.
+  if (values.systems.includes('etcd')) buildEtcdClient()
+  process.exit(await rerunInNamespaces(import.meta.filename, [...process.argv.slice(2), '--inside']))
+}
 // The clusters stop their processes when this one exits.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(130))
 
@@ -47,25 +65,32 @@ const faults = values.faults.split(',').map((name) => choose(FAULTS, name))
 const systems = new Map<string, System>()
 for (const name of values.systems.split(',')) systems.set(name, await choose(SYSTEMS, name)())
 
+const directory = mkdtempSync(join(tmpdir(), 'holdfast-partial-'))
+process.once('exit', () => rmSync(directory, { recursive: true, force: true }))
+unmountAtExit(directory)
+const network = await startPacketNetwork(directory, 3, 1)
+
 const rows: string[][] = []
 for (const fault of faults) {
   const row = [fault.title]
   for (const [name, system] of systems) {
     try {
-      const result = await system(fault, measure)
+      const result = await system(fault, network, measure)
       console.error(`${fault.title}, ${name}: ${JSON.stringify(result ?? 'does not apply')}`)
       row.push(result === null ? DASH : renderCell(result))
       if (name === 'checkout' && result !== null && !isFlawless(result)) process.exitCode = 1
     } catch (error) {
       console.error(`${fault.title}, ${name}:`, error)
+      network.heal()
       row.push('no result')
       process.exitCode = 1
     }
   }
   rows.push(row)
 }
+await network.stop()
 const headings = [...systems.keys()].map((name) => (name === 'etcd' ? `etcd ${etcdVersion()}` : name))
-console.log('Longest pause; failed calls; lost / duplicated writes\n')
+console.log('Longest call (longest wait for a job, which takes several calls); failed calls; lost / duplicated writes\n')
 console.log(table(['Fault', ...headings], rows))
 
 async function measure({ callers, inject, repair, audit }: LoadedCluster): Promise<Result> {
@@ -89,13 +114,15 @@ function isFlawless({ hasEnded, failedCalls, lostWrites, doubledWrites }: Result
 
 function renderCell({
   hasEnded,
-  longestPauseMs,
+  pausesMs: { job: jobMs, ...callsMs },
   failedCalls,
   calls,
   lostWrites,
   doubledWrites,
 }: Result): string {
-  const pause = `${hasEnded ? '' : '> '}${(longestPauseMs / 1_000).toFixed(1)} s`
+  const seconds = (ms: number): string => `${(ms / 1_000).toFixed(2)} s`
+  const job = jobMs === undefined ? '' : ` (${seconds(jobMs)})`
+  const pause = `${hasEnded ? '' : '> '}${seconds(Math.max(...Object.values(callsMs)))}${job}`
   return `${pause}; ${failedCalls} of ${calls.toLocaleString('en-US')}; ${lostWrites} / ${doubledWrites}`
 }
 

@@ -1,5 +1,5 @@
 /**
- * Real etcd servers on loopback, as a single node or a cluster of three, with the defaults of etcd 3.4 unless flags are
+ * Real etcd servers on loopback or in network namespaces, as a single node or a cluster of three, with the defaults of etcd 3.4 unless flags are
  * given.
  */
 import assert from 'node:assert/strict'
@@ -39,40 +39,34 @@ export function etcdVersion(): string | null {
   }
 }
 
-/** Returns the address at which a member's peers dial it, given the one on which it listens. */
-type Advertise = (index: number, address: Address, pids: () => readonly number[]) => Promise<Address>
+/** A member's address, and the command prefix that runs it there under the same process ID. */
+type Place = { readonly host: string; readonly launcher: readonly string[] }
 
 export async function startEtcd(
   count: 1 | 3,
   flags: readonly string[] = [],
-  advertise?: Advertise,
+  placeOf: (index: number) => Place = () => ({ host: HOST, launcher: [] }),
 ): Promise<RunningEtcd> {
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
   const ports = await takeFreePorts(count * 2)
   const pids = (): readonly number[] =>
     children.map((child) => child.pid ?? assert.fail('etcd did not start'))
-  const members = await Promise.all(
-    Array.from({ length: count }, async (_, at) => {
-      const own = { host: HOST, port: ports[at * 2 + 1] as number }
-      const { host, port } = (await advertise?.(at, own, pids)) ?? own
-      return {
-        name: `e${at + 1}`,
-        client: ports[at * 2] as number,
-        listen: `http://${HOST}:${own.port}`,
-        peer: `http://${host}:${port}`,
-      }
-    }),
-  )
+  const members = Array.from({ length: count }, (_, at) => {
+    const { host, launcher } = placeOf(at)
+    const client = { host, port: ports[at * 2] as number }
+    return { name: `e${at + 1}`, launcher, client, peer: `http://${host}:${ports[at * 2 + 1]}` }
+  })
   const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(',')
   type Member = (typeof members)[number]
-  const launch = ({ name, client, listen, peer }: Member): ChildProcess =>
+  const launch = ({ name, launcher, client, peer }: Member): ChildProcess =>
     spawn(
-      'etcd',
+      launcher[0] ?? 'etcd',
       [
+        ...[...launcher, 'etcd'].slice(1),
         ...['--name', name, '--data-dir', join(directory, name), '--log-level', 'fatal', '--logger', 'zap'],
-        ...['--listen-client-urls', `http://${HOST}:${client}`],
-        ...['--advertise-client-urls', `http://${HOST}:${client}`],
-        ...['--listen-peer-urls', listen, '--initial-advertise-peer-urls', peer],
+        ...['--listen-client-urls', `http://${client.host}:${client.port}`],
+        ...['--advertise-client-urls', `http://${client.host}:${client.port}`],
+        ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
         ...['--initial-cluster', cluster, '--initial-cluster-state', 'new'],
         ...flags,
       ],
@@ -97,7 +91,7 @@ export async function startEtcd(
   }
   return {
     pids: pids(),
-    addresses: members.map(({ client }) => ({ host: HOST, port: client })),
+    addresses: members.map(({ client }) => client),
     leader,
     kill: (index) => void children[index]?.kill('SIGKILL'),
     restart: async (index) => {
@@ -108,17 +102,17 @@ export async function startEtcd(
   }
 }
 
-async function findLeader(ports: readonly number[]): Promise<Address> {
+async function findLeader(addresses: readonly Address[]): Promise<Address> {
   for (let waitedMs = 0; waitedMs < START_MS_MAX; waitedMs += POLL_MS) {
-    for (const port of ports) if (await isLeader(port)) return { host: HOST, port }
+    for (const address of addresses) if (await isLeader(address)) return address
     await sleep(POLL_MS)
   }
   throw new Error(`etcd has no leader after ${START_MS_MAX} ms`)
 }
 
-async function isLeader(port: number): Promise<boolean> {
+async function isLeader({ host, port }: Address): Promise<boolean> {
   try {
-    const response = await fetch(`http://${HOST}:${port}/v3/maintenance/status`, {
+    const response = await fetch(`http://${host}:${port}/v3/maintenance/status`, {
       method: 'POST',
       body: '{}',
       signal: AbortSignal.timeout(1_000),

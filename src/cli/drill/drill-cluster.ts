@@ -128,13 +128,13 @@ export class DrillCluster {
         '--data-dir',
         directory,
         '--host',
-        LOOPBACK,
+        this.hostOf(node),
         '--log-format',
         'text',
         '--stop-with-stdin',
       ],
       ...Object.entries(ports).map(([name, port]) => `--${name}-port=${port}`),
-      ...(node === first ? [] : [`--join=${LOOPBACK}:${first.ports.peer}`]),
+      ...(node === first ? [] : [`--join=${this.hostOf(first)}:${first.ports.peer}`]),
       ...(node.isGateway ? ['--gateway-only'] : []),
       ...this.#sharedFlags,
     ]
@@ -152,6 +152,10 @@ export class DrillCluster {
       })
     })
     this.#started.add(node)
+  }
+
+  protected hostOf(_node: DrillNode): string {
+    return LOOPBACK
   }
 
   protected hasProcess(node: DrillNode): boolean {
@@ -186,16 +190,16 @@ export class DrillCluster {
     return (await running.finally(() => this.#commands.delete(running.child))).stdout
   }
 
-  async status({ ports }: DrillNode): Promise<NodeStatus> {
+  async status(node: DrillNode): Promise<NodeStatus> {
     this.#signal.throwIfAborted()
     const signal = AbortSignal.timeout(WAIT_MS_MAX)
-    const response = await fetch(`http://${LOOPBACK}:${ports.http}/status`, { signal })
+    const response = await fetch(`http://${this.hostOf(node)}:${node.ports.http}/status`, { signal })
     if (!response.ok) throw new Error(`/status returned ${response.status}`)
     return (await response.json()) as NodeStatus
   }
 
   clientAddress(node: DrillNode): Address {
-    return { host: LOOPBACK, port: node.ports.redis }
+    return { host: this.hostOf(node), port: node.ports.redis }
   }
 
   /** The URL for `connect()` that lists `nodes`. */

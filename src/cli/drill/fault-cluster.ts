@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import type { Address } from '../../env/network.ts'
 import { workerUrl } from '../../env-node/worker-url.ts'
 import { type ChildNode, type ChildOptions, startChild } from '../demo/child-node.ts'
-import { DrillCluster, type DrillNode, LOOPBACK } from './drill-cluster.ts'
+import { DrillCluster, type DrillNode } from './drill-cluster.ts'
 import type { InjectedFaults } from './fault-injector.ts'
 import { TcpRelay } from './tcp-relay.ts'
 
@@ -98,7 +98,7 @@ export class FaultCluster extends DrillCluster {
   }
 
   async #addLink(from: Link['from'], to: DrillNode): Promise<void> {
-    const target = { host: LOOPBACK, port: from === 'clients' ? to.ports.redis : to.ports.peer }
+    const target = { host: this.hostOf(to), port: from === 'clients' ? to.ports.redis : to.ports.peer }
     this.#links.push({
       from,
       to,
