@@ -3,7 +3,7 @@
  * through all addresses and through the leader alone, and the nodes' CPU time for concurrent scans and filtered deletes
  * with and without hedges and retries.
  *
- *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--texts 30000] [--only row|scans] [--no-previous]
+ *   node bench/failover/busy-cluster.ts [--rounds 3] [--seconds 2] [--texts 30000] [--only row|scans] [--attempt-timeout MS] [--no-previous]
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
@@ -35,12 +35,17 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '2' },
     texts: { type: 'string', default: '30000' },
     only: { type: 'string' },
+    'attempt-timeout': { type: 'string' },
     previous: { type: 'boolean', default: true },
   },
 })
 const rounds = numberOption('--rounds', values.rounds)
 const textCount = numberOption('--texts', values.texts)
 const durationMs = numberOption('--seconds', values.seconds) * 1_000
+
+const attemptTimeout = values['attempt-timeout']
+const scanOptions =
+  attemptTimeout === undefined ? {} : { attemptTimeoutMs: numberOption('--attempt-timeout', attemptTimeout) }
 
 const urlOf = (nodes: readonly NodeProcess[]): string =>
   `holdfast://${nodes.map(({ redis }) => `${redis.host}:${redis.port}`).join()}`
@@ -115,14 +120,14 @@ async function measure(cluster: RealCluster, children: readonly ChildProcess[]):
   for (const call of values.only === 'row' ? [] : (['scan', 'delete'] as const)) {
     const ratio = await compare(
       'ms',
-      () => scan(call, { attemptTimeoutMs: 250 }),
+      () => scan(call, scanOptions),
       () => scan(call, { attemptTimeoutMs: 60_000, hedgeAfterMs: 60_000 }),
     )
-    rows.push([`CPU time of ${SCANS} ${call}s, with against without hedges and retries`, '≤ 1.5×', ratio])
+    rows.push([`CPU time of ${SCANS} ${call}s, with against without hedges and retries`, '≤ 1.2×', ratio])
     const repeating = attempts.slice(-2 * (rounds + 1)).filter((_, at) => at % 2 === 0)
     rows.push([
       `attempts of ${SCANS} ${call}s, in each round from the warm-up on`,
-      `≤ ${1.5 * SCANS}`,
+      `≤ ${1.2 * SCANS}`,
       repeating.join(', '),
     ])
   }

@@ -90,7 +90,9 @@ for (const fault of faults) {
 }
 await network.stop()
 const headings = [...systems.keys()].map((name) => (name === 'etcd' ? `etcd ${etcdVersion()}` : name))
-console.log('Longest call (longest wait for a job, which takes several calls); failed calls; lost / duplicated writes\n')
+console.log(
+  'Longest call (longest wait for a job, which takes several calls); failed calls; lost / duplicated writes\n',
+)
 console.log(table(['Fault', ...headings], rows))
 
 async function measure({ callers, inject, repair, audit }: LoadedCluster): Promise<Result> {

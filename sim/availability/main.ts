@@ -7,6 +7,7 @@ import { numberOption } from '../../tools/number-option.ts'
 import {
   COMBINATIONS,
   FAULT_NAMES,
+  longestWait,
   measureAvailability,
   planAvailability,
   ROLES,
@@ -37,7 +38,7 @@ for (const plan of plans) {
   const experience = await measureAvailability(plan, values.log ? console.log : undefined)
   const violations = violationsOf(plan, experience)
   const name = `seed ${plan.seed}: ${plan.fault}, ${plan.role}${plan.hasArchive ? ', archive' : ''}${plan.hasGateway ? ', gateway' : ''}`
-  const [call, waitMs] = [...experience.waitsMs].reduce((left, right) => (right[1] > left[1] ? right : left))
+  const [call, waitMs] = longestWait(plan, experience)
   console.log(`${name}: longest wait ${waitMs} ms (${call}), ${experience.failures.length} failures`)
   if (violations.length === 0) continue
   console.log(`  ${violations.join('; ')}`)

@@ -9,6 +9,7 @@ import type { DeathNotice } from '../network/network.ts'
 
 const APPLICATION = 'application'
 export const SLOW_SYNC_MS = 400
+const CLOCK_ERROR_MS = 2 * 3_600_000
 
 export type FaultSite = {
   readonly cluster: SimCluster
@@ -36,6 +37,21 @@ export const FAULTS = {
     victim.disk.setFaults(() => ({ kind: 'stall' }))
     return () => repairDisk(victim)
   },
+  fullDisk: ({ victim }) => {
+    victim.disk.setFaults(({ operation }) =>
+      operation === 'write' ? { kind: 'error', errno: 'ENOSPC' } : null,
+    )
+    return () => repairDisk(victim)
+  },
+  /** The node repairs its replicas by itself. */
+  corruption: ({ victim }) => {
+    victim.corruptEngines(1)
+    return null
+  },
+  wrongClock: ({ victim: { clock } }) => {
+    clock?.jump(CLOCK_ERROR_MS)
+    return () => clock?.jump(-CLOCK_ERROR_MS)
+  },
   isolatedNode: ({ cluster, victim }) =>
     partition(
       cluster,
@@ -43,10 +59,14 @@ export const FAULTS = {
       cluster.nodes.filter((node) => node !== victim).map(({ host }) => host),
     ),
   brokenLink: ({ cluster, victim, peer }) => partition(cluster, victim, [peer.host]),
-  oneWayLink: ({ cluster, victim, peer }) => block(cluster, victim.host, peer.host),
+  oneWayLink: ({ cluster, victim, peer }) => block(cluster, [victim], [peer]),
+  oneWayLinkInbound: ({ cluster, victim, peer }) => block(cluster, [peer], [victim]),
+  deafNode: ({ cluster, victim }) => block(cluster, cluster.nodes, [victim]),
+  muteNode: ({ cluster, victim }) => block(cluster, [victim], cluster.nodes),
   brokenClientLink: ({ cluster, victim }) => partition(cluster, victim, [APPLICATION]),
   /** The node executes the requests, but its replies do not arrive. */
-  oneWayClientLink: ({ cluster, victim }) => block(cluster, victim.host, APPLICATION),
+  oneWayClientLink: ({ cluster, victim }) => block(cluster, [victim], [{ host: APPLICATION }]),
+  oneWayClientLinkInbound: ({ cluster, victim }) => block(cluster, [{ host: APPLICATION }], [victim]),
   silentPeerConnections: ({ cluster, victim, peer }) => silence(cluster, victim, peer.host),
   silentClientConnections: ({ cluster, victim }) => silence(cluster, victim, APPLICATION),
 } satisfies Record<string, Fault>
@@ -87,8 +107,10 @@ function partition({ network }: SimCluster, victim: SimNode, others: readonly st
   return () => network.heal()
 }
 
-function block({ network }: SimCluster, from: string, to: string): () => void {
-  network.block(from, to)
+type Hosts = readonly { readonly host: string }[]
+
+function block({ network }: SimCluster, senders: Hosts, receivers: Hosts): () => void {
+  for (const from of senders) for (const to of receivers) if (from !== to) network.block(from.host, to.host)
   return () => network.heal()
 }
 

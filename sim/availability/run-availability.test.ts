@@ -7,4 +7,5 @@ for (let seed = 1; seed <= FAULT_NAMES.length; seed++) {
   test(`no call fails or stalls: ${fault}, ${role} (seed ${seed})`, () => runAvailability(seed))
 }
 
-test('a leader stays if all disks are slow and a follower is one sync ahead', () => runAvailability(89))
+test('a leader stays if all disks are slow and a follower is one sync ahead', () =>
+  runAvailability(89, { fault: 'allDisksSlow', role: 'control', hasArchive: true, hasGateway: true }))

@@ -3,7 +3,7 @@
  * require progress only after their faults have ended, so a client that stalls beside two healthy nodes passes them.
  *
  * A run injects one fault (partial-faults.ts) into a cluster of three data nodes, with the default timeouts on the nodes and the clients. No call
- * may fail or wait longer than `WAIT_MS_MAX`, during the fault or after its repair. In a control run, no leader may change and no
+ * may fail or wait longer than `CALL_MS_MAX`, during the fault or after its repair. In a control run, no leader may change and no
  * node may become unready or be ejected.
  */
 import assert from 'node:assert/strict'
@@ -20,7 +20,11 @@ import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { CONTROLS, FAULTS, type FaultName, type FaultSite, SLOW_SYNC_MS } from './partial-faults.ts'
 import { type Experience, TimedApplication } from './timed-application.ts'
 
-const WAIT_MS_MAX = 2_000
+const CALL_MS_MAX = 500
+/** The start of a job, and the gap between two messages, each span a call of the sender and one of the receiver. */
+const DELIVERY_MS_MAX = 2 * CALL_MS_MAX
+/** For a busy cluster, and for a client whose only node is itself cut off from the leader, and retries after its `retry-timeout`. */
+const NO_CHOICE_MS_MAX = 2_000
 /** If all disks are slow, a call waits for several syncs in turn, and for the earlier calls of its handle. */
 const SLOW_DISKS_WAIT_MS_MAX = 20 * SLOW_SYNC_MS
 /** Long enough for the peers to close their connections to a silent node, and for the leadership balancer to run twice. */
@@ -73,15 +77,31 @@ export function planAvailability(seed: number): AvailabilityPlan {
   }
 }
 
-export async function runAvailability(seed: number): Promise<void> {
-  const plan = planAvailability(seed)
+export async function runAvailability(seed: number, changes: Partial<AvailabilityPlan> = {}): Promise<void> {
+  const plan = { ...planAvailability(seed), ...changes }
   const violations = violationsOf(plan, await measureAvailability(plan))
   assert(violations.length === 0, `${plan.fault} on the ${plan.role} node: ${violations.join('; ')}`)
 }
 
-export function violationsOf({ fault }: AvailabilityPlan, { waitsMs, failures }: Experience): string[] {
-  const limitMs = fault === 'allDisksSlow' ? SLOW_DISKS_WAIT_MS_MAX : WAIT_MS_MAX
-  const late = [...waitsMs].filter(([, waitMs]) => waitMs > limitMs).sort((left, right) => right[1] - left[1])
+function limitOf({ fault, hasGateway }: AvailabilityPlan, call: string): number {
+  if (fault === 'allDisksSlow') return SLOW_DISKS_WAIT_MS_MAX
+  const hasNoChoice = call.includes('oneAddress') && (hasGateway || fault === 'silentPeerConnections')
+  if (fault === 'busyCluster' || hasNoChoice) return NO_CHOICE_MS_MAX
+  return /job start|subscription/.test(call) ? DELIVERY_MS_MAX : CALL_MS_MAX
+}
+
+/** The longest wait of the calls that `CALL_MS_MAX` bounds, or else of all. */
+export function longestWait(plan: AvailabilityPlan, { waitsMs }: Experience): readonly [string, number] {
+  const bounded = [...waitsMs].filter(([call]) => limitOf(plan, call) === CALL_MS_MAX)
+  return (bounded.length > 0 ? bounded : [...waitsMs]).reduce((left, right) =>
+    right[1] > left[1] ? right : left,
+  )
+}
+
+export function violationsOf(plan: AvailabilityPlan, { waitsMs, failures }: Experience): string[] {
+  const late = [...waitsMs]
+    .filter(([call, waitMs]) => waitMs > limitOf(plan, call))
+    .sort((left, right) => right[1] - left[1])
   return [...new Set(failures), ...late.map(([call, waitMs]) => `${call} waited ${waitMs} ms`)]
 }
 
@@ -160,7 +180,11 @@ async function connectAll(
         : (cluster.nodes[DATA_NODES] ?? healthy),
     ],
   }
-  const emit: Emit = (name, { host }) => {
+  const emit: Emit = (name, event) => {
+    const { host } = event
+    cluster.log
+      .logger('application')
+      .info(name, { host, operation: 'operation' in event ? event.operation : '' })
     if (name === 'eject' && fault in CONTROLS) experience.failures.push(`a client ejected ${host}`)
   }
   const connect = attachApplication(cluster, () => false, [], undefined, emit)

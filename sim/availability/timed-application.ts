@@ -95,7 +95,7 @@ export class TimedApplication {
   /** Waits for the open calls and the remaining jobs, and checks the counters. */
   async finish(): Promise<void> {
     this.#isStopped = true
-    for (const heardMs of this.#heardMs.values()) this.#record('subscription', heardMs)
+    for (const [publisher, heardMs] of this.#heardMs) this.#record(`subscription to ${publisher}`, heardMs)
     await Promise.all(this.#loops)
     while ((await this.#readCounter('job add')) < (this.#acknowledged.get('job add') ?? 0))
       await sleep(this.#world.clock, POLL_MS)
@@ -106,7 +106,7 @@ export class TimedApplication {
   async #listen(messages: AsyncIterable<{ readonly text: string }>): Promise<void> {
     for await (const { text: publisher } of messages) {
       if (this.#isStopped) return
-      this.#record('subscription', this.#heardMs.get(publisher) as number)
+      this.#record(`subscription to ${publisher}`, this.#heardMs.get(publisher) as number)
       this.#heardMs.set(publisher, this.#world.clock.monotonicMs())
     }
   }

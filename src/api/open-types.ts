@@ -58,7 +58,7 @@ export type ConnectOptions = {
   readonly deadlineMs?: number
   /**
    * A call without a reply after this long continues on a healthier node, or on a new connection if its own has gone silent.
-   * Default: 1,000.
+   * By default, it does so as soon as probes show the fault.
    */
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */

@@ -3,8 +3,8 @@
  *
  * A failed attempt moves to the next host at once; after every host has failed, the call pauses with jittered
  * backoff. A slow attempt continues while another host is asked as well, and the first reply wins. That happens only if
- * the other host is healthier, or within a budget if it is much less busy, so retries do not multiply the load of a busy
- * cluster. A call has at most one attempt in progress per host.
+ * probes show that the other host is healthier, or within a budget if it is much less busy, so retries do not
+ * multiply the load of a busy cluster. A call has at most one attempt in progress per host.
  */
 import { backoff } from '../base/backoff.ts'
 import type { InFlight } from '../base/in-flight.ts'
@@ -13,7 +13,8 @@ import type { DeferredTimers } from './deferred-timers.ts'
 import { FailoverError, type FailoverErrorCode } from './failover-error.ts'
 import type { Endpoint } from './host-health.ts'
 import type { HostPool, HostPoolOptions, Route } from './host-pool.ts'
-import { checkIntervalMs } from './policy.ts'
+import { CHECKS_PER_TIMEOUT, checkIntervalMs } from './policy.ts'
+import type { RepeatBudget } from './repeat-budget.ts'
 
 /**
  * The classification of an attempt's result:
@@ -58,21 +59,11 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   readonly timers: DeferredTimers
   /** The calls in progress. Each adds and removes itself. */
   readonly calls: InFlight<Pick<Call<Host, unknown>, 'abort' | 'result'>>
-  /** False if the hedging budget is spent. */
-  readonly takeHedge: () => boolean
-  /** False if the budget for repeating the calls of responsive hosts is spent. */
-  readonly takeRetry: (ageMs: number) => boolean
+  readonly repeats: RepeatBudget
 }
 
-/** An attempt counts as slow if another host answered in less than this share of its time. */
-const SLOW_RATIO = 0.5
 /** A healthy host shares a call only with one that has less than this share of its calls of that operation in progress. */
 const SPARE_LOAD_RATIO = 0.25
-/** An attempt counts as long after this many attempt timeouts on a healthy host. */
-const LONG_CALL_TIMEOUTS = 1.5
-const PATIENCE_MS_MAX = 1_000
-/** A call that waits for the outcome of a trial checks this many times as often. */
-const TRIAL_CHECKS = 8
 /** A timer that fires this late shows that this process was stalled. */
 const STALL_MS = 20
 
@@ -91,8 +82,10 @@ export class Call<Host extends Endpoint, Result> {
   #rounds = 0
   #lastFailure: unknown
   #firstFailureMs: number | null = null
-  /** Since when the host of the latest attempt has been unhealthy or ejected. */
-  #doubtedSinceMs: number | null = null
+  /** Set while the latest attempt waits for evidence against its host. */
+  #watch: Timer | null = null
+  /** The repeats that this call has taken from the budget. */
+  #repeats = 0
   #mayHaveExecuted = false
   #isDone = false
 
@@ -161,87 +154,73 @@ export class Call<Host extends Endpoint, Result> {
     }
     const startedMs = clock.monotonicMs()
     this.#attempts += 1
-    this.#doubtedSinceMs = null
     this.#running.set(host, startedMs)
     pool.countAttempt(host, operation, 1)
     send(host, Math.max(1, Math.ceil(this.#endMs - startedMs))).then(
       (value) => this.#settled(host, { status: 'fulfilled', value }),
       (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
     )
+    this.#stopWaiting()
     // With no other host to ask, only the deadline needs a timer.
-    if (this.#context.hosts.length === 1) return
-    if (kind === 'read' && this.#running.size === 1 && policy.hedgeAfterMs < policy.attemptTimeoutMs)
-      this.#schedule(policy.hedgeAfterMs, () => this.#hedge(host))
-    else if (kind === 'read' || kind === 'once') this.#watch(host, policy.attemptTimeoutMs)
-  }
-
-  #hedge(slow: Host): void {
-    const { policy, takeHedge, emit } = this.#context
-    const next = this.#spareHost(slow)
-    if (next === undefined || !takeHedge()) {
-      this.#watch(slow, policy.attemptTimeoutMs - policy.hedgeAfterMs)
-      return
-    }
-    this.#attempt(next)
-    emit('hedge', { host: next.name, operation: this.#request.operation })
-  }
-
-  /** Checks the host at intervals. The checks start before the attempt timeout, so that probing does not delay a failover. */
-  #watch(host: Host, leftMs: number, intervalMs = checkIntervalMs(this.#context.policy)): void {
-    const { policy, pool, emit } = this.#context
-    const { operation, route } = this.#request
-    const delayMs = leftMs % intervalMs || intervalMs
-    this.#schedule(delayMs, () => {
-      const isUnhealthy = pool.health.shouldLeave(host, route?.group ?? null)
-      const next = leftMs > delayMs ? undefined : this.#hostAfterTimeout(host, isUnhealthy)
-      if (next === undefined) return this.#watch(host, Math.max(0, leftMs - delayMs))
-      if (this.#awaitsTrial(host)) return this.#watch(host, 0, checkIntervalMs(policy) / TRIAL_CHECKS)
-      this.#attempt(next)
-      emit('retry', {
-        host: host.name,
-        operation,
-        error: new Error(`no reply within ${policy.attemptTimeoutMs} ms`),
-      })
+    if (this.#context.hosts.length === 1 || (kind !== 'read' && kind !== 'once')) return
+    const isHedged = kind === 'read' && this.#running.size === 1
+    const repeatAtMs = Math.min(
+      policy.attemptTimeoutMs,
+      isHedged ? policy.hedgeAfterMs : Number.POSITIVE_INFINITY,
+    )
+    // Most calls end before the first check, so they cost one timer and no probe.
+    const checkAtMs = Math.min(checkIntervalMs(policy), repeatAtMs)
+    this.#schedule(checkAtMs, () => {
+      this.#watchHost(host, startedMs)
+      if (checkAtMs === repeatAtMs) this.#repeat(host, repeatAtMs)
+      else this.#schedule(repeatAtMs - checkAtMs, () => this.#repeat(host, repeatAtMs))
     })
   }
 
-  /** Undefined: the call keeps waiting. */
-  #hostAfterTimeout(slow: Host, isUnhealthy: boolean): Host | undefined {
-    const { clock, pool, takeRetry } = this.#context
-    if (!isUnhealthy && !pool.isEjected(slow)) this.#doubtedSinceMs = null
-    else if (!this.#hasDoubtedEnough(slow)) return undefined
-    if (isUnhealthy) return this.#freeHosts().find((host) => this.#faultsOf(host) < this.#faultsOf(slow))
-    if (pool.isEjected(slow)) return this.#alternativesTo(slow)[0]
-    const spare = this.#spareHost(slow)
-    const ageMs = clock.monotonicMs() - Math.min(...this.#running.values())
-    return spare !== undefined && takeRetry(ageMs) ? spare : undefined
+  #watchHost(host: Host, sentMs: number): void {
+    const leave = (witnesses: readonly Host[]): void => {
+      const next = this.#freeHosts().find((other) => witnesses.includes(other))
+      if (next !== undefined) this.#retryOn(next, host, 'no reply, and another host is healthier')
+    }
+    const group = this.#request.route?.group ?? null
+    this.#watch = this.#context.pool.health.watch(host, { group, sentMs, leave })
   }
 
-  /**
-   * A busy host that pauses for a moment looks like one that has stopped, and it would execute every call that left it all the
-   * same. So a few calls leave first, and the others follow once one of those is answered, or the doubt has lasted.
-   */
-  #awaitsTrial(host: Host): boolean {
-    const { clock, pool } = this.#context
-    if (this.#doubtedSinceMs === null || clock.monotonicMs() - this.#doubtedSinceMs >= PATIENCE_MS_MAX)
-      return false
-    return !pool.mayLeave(host, this.#request.operation, this.#running.get(host) ?? 0)
+  /** Sends a hedge or, from the attempt timeout on, a retry. They cover the faults that a probe cannot see. */
+  #repeat(slow: Host, ageMs: number): void {
+    const { policy, pool, emit } = this.#context
+    const timeoutMs = policy.attemptTimeoutMs
+    const hasTimedOut = ageMs >= timeoutMs
+    const next =
+      hasTimedOut && pool.isEjected(slow) ? this.#alternativesTo(slow)[0] : this.#takeSpareHost(slow)
+    if (next === undefined) {
+      const delayMs = hasTimedOut ? timeoutMs / CHECKS_PER_TIMEOUT : timeoutMs - ageMs
+      this.#schedule(delayMs, () => this.#repeat(slow, timeoutMs))
+    } else if (hasTimedOut) this.#retryOn(next, slow, `no reply within ${timeoutMs} ms`)
+    else {
+      this.#attempt(next)
+      emit('hedge', { host: next.name, operation: this.#request.operation })
+    }
   }
 
-  /** A long call costs more to repeat, and is more likely to meet a short pause of a busy host, so its patience grows with its age. */
-  #hasDoubtedEnough(host: Host): boolean {
-    const { clock, policy } = this.#context
-    const nowMs = clock.monotonicMs()
-    this.#doubtedSinceMs ??= nowMs
-    const ageMs = this.#doubtedSinceMs - (this.#running.get(host) ?? nowMs)
-    const patienceMs = Math.min(PATIENCE_MS_MAX, ageMs - LONG_CALL_TIMEOUTS * policy.attemptTimeoutMs)
-    return nowMs - this.#doubtedSinceMs >= patienceMs
+  #retryOn(next: Host, slow: Host, reason: string): void {
+    this.#attempt(next)
+    this.#context.emit('retry', {
+      host: slow.name,
+      operation: this.#request.operation,
+      error: new Error(reason),
+    })
   }
 
   /** A host that has as many such calls in progress would be just as slow, and a second attempt would only add to its load. */
-  #spareHost(slow: Host): Host | undefined {
-    const loadOf = (host: Host): number => this.#context.pool.attemptsOn(host, this.#request.operation)
-    return this.#alternativesTo(slow).find((host) => loadOf(host) < SPARE_LOAD_RATIO * loadOf(slow))
+  #takeSpareHost(slow: Host): Host | undefined {
+    const { pool, repeats } = this.#context
+    const { operation } = this.#request
+    const loadOf = (host: Host): number => pool.attemptsOn(host, operation)
+    const spare = this.#alternativesTo(slow).find((host) => loadOf(host) < SPARE_LOAD_RATIO * loadOf(slow))
+    if (spare === undefined || !repeats.take(operation)) return undefined
+    this.#repeats += 1
+    return spare
   }
 
   #alternativesTo(slow: Host): Host[] {
@@ -273,8 +252,8 @@ export class Call<Host extends Endpoint, Result> {
     const verdict = classify(result)
     if (verdict === 'answered' || (verdict === 'rejected' && (kind === 'read' || !this.#isInDoubt))) {
       this.#finish(result)
-      pool.succeeded(host)
-      this.#reportSlowHosts(startedMs)
+      pool.succeeded(host, startedMs)
+      this.#account(startedMs)
       return
     }
     const error: unknown = result.status === 'rejected' ? result.reason : result.value
@@ -298,18 +277,14 @@ export class Call<Host extends Endpoint, Result> {
     pool.failed(host, 'failing')
   }
 
-  /**
-   * Reports hosts that were much slower than the one that answered. The comparison is relative, so an election, which delays
-   * all hosts equally, ejects none.
-   */
-  #reportSlowHosts(winnerStartedMs: number): void {
-    const { clock, pool } = this.#context
+  /** Credits the budget for an answered call, and reports the hosts that it has overtaken. */
+  #account(winnerStartedMs: number): void {
+    const { clock, policy, pool, repeats } = this.#context
     const { operation } = this.#request
-    const nowMs = clock.monotonicMs()
-    for (const [host, startedMs] of this.#running) {
-      if (startedMs < winnerStartedMs) pool.endTrial(host, operation)
-      if (nowMs - winnerStartedMs < (nowMs - startedMs) * SLOW_RATIO) pool.overtaken(host, startedMs)
-    }
+    const winnerMs = clock.monotonicMs() - winnerStartedMs
+    if (winnerMs < policy.attemptTimeoutMs) repeats.earn(operation)
+    for (const [host, startedMs] of this.#running)
+      if (pool.overtaken(host, startedMs, winnerMs) && this.#repeats-- > 0) repeats.refund(operation)
   }
 
   #hasRetriedEnough(): boolean {
@@ -325,7 +300,14 @@ export class Call<Host extends Endpoint, Result> {
     }
     const { policy, random } = this.#context
     const pauseMs = random() * backoff(policy.backoffMs, policy.backoffMaxMs, this.#rounds++)
+    this.#stopWaiting()
     this.#schedule(pauseMs, () => this.#startRound())
+  }
+
+  #stopWaiting(): void {
+    this.#timer?.cancel()
+    this.#watch?.cancel()
+    this.#watch = null
   }
 
   #schedule(delayMs: number, run: () => void): void {
@@ -337,7 +319,7 @@ export class Call<Host extends Endpoint, Result> {
     this.#isDone = true
     this.#context.calls.delete(this)
     this.#request.signal?.removeEventListener('abort', this.#onAbort)
-    this.#timer?.cancel()
+    this.#stopWaiting()
     this.#deadline.cancel()
     for (const host of this.#running.keys()) {
       this.#context.pool.countAttempt(host, this.#request.operation, -1)

@@ -11,7 +11,7 @@
  */
 import type { Clock, Timer } from '../env/clock.ts'
 import { startPeriodicTask } from '../env/periodic-task.ts'
-import { CHECKS_PER_TIMEOUT, checkIntervalMs, type FailoverPolicy } from './policy.ts'
+import { checkIntervalMs, listenIntervalMs, type ResolvedPolicy } from './policy.ts'
 
 export type WatchedHost = {
   readonly name: string
@@ -23,8 +23,8 @@ export type WatchedConnection = {
   readonly host: WatchedHost
   /** Increases whenever bytes arrive. */
   readonly received: () => number
-  /** Whether the owner expects a reply or a message. */
-  readonly isWaiting: () => boolean
+  /** What the owner waits for. A message may take any time, so its connection is pinged less often. */
+  readonly expects: () => 'reply' | 'message' | null
   /** Whether a working node may leave a ping unanswered, because it sends no heartbeats on this connection. */
   readonly mayBeBusy: () => boolean
   readonly ping: () => void
@@ -35,7 +35,12 @@ export type WatchedConnection = {
 
 type Silence = {
   readonly received: number
+  /** The checks without a ping while the owner expects a message. */
+  quietChecks: number
+  /** The checks from the ping on. */
   checks: number
+  /** The check that opens a second connection. */
+  testAt: number
   isTesting: boolean
   hostAnsweredAt: number | null
 }
@@ -44,17 +49,22 @@ type Silence = {
 export const SILENT_ATTEMPTS_MAX = 5
 /** The ping has had a whole interval by this check. */
 const SUSPECT_CHECKS = 2
+/** The longest recent silence is forgotten at this rate per check. */
+const DECAY = 0.98
 
 export class ConnectionWatch {
   readonly #clock: Pick<Clock, 'setTimer'>
-  readonly #policy: FailoverPolicy
+  readonly #policy: ResolvedPolicy
   readonly #hostCount: number
   readonly #connections = new Map<WatchedConnection, Silence>()
   /** The silent connections to one host share a test. */
   readonly #tests = new Map<WatchedHost, Promise<void>>()
+  /** The longest recent silence of each host, in whole intervals. A distant or busy host gets more time. */
+  readonly #usualChecks = new Map<WatchedHost, number>()
+  /** Runs only while a connection is waiting. */
   #timer: Timer | null = null
 
-  constructor(clock: Pick<Clock, 'setTimer'>, policy: FailoverPolicy, hostCount: number) {
+  constructor(clock: Pick<Clock, 'setTimer'>, policy: ResolvedPolicy, hostCount: number) {
     this.#clock = clock
     this.#policy = policy
     this.#hostCount = hostCount
@@ -68,27 +78,56 @@ export class ConnectionWatch {
   /** Cancel the result when the connection closes. */
   add(connection: WatchedConnection): Timer {
     this.#reset(connection)
-    this.#timer ??= startPeriodicTask(this.#clock, checkIntervalMs(this.#policy), () => this.#checkAll())
+    this.wake()
     const cancel = (): void => {
       this.#connections.delete(connection)
-      if (this.#connections.size > 0) return
-      this.#timer?.cancel()
-      this.#timer = null
+      if (this.#connections.size === 0) this.#sleep()
     }
     return { cancel }
   }
 
+  /** Call when a connection may have begun to wait. */
+  wake(): void {
+    if (this.#timer !== null || this.#connections.size === 0) return
+    for (const connection of this.#connections.keys()) this.#reset(connection)
+    this.#timer = startPeriodicTask(this.#clock, checkIntervalMs(this.#policy), () => this.#checkAll())
+  }
+
+  #sleep(): void {
+    this.#timer?.cancel()
+    this.#timer = null
+  }
+
   #reset(connection: WatchedConnection): void {
     const received = connection.received()
-    this.#connections.set(connection, { received, checks: 0, isTesting: false, hostAnsweredAt: null })
+    this.#connections.set(connection, {
+      received,
+      quietChecks: 0,
+      checks: 0,
+      testAt: SUSPECT_CHECKS,
+      isTesting: false,
+      hostAnsweredAt: null,
+    })
   }
 
   #checkAll(): void {
+    const quietChecksMax = listenIntervalMs(this.#policy) / checkIntervalMs(this.#policy)
     let hasNewSuspect = false
+    let isAnyWaiting = false
+    for (const [host, checks] of this.#usualChecks) this.#usualChecks.set(host, checks * DECAY)
     for (const [connection, silence] of this.#connections) {
       connection.onCheck?.()
-      if (connection.received() !== silence.received) this.#reset(connection)
-      else if (silence.checks > 0 || connection.isWaiting()) {
+      const expects = connection.expects()
+      isAnyWaiting ||= expects !== null || silence.checks > 0
+      if (connection.received() !== silence.received) {
+        const { host } = connection
+        this.#usualChecks.set(host, Math.max(silence.checks - 1, this.#usualChecks.get(host) ?? 0))
+        this.#reset(connection)
+      } else if (
+        silence.checks > 0 ||
+        expects === 'reply' ||
+        (expects === 'message' && ++silence.quietChecks >= quietChecksMax - 1)
+      ) {
         this.#check(connection, silence)
         hasNewSuspect ||= silence.checks === SUSPECT_CHECKS
       }
@@ -97,19 +136,27 @@ export class ConnectionWatch {
     if (hasNewSuspect)
       for (const [connection, silence] of this.#connections)
         if (silence.checks === 0) this.#check(connection, silence)
+    if (!isAnyWaiting) this.#sleep()
   }
 
   #check(connection: WatchedConnection, silence: Silence): void {
+    const { attemptTimeoutMs, deadlineMs } = this.#policy
+    const intervalMs = checkIntervalMs(this.#policy)
     const checks = ++silence.checks
-    if (checks === 1) connection.ping()
-    if (checks < SUSPECT_CHECKS) return
+    if (checks === 1) {
+      connection.ping()
+      const extraChecks = Math.round(2 * (this.#usualChecks.get(connection.host) ?? 0))
+      silence.testAt = Math.min(SUSPECT_CHECKS + extraChecks, attemptTimeoutMs / 2 / intervalMs)
+    }
+    if (checks < silence.testAt) return
     const owesReply = !connection.mayBeBusy()
     // A node that resumes after a stall may answer the new connection first, so wait one whole interval more.
     const isBroken = silence.hostAnsweredAt !== null && checks > silence.hostAnsweredAt + 1
     const isUnresponsive =
-      checks >= SILENT_ATTEMPTS_MAX * CHECKS_PER_TIMEOUT &&
-      ((owesReply && this.#hostCount > 1) ||
-        checks * checkIntervalMs(this.#policy) >= this.#policy.deadlineMs)
+      checks * intervalMs >= SILENT_ATTEMPTS_MAX * attemptTimeoutMs &&
+      ((owesReply && this.#hostCount > 1) || checks * intervalMs >= deadlineMs)
+    // A retransmission looks the same, so the next connection gets more time. Otherwise a large request might never pass a lossy link.
+    if (isBroken) this.#usualChecks.set(connection.host, checks)
     if (isBroken || isUnresponsive) connection.close(new Error(`${connection.host.name} does not reply`))
     else if (owesReply && !silence.isTesting) this.#test(connection.host, silence)
   }

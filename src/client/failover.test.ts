@@ -5,7 +5,7 @@ import { ManualClock } from '../../test/support/replica-helpers.ts'
 import type { HealthReport } from '../base/health-report.ts'
 import type { Request, Verdict } from './call.ts'
 import { Failover } from './failover.ts'
-import { DEFAULT_POLICY, type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'
+import { type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'
 
 type Host = {
   readonly name: string
@@ -30,7 +30,7 @@ function makeRig(policy: Partial<FailoverPolicy> = {}, random = 0, names = 'abc'
   })
   const failover = new Failover({
     hosts,
-    policy: { ...DEFAULT_POLICY, ...policy },
+    policy: resolvePolicy({ hosts: [], ...policy }, []),
     clock,
     random: () => random,
     emit: (name, { host }) => events.push(`${name} ${host}@${clock.monotonic}`),
@@ -108,16 +108,19 @@ test('a write that may have been applied is never reported as not applied', asyn
   }
 })
 
-test('a host that never answers delays a read by the hedge delay and a write by the attempt timeout', async () => {
-  const expected = {
-    read: { value: 'b', tookMs: 51 },
-    once: { value: 'b', tookMs: 1_001 },
-    unsafe: { code: 'outcomeUnknown', tookMs: 2_000 },
-  }
-  for (const kind of ['read', 'once', 'unsafe'] as const) {
-    const rig = makeRig({ deadlineMs: 2_000 })
+test('a host that stops answering delays a read by the hedge delay, and a write until probes show it', async () => {
+  const cases = [
+    ['read', {}, { value: 'b', tookMs: 51 }],
+    ['once', {}, { value: 'b', tookMs: 202 }],
+    ['once', { attemptTimeoutMs: 1_000 }, { value: 'b', tookMs: 1_001 }],
+    ['unsafe', {}, { code: 'outcomeUnknown', tookMs: 2_000 }],
+  ] as const
+  for (const [kind, policy, expected] of cases) {
+    const rig = makeRig({ deadlineMs: 2_000, ...policy })
+    rig.failover.pool.health.probeAll()
+    await rig.advance(1_000)
     rig.set('a', { latencyMs: NEVER })
-    assert.deepEqual(await rig.call(kind), expected[kind])
+    assert.deepEqual(await rig.call(kind), expected)
   }
 })
 
@@ -125,7 +128,7 @@ test('hosts that are equally slow are not ejected, and hedging stays within its 
   const rig = makeRig()
   rig.set('abc', { latencyMs: 60 })
   for (let read = 0; read < 100; read++) assert.equal((await rig.call('read')).tookMs, 60)
-  assert.equal(rig.named('hedge').length, 29)
+  assert.equal(rig.named('hedge').length, 12)
   rig.set('abc', { latencyMs: 4_000 })
   assert.equal((await rig.call('once')).tookMs, 4_000)
   assert.deepEqual(rig.named('eject'), [])
@@ -233,6 +236,23 @@ test('a long call outlasts a short fault of its host, and leaves in a lasting on
     await rig.advance(faultMs)
     assert.equal(attempts, expected)
   }
+})
+
+test('a call leaves a silent leader at the first report of its successor', async () => {
+  const rig = makeRig()
+  const leading = (term: number): HealthReport => ({
+    unserved: [],
+    leads: [[1, term]],
+    dataGroupCount: 1,
+    keyGroup: 1,
+  })
+  rig.set('a', { probe: async () => leading(1) })
+  rig.failover.pool.health.probeAll()
+  await rig.advance(1_000)
+  const elected = new Promise<HealthReport>((resolve) => rig.clock.setTimer(300, () => resolve(leading(2))))
+  rig.set('ac', { latencyMs: NEVER, probe: () => new Promise(() => {}) })
+  rig.set('b', { probe: () => elected })
+  assert.deepEqual(await rig.call('once'), { value: 'b', tookMs: 301 })
 })
 
 test('new calls avoid an unhealthy host at once, and it is ejected if the fault lasts', async () => {

@@ -5,19 +5,11 @@ import { DeferredTimers } from './deferred-timers.ts'
 import { FailoverError } from './failover-error.ts'
 import type { Endpoint } from './host-health.ts'
 import { HostPool, type HostPoolOptions, type HostState } from './host-pool.ts'
-
-/** Each read earns a tenth of a hedge, so that hedging cannot double the load of a slow cluster. */
-const HEDGES_PER_READ = 0.1
-const HEDGE_BURST = 20
-/** The highest cost of a retry, in attempt timeouts. It bounds how long one old call keeps others from being retried. */
-const RETRY_COST_MAX = 16
+import { RepeatBudget } from './repeat-budget.ts'
 
 export class Failover<Host extends Endpoint> {
   readonly #context: FailoverContext<Host>
   readonly #calls = new InFlight<Pick<Call<Host, unknown>, 'abort' | 'result'>>()
-  #hedges = HEDGE_BURST
-  /** When the retry budget is full again. */
-  #retriesRepaidMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
   constructor(options: HostPoolOptions<Host>) {
@@ -26,8 +18,7 @@ export class Failover<Host extends Endpoint> {
       pool: new HostPool(options),
       timers: new DeferredTimers(options.clock),
       calls: this.#calls,
-      takeHedge: () => this.#takeHedge(),
-      takeRetry: (ageMs) => this.#takeRetry(ageMs),
+      repeats: new RepeatBudget(),
     }
   }
 
@@ -49,7 +40,6 @@ export class Failover<Host extends Endpoint> {
       return Promise.reject(
         new FailoverError('overloaded', `${operation} failed: ${pendingMax} calls are pending`),
       )
-    if (request.kind === 'read') this.#hedges = Math.min(HEDGE_BURST, this.#hedges + HEDGES_PER_READ)
     return new Call(this.#context, request).result
   }
 
@@ -67,24 +57,5 @@ export class Failover<Host extends Endpoint> {
     for (const call of this.#calls.keys()) call.abort('closed', 'the client is closed')
     // The shared timer would keep the process alive.
     this.#context.timers.startAll()
-  }
-
-  /**
-   * A full budget suffices to eject a host that answers probes but no calls. A retry costs the age of its call, because a call
-   * that has run for long is likely to be expensive. At a fixed cost, a long burst of calls would earn a retry for each.
-   */
-  #takeRetry(ageMs: number): boolean {
-    const { clock, policy } = this.#context
-    const nowMs = clock.monotonicMs()
-    const owedMs = Math.max(0, this.#retriesRepaidMs - nowMs)
-    if (owedMs >= policy.ejectAfter * policy.attemptTimeoutMs) return false
-    this.#retriesRepaidMs = nowMs + owedMs + Math.min(ageMs, RETRY_COST_MAX * policy.attemptTimeoutMs)
-    return true
-  }
-
-  #takeHedge(): boolean {
-    if (this.#hedges < 1) return false
-    this.#hedges -= 1
-    return true
   }
 }

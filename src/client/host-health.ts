@@ -1,17 +1,21 @@
 /**
- * Decides which hosts are healthy, for every kind of call (docs/internals/design/client-health.md).
+ * Decides which hosts are healthy, and when a waiting call leaves its host (docs/internals/design/client-health.md).
  *
  * A slow reply does not show that a host is sick: the call may be long, or the whole cluster busy. So the client probes the
- * host, which reports the groups that it cannot serve. Health is relative. A call leaves its host only for one that serves
- * more of the groups that the call needs, so an election or an overload, which affects all hosts, moves no call.
+ * host, and a call leaves only if another host, a witness, keeps serving the groups that this one does not. A probe includes
+ * a linearizable read, so no host is a witness during an election or while the leader stalls. The evidence is counted in
+ * probes, so a stall of this process adds none.
  */
 import type { HealthReport } from '../base/health-report.ts'
 import { CONTROL_GROUP } from '../base/ids.ts'
-import type { Clock } from '../env/clock.ts'
-import { checkIntervalMs, type FailoverPolicy } from './policy.ts'
+import type { Clock, Timer } from '../env/clock.ts'
+import { startPeriodicTask } from '../env/periodic-task.ts'
+import { checkIntervalMs, listenIntervalMs, type ResolvedPolicy, reportLimitMs } from './policy.ts'
 
 export interface Endpoint {
   readonly name: string
+  /** Increases while a probe may be queued behind a large request or reply on a working connection. */
+  readonly backlogSignals?: number
   /**
    * Resolves with the host's report, which it makes within `withinMs`. A node before release 0.9 makes none: the probe then
    * resolves with null if the node can serve a read. Every endpoint applies a timeout, so a probe always completes.
@@ -22,71 +26,95 @@ export interface Endpoint {
 /** The data group that a call needs besides the control group. Null: it may need any. */
 export type NeededGroup = number | null
 
-type Probes = {
-  /** The result of the last probe that completed, and its start and end. */
-  last: {
-    readonly report: HealthReport | null | 'failed'
-    readonly startedMs: number
-    readonly endedMs: number
-  }
-  /** The start of the probe in progress. */
-  pendingSinceMs: number | null
-  /** When the host last answered a call. */
-  answeredMs: number
-  /** The number of consecutive probes that took much longer than those of another host. */
-  slowProbes: number
-  /** The start of the first probe since the last one that found no fault. */
-  unconfirmedSinceMs: number | null
+/** A call without a reply, or a listener: a subscription or blocking command. */
+export type Waiter<Host> = {
+  readonly group: NeededGroup
+  /** When the call was sent. Null for a listener, whose wait is normal. */
+  readonly sentMs: number | null
+  /** Called after each probe while there are witnesses against the host, until the watch is cancelled. */
+  readonly leave: (witnesses: readonly Host[]) => void
 }
 
-/** The node's time limit for a report, and the client's for the whole probe, in check intervals. */
-export const REPORT_CHECKS = 2
-const PROBE_CHECKS = 3
+type Result = {
+  readonly report: HealthReport | null | 'failed'
+  readonly startedMs: number
+  readonly endedMs: number
+}
+
+type HostRecord<Host> = {
+  /** The latest `RESULTS_KEPT` results, oldest first. */
+  readonly results: Result[]
+  last: Result
+  /** The median duration of the probes in `results` that found no fault. Null if there has been none. */
+  usualMs: number | null
+  /** The start of the probe in progress, and since when the host has shown no sign that it is only queued. */
+  pending: { readonly startedMs: number; missedSinceMs: number; backlogSignals: number | undefined } | null
+  /** There is a witness against the probe in progress. */
+  isOverdue: boolean
+  /** The start of the latest probe that found more faults than the one before it. */
+  worsenedMs: number
+  /** The start of the first probe since the last one that found no fault. */
+  unconfirmedSinceMs: number | null
+  readonly waiters: Set<Waiter<Host>>
+}
+
+/** A witness has done better in this many consecutive probes, which span as many of the other host's usual probe times. */
+const WITNESS_PROBES = 3
+const RESULTS_KEPT = 7
+/** The usual probe time of a host that has not passed a probe yet. It may be far away, and needs a connection first. */
+const UNKNOWN_PROBE_MS = 250
+/** A long call costs more to repeat, so the evidence must also span half of its age, up to this time. */
+const LONG_CALL_WAIT_MS_MAX = 1_000
+/** A host that keeps a call waiting is probed at every second check. */
+const CHECKS_PER_PROBE = 2
+/** A timer can fire slightly early, which must not cost a whole interval. */
+const TIMER_TOLERANCE = 0.9
+/** A host is slow if its probes usually take twice the hedge delay, and this many times as long as those of another host. */
+const SLOW_PROBE_FACTOR = 4
 /** The faults of a host that fails its probe: more than any report can list. */
 const UNREACHABLE = Number.MAX_SAFE_INTEGER
-/** A probe is slow if it takes twice the hedge delay, and this many times as long as that of another host. */
-const SLOW_PROBE_FACTOR = 4
-/** These probes span an attempt timeout, so one long sync or pause cannot cause them all. */
-const SLOW_PROBES_MIN = 4
 const NEVER = Number.NEGATIVE_INFINITY
 
 export class HostHealth<Host extends Endpoint> {
   /** The latest report of any host that serves the control group, and so knows the current placement. */
   latestReport: HealthReport | null = null
-  readonly #probes = new Map<Host, Probes>()
-  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #records = new Map<Host, HostRecord<Host>>()
+  readonly #clock: Pick<Clock, 'monotonicMs' | 'setTimer'>
+  readonly #policy: ResolvedPolicy
   readonly #checkMs: number
-  readonly #slowMs: number
+  /** Runs only while there are waiters. */
+  #timer: Timer | null = null
 
-  constructor(hosts: readonly Host[], policy: FailoverPolicy, clock: Pick<Clock, 'monotonicMs'>) {
+  constructor(
+    hosts: readonly Host[],
+    policy: ResolvedPolicy,
+    clock: Pick<Clock, 'monotonicMs' | 'setTimer'>,
+  ) {
     this.#clock = clock
+    this.#policy = policy
     this.#checkMs = checkIntervalMs(policy)
-    this.#slowMs = 2 * policy.hedgeAfterMs
-    const last = { report: null, startedMs: NEVER, endedMs: NEVER }
     for (const host of hosts)
-      this.#probes.set(host, {
-        last,
-        pendingSinceMs: null,
-        answeredMs: NEVER,
-        slowProbes: 0,
+      this.#records.set(host, {
+        results: [],
+        last: { report: null, startedMs: NEVER, endedMs: NEVER },
+        usualMs: null,
+        pending: null,
+        isOverdue: false,
+        worsenedMs: NEVER,
         unconfirmedSinceMs: null,
+        waiters: new Set(),
       })
   }
 
   /** The number of needed groups that the host is known not to serve. */
   faultsOf(host: Host, group: NeededGroup): number {
-    const probes = this.#probesOf(host)
-    const { report } = probes.last
-    if (report === 'failed' || this.#isOverdue(probes)) return UNREACHABLE
-    let faults = 0
-    for (const id of report?.unserved ?? [])
-      if (group === null || id === group || id === CONTROL_GROUP) faults += 1
-    return faults
+    const { isOverdue, last } = this.#recordOf(host)
+    return isOverdue ? UNREACHABLE : faultsIn(last, group)
   }
 
   /** For how long every probe of the host has found a fault or gone unanswered. */
   faultyForMs(host: Host): number {
-    const { unconfirmedSinceMs } = this.#probesOf(host)
+    const { unconfirmedSinceMs } = this.#recordOf(host)
     return unconfirmedSinceMs === null ? 0 : this.#clock.monotonicMs() - unconfirmedSinceMs
   }
 
@@ -94,7 +122,7 @@ export class HostHealth<Host extends Endpoint> {
   leaderOf(group: NeededGroup): Host | null {
     let leader: Host | null = null
     let leaderTerm = 0
-    for (const [host, { last }] of this.#probes) {
+    for (const [host, { last }] of this.#records) {
       const term = last.report === 'failed' ? undefined : last.report?.leads.find(([id]) => id === group)?.[1]
       if (term === undefined || term <= leaderTerm) continue
       leader = host
@@ -103,73 +131,164 @@ export class HostHealth<Host extends Endpoint> {
     return leader
   }
 
-  /**
-   * Whether another host is healthier, as far as the probes so far show. Call it once per check interval while waiting for
-   * the host: it probes that host unless a probe is younger than `maxAgeMs`, and the others too once that host is in doubt.
-   */
-  shouldLeave(host: Host, group: NeededGroup, maxAgeMs: number = this.#checkMs): boolean {
-    const own = this.#probesOf(host)
-    const faults = this.faultsOf(host, group)
-    const pendingMs = this.#clock.monotonicMs() - (own.pendingSinceMs ?? Number.POSITIVE_INFINITY)
-    if (faults > 0 || pendingMs >= this.#checkMs / 2) this.probeAll(this.#checkMs)
-    else this.#probe(host, maxAgeMs)
-    // An older result of another host may predate an outage of the whole group.
-    const sinceMs = this.#isOverdue(own) ? (own.pendingSinceMs as number) : own.last.startedMs
-    for (const [other, { last }] of this.#probes)
-      if (last.endedMs >= sinceMs && this.faultsOf(other, group) < faults) return true
-    return false
+  /** Probes the host until the result is cancelled, and the other hosts too while that one is in doubt. */
+  watch(host: Host, waiter: Waiter<Host>): Timer {
+    // A sole host has no alternative, so its health decides nothing.
+    if (this.#records.size === 1) return { cancel: () => {} }
+    const { waiters } = this.#recordOf(host)
+    waiters.add(waiter)
+    this.#timer ??= startPeriodicTask(this.#clock, this.#checkMs, () => this.#check())
+    if (waiter.sentMs !== null) this.#probe(host, this.#checkMs)
+    const cancel = (): void => {
+      waiters.delete(waiter)
+      for (const record of this.#records.values()) if (record.waiters.size > 0) return
+      this.#timer?.cancel()
+      this.#timer = null
+    }
+    return { cancel }
   }
 
-  /** Whether the host's reports keep taking much longer than those of another host. Null if it has made none. Starts further probes. */
+  /** Whether the host's reports keep taking much longer than those of another host. Null if it has made none. */
   isSlow(host: Host): boolean | null {
-    this.probeAll(this.#checkMs)
-    const { last, slowProbes } = this.#probesOf(host)
-    return last.report === null ? null : slowProbes >= SLOW_PROBES_MIN
+    const { last, usualMs } = this.#recordOf(host)
+    if (last.report === null) return null
+    if (usualMs === null || usualMs <= 2 * this.#policy.hedgeAfterMs) return false
+    return [...this.#records.values()].some(
+      (other) => SLOW_PROBE_FACTOR * (other.usualMs ?? usualMs) < usualMs,
+    )
   }
 
   /** Probes the hosts whose last probe is older than `maxAgeMs`. */
-  probeAll(maxAgeMs: number): void {
-    for (const host of this.#probes.keys()) this.#probe(host, maxAgeMs)
+  probeAll(maxAgeMs: number = this.#checkMs): void {
+    for (const host of this.#records.keys()) this.#probe(host, maxAgeMs)
   }
 
-  answered(host: Host): void {
-    this.#probesOf(host).answeredMs = this.#clock.monotonicMs()
+  /** Reports a reply. While a host answers the calls that were sent before a probe, that probe may only be queued. */
+  answered(host: Host, sentMs: number): void {
+    const record = this.#recordOf(host)
+    if (record.pending === null || sentMs > record.pending.startedMs) return
+    record.pending.missedSinceMs = this.#clock.monotonicMs()
+    record.isOverdue = false
+  }
+
+  #check(): void {
+    const nowMs = this.#clock.monotonicMs()
+    for (const [host, { waiters, pending, usualMs }] of this.#records) {
+      const isLate = pending !== null && nowMs - pending.missedSinceMs >= (usualMs ?? 0) + this.#checkMs / 2
+      const isFaulty = this.faultsOf(host, null) > 0
+      let maxAgeMs = Number.POSITIVE_INFINITY
+      let isInDoubt = false
+      for (const { group, sentMs } of waiters) {
+        maxAgeMs = Math.min(
+          maxAgeMs,
+          sentMs === null ? listenIntervalMs(this.#policy) : CHECKS_PER_PROBE * this.#checkMs,
+        )
+        isInDoubt ||= isLate || (isFaulty && this.faultsOf(host, group) > 0)
+      }
+      // An outage must not make every idle client probe at the full rate for as long as it lasts.
+      const isLasting = this.faultyForMs(host) > 2 * this.#policy.attemptTimeoutMs
+      if (isInDoubt) this.probeAll(isLasting ? maxAgeMs : this.#checkMs)
+      else if (waiters.size > 0) this.#probe(host, maxAgeMs)
+    }
   }
 
   #probe(host: Host, maxAgeMs: number): void {
-    const probes = this.#probesOf(host)
+    const record = this.#recordOf(host)
     const startedMs = this.#clock.monotonicMs()
-    // A timer can fire slightly early, which must not skip a whole interval.
-    const isDue = startedMs - probes.last.startedMs >= 0.9 * maxAgeMs
-    // A sole host has no alternative, so its health decides nothing.
-    if (!isDue || probes.pendingSinceMs !== null || this.#probes.size === 1) return
-    probes.pendingSinceMs = startedMs
-    probes.unconfirmedSinceMs ??= startedMs
-    const end = (report: Probes['last']['report']): void => {
-      probes.pendingSinceMs = null
-      probes.last = { report, startedMs, endedMs: this.#clock.monotonicMs() }
-      if (this.faultsOf(host, null) === 0) probes.unconfirmedSinceMs = null
-      probes.slowProbes = this.#isSlowProbe(probes.last.endedMs - startedMs) ? probes.slowProbes + 1 : 0
-      if (report !== 'failed' && report?.unserved.includes(CONTROL_GROUP) === false)
-        this.latestReport = report
+    const isDue = startedMs - record.last.startedMs >= TIMER_TOLERANCE * maxAgeMs
+    if (!isDue || record.pending !== null || this.#records.size === 1) return
+    record.pending = { startedMs, missedSinceMs: startedMs, backlogSignals: host.backlogSignals }
+    record.unconfirmedSinceMs ??= startedMs
+    const end = (report: Result['report']): void => {
+      this.#record(record, { report, startedMs, endedMs: this.#clock.monotonicMs() })
+      for (const other of this.#records.keys()) if (other !== host) this.#judge(other)
     }
-    host.probe(Math.ceil(REPORT_CHECKS * this.#checkMs)).then(end, () => end('failed'))
+    host.probe(reportLimitMs(this.#policy)).then(end, () => end('failed'))
   }
 
-  #isSlowProbe(tookMs: number): boolean {
-    const isMuchFaster = ({ last }: Probes): boolean =>
-      last.report !== 'failed' && SLOW_PROBE_FACTOR * (last.endedMs - last.startedMs) < tookMs
-    return tookMs > this.#slowMs && [...this.#probes.values()].some(isMuchFaster)
+  #record(record: HostRecord<Host>, result: Result): void {
+    const { report, startedMs } = result
+    const faults = faultsIn(result, null)
+    if (faults > faultsIn(record.last, null)) record.worsenedMs = startedMs
+    if (faults === 0) record.unconfirmedSinceMs = null
+    record.pending = null
+    record.isOverdue = false
+    record.last = result
+    if (record.results.push(result) > RESULTS_KEPT) record.results.shift()
+    const durationsMs = record.results
+      .filter((one) => faultsIn(one, null) === 0)
+      .map((one) => one.endedMs - one.startedMs)
+      .sort((left, right) => left - right)
+    record.usualMs = durationsMs[(durationsMs.length - 1) >> 1] ?? record.usualMs
+    if (report !== 'failed' && report?.unserved.includes(CONTROL_GROUP) === false) this.latestReport = report
   }
 
-  #isOverdue({ pendingSinceMs, answeredMs, last }: Probes): boolean {
-    if (pendingSinceMs === null) return false
-    // A node that makes reports answers every probe in time. While it answers calls, the probe is only queued behind them.
-    const silentSinceMs = last.report === null ? pendingSinceMs : Math.max(pendingSinceMs, answeredMs)
-    return this.#clock.monotonicMs() - silentSinceMs >= PROBE_CHECKS * this.#checkMs
+  /** Tells the host's waiters to leave, if there are witnesses against it. */
+  #judge(host: Host): void {
+    const record = this.#recordOf(host)
+    const { pending, last, worsenedMs, waiters } = record
+    if (pending !== null && pending.backlogSignals !== host.backlogSignals) {
+      pending.backlogSignals = host.backlogSignals
+      this.answered(host, NEVER)
+    }
+    if (pending === null && faultsIn(last, null) === 0) return
+    // A probe without an answer counts as one fault more than the last report had.
+    const missed = (group: NeededGroup, sentMs: number | null): Host[] =>
+      pending === null
+        ? []
+        : this.#witnesses(host, group, faultsIn(last, group) + 1, pending.missedSinceMs, sentMs)
+    record.isOverdue ||= missed(null, null).length > 0
+    const nowMs = this.#clock.monotonicMs()
+    for (const { group, sentMs, leave } of waiters) {
+      if (sentMs !== null && nowMs - sentMs < this.#policy.stayMs) continue
+      const reported = this.#witnesses(host, group, faultsIn(last, group), worsenedMs, sentMs)
+      const witnesses = reported.length > 0 ? reported : missed(group, sentMs)
+      if (witnesses.length === 0) continue
+      record.isOverdue ||= reported.length === 0
+      leave(witnesses)
+    }
   }
 
-  #probesOf(host: Host): Probes {
-    return this.#probes.get(host) as Probes
+  /** The hosts whose latest probes have all found fewer than `faults`, for long enough after `sinceMs`. One probe of a new leader suffices. */
+  #witnesses(host: Host, group: NeededGroup, faults: number, sinceMs: number, sentMs: number | null): Host[] {
+    if (faults === 0) return []
+    const usualMs = this.#recordOf(host).usualMs ?? UNKNOWN_PROBE_MS
+    const spanMs = Math.max(
+      WITNESS_PROBES * Math.max(usualMs, TIMER_TOLERANCE * this.#checkMs),
+      Math.min(LONG_CALL_WAIT_MS_MAX, (sinceMs - (sentMs ?? sinceMs)) / 2),
+    )
+    const witnesses: Host[] = []
+    for (const [other, { results, last }] of this.#records) {
+      if (other === host) continue
+      const lastUnfit = results.findLastIndex(
+        (one) => one.endedMs < sinceMs || faultsIn(one, group) >= faults,
+      )
+      const streak = results.length - 1 - lastUnfit
+      const isWitness = hasReplaced(last, this.#recordOf(host).last)
+        ? streak > 0 && last.endedMs - sinceMs >= spanMs
+        : streak >= WITNESS_PROBES && last.startedMs - sinceMs >= spanMs
+      if (isWitness) witnesses.push(other)
+    }
+    return witnesses
   }
+
+  #recordOf(host: Host): HostRecord<Host> {
+    return this.#records.get(host) as HostRecord<Host>
+  }
+}
+
+/** Whether one host leads a group in a higher term than the other has claimed. */
+function hasReplaced({ report: next }: Result, { report: previous }: Result): boolean {
+  if (next === null || next === 'failed' || previous === null || previous === 'failed') return false
+  return previous.leads.some(([group, term]) =>
+    next.leads.some(([id, nextTerm]) => id === group && nextTerm > term),
+  )
+}
+
+function faultsIn({ report }: Result, group: NeededGroup): number {
+  if (report === 'failed') return UNREACHABLE
+  let faults = 0
+  for (const id of report?.unserved ?? [])
+    if (group === null || id === group || id === CONTROL_GROUP) faults += 1
+  return faults
 }

@@ -7,8 +7,8 @@
  */
 import { backoff } from '../base/backoff.ts'
 import type { Clock, Timer } from '../env/clock.ts'
-import { type Endpoint, HostHealth, type NeededGroup, REPORT_CHECKS } from './host-health.ts'
-import { checkIntervalMs, type FailoverPolicy } from './policy.ts'
+import { type Endpoint, HostHealth, type NeededGroup } from './host-health.ts'
+import { CHECKS_PER_TIMEOUT, type ResolvedPolicy, reportLimitMs } from './policy.ts'
 
 type ClientClock = Pick<Clock, 'monotonicMs' | 'setTimer'>
 
@@ -30,7 +30,7 @@ export type HostState = { readonly host: string; readonly isEjected: boolean }
 
 export type HostPoolOptions<Host> = {
   readonly hosts: readonly Host[]
-  readonly policy: FailoverPolicy
+  readonly policy: ResolvedPolicy
   readonly clock: ClientClock
   readonly random: () => number
   readonly emit: Emit
@@ -47,25 +47,14 @@ type HostRecord = {
   judgedMs: number
   /** The number of attempts in progress, by operation. */
   readonly attempts: Map<string, number>
-  /** By operation. */
-  readonly trials: Map<string, Trial>
-}
-
-/** The first calls that leave a host in doubt. */
-type Trial = {
-  calls: number
-  /** When the latest of them left. */
-  leftMs: number
-  /** When another host last answered a call that had waited for this one. */
-  answeredMs: number
 }
 
 /** A fault that probes find counts towards an ejection after this many attempt timeouts. */
 const LASTING_FAULT_TIMEOUTS = 3
-/** This many calls of an operation may leave a host before any of them has been answered. */
-const TRIAL_CALLS = 8
-/** A trial without an answer expires after this time, so that the next doubt starts a new one. */
-const TRIAL_MS = 1_000
+/** A hedge has overtaken an attempt if it took less than this share of its time. */
+const HEDGE_RATIO = 0.5
+/** The same for an attempt that has timed out. A busy host shares its CPU between several calls, so each takes several times as long. */
+const TIMEOUT_RATIO = 0.1
 
 export class HostPool<Host extends Endpoint> {
   readonly health: HostHealth<Host>
@@ -86,7 +75,6 @@ export class HostPool<Host extends Endpoint> {
         timer: null,
         judgedMs: Number.NEGATIVE_INFINITY,
         attempts: new Map(),
-        trials: new Map(),
       })
     this.#next = Math.floor(options.random() * options.hosts.length)
     this.#home = this.#next
@@ -111,9 +99,9 @@ export class HostPool<Host extends Endpoint> {
       .sort((left, right) => left.faults - right.faults || Number(left.isEjected) - Number(right.isEjected))
     // Only a probe shows that the leader has moved, or that a host without calls has recovered.
     if (route !== undefined || ranked.at(-1)?.faults !== 0) this.health.probeAll(policy.attemptTimeoutMs)
-    for (const { host, faults, isEjected } of ranked)
-      if (faults > 0 && !isEjected) this.#countIfUnhealthy(host)
     const [top] = ranked
+    for (const { host, faults, isEjected } of ranked)
+      if (faults > (top?.faults ?? 0) && !isEjected) this.#countIfUnhealthy(host)
     const bestCount =
       ranked.findLastIndex((one) => one.faults === top?.faults && one.isEjected === top.isEjected) + 1
     const others = ranked.map(({ host }) => host)
@@ -143,47 +131,34 @@ export class HostPool<Host extends Endpoint> {
     return this.#recordOf(host).attempts.get(operation) ?? 0
   }
 
-  /** Whether an attempt that began at `startedMs` may leave the host: as part of a trial, or because a trial has succeeded since. */
-  mayLeave(host: Host, operation: string, startedMs: number): boolean {
-    const trial = this.#trialOf(host, operation)
-    const nowMs = this.#options.clock.monotonicMs()
-    if (trial.answeredMs >= startedMs) return true
-    if (nowMs - trial.leftMs >= TRIAL_MS) trial.calls = 0
-    if (trial.calls === TRIAL_CALLS) return false
-    trial.calls += 1
-    trial.leftMs = nowMs
-    return true
-  }
-
-  /** Reports that another host has answered a call that was sent to this one first. */
-  endTrial(host: Host, operation: string): void {
-    const trial = this.#trialOf(host, operation)
-    trial.answeredMs = this.#options.clock.monotonicMs()
-    trial.calls = 0
-  }
-
-  succeeded(host: Host): void {
+  succeeded(host: Host, startedMs: number): void {
     const record = this.#recordOf(host)
     record.failures = 0
     record.judgedMs = this.#options.clock.monotonicMs()
-    this.health.answered(host)
+    this.health.answered(host, startedMs)
   }
 
   /**
-   * Reports an attempt that another host has overtaken. A short pause of a healthy host loses many hedges at once, so those
-   * count only if its probes are slow too or, for a host without reports, as one. An attempt that has timed out counts
-   * unless its host has answered other calls meanwhile, and so is only busy.
+   * Reports an attempt that another host has answered in `winnerMs`, and returns whether it counts as slow. The comparison is
+   * relative, so an election, which delays all hosts equally, ejects none.
+   *
+   * A short pause of a healthy host loses many hedges at once, so those count only if its probes are slow too or, for a host
+   * without reports, as one. An attempt that has timed out counts unless its host has answered other calls meanwhile, and so
+   * is only busy.
    */
-  overtaken(host: Host, startedMs: number): void {
+  overtaken(host: Host, startedMs: number, winnerMs: number): boolean {
     const { clock, policy } = this.#options
     const record = this.#recordOf(host)
     const nowMs = clock.monotonicMs()
     const isNews = record.judgedMs <= startedMs
     const hasTimedOut = nowMs - startedMs >= policy.attemptTimeoutMs
+    if (winnerMs >= (nowMs - startedMs) * (hasTimedOut ? TIMEOUT_RATIO : HEDGE_RATIO)) return false
+    this.health.probeAll()
     const counts = hasTimedOut ? isNews || record.failures > 0 : (this.health.isSlow(host) ?? isNews)
-    if (!counts) return
+    if (!counts) return false
     record.judgedMs = nowMs
     this.failed(host, 'slow')
+    return true
   }
 
   failed(host: Host, reason: 'failing' | 'slow'): void {
@@ -205,7 +180,7 @@ export class HostPool<Host extends Endpoint> {
   }
 
   /**
-   * An unhealthy host gets no attempts that could fail, so each check interval counts as one failure. Calls avoid the host
+   * An unhealthy host gets no attempts that could fail, so each quarter of an attempt timeout counts as one failure. Calls avoid the host
    * already, so the count starts late: on a cluster of slow disks, each replica lags now and then.
    */
   #countIfUnhealthy(host: Host): void {
@@ -213,7 +188,7 @@ export class HostPool<Host extends Endpoint> {
     const record = this.#recordOf(host)
     const nowMs = clock.monotonicMs()
     if (this.health.faultyForMs(host) < LASTING_FAULT_TIMEOUTS * policy.attemptTimeoutMs) return
-    if (nowMs - record.judgedMs < checkIntervalMs(policy) || !this.health.shouldLeave(host, null)) return
+    if (nowMs - record.judgedMs < policy.attemptTimeoutMs / CHECKS_PER_TIMEOUT) return
     record.judgedMs = nowMs
     this.failed(host, 'failing')
   }
@@ -234,7 +209,7 @@ export class HostPool<Host extends Endpoint> {
       record.readmittedMs = clock.monotonicMs()
       emit('readmit', { host: host.name })
     }
-    host.probe(Math.ceil(REPORT_CHECKS * checkIntervalMs(policy))).then(
+    host.probe(reportLimitMs(policy)).then(
       // The host need not serve a group that no other host serves.
       (report) =>
         finish(
@@ -244,14 +219,6 @@ export class HostPool<Host extends Endpoint> {
         ),
       () => finish(false),
     )
-  }
-
-  #trialOf(host: Host, operation: string): Trial {
-    const { trials } = this.#recordOf(host)
-    const never = Number.NEGATIVE_INFINITY
-    const trial = trials.get(operation) ?? { calls: 0, leftMs: never, answeredMs: never }
-    trials.set(operation, trial)
-    return trial
   }
 
   #recordOf(host: Host): HostRecord {

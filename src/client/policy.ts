@@ -7,12 +7,13 @@ export type FailoverPolicy = {
    */
   readonly deadlineMs: number
   /**
-   * A call without a reply after this long is also sent to another host, if that host is healthier or the retry budget allows it. A
-   * Redis connection that is silent for this long is replaced if the host answers on a new one. Default 1,000.
+   * By default, a call leaves its host as soon as probes show that another host is healthier. With this option, it first waits
+   * this long, and a silent Redis connection is replaced after about as long. A call without a reply from a healthy host is also
+   * sent to another one after this time, or 1,000 by default, within the budget of `hedgeAfterMs`.
    */
   readonly attemptTimeoutMs: number
   /**
-   * The delay after which a read is also sent to another host, within a budget of 10% extra reads. `Infinity` disables
+   * The delay after which a read is also sent to another host, within a budget of 10% extra calls. `Infinity` disables
    * hedging. Default 50.
    */
   readonly hedgeAfterMs: number
@@ -59,7 +60,12 @@ export type TlsOptions = {
   readonly serverName?: string | undefined
 }
 
-export const DEFAULT_POLICY: FailoverPolicy = {
+export type ResolvedPolicy = FailoverPolicy & {
+  /** How long a call stays on a host whatever the probes show: an explicit `attemptTimeoutMs`, or else 0. */
+  readonly stayMs: number
+}
+
+const DEFAULTS: FailoverPolicy = {
   deadlineMs: 15_000,
   attemptTimeoutMs: 1_000,
   hedgeAfterMs: 50,
@@ -72,11 +78,26 @@ export const DEFAULT_POLICY: FailoverPolicy = {
   pendingMax: 10_000,
 }
 
-/** How often a client checks a host or connection that keeps it waiting, per attempt timeout. */
-export const CHECKS_PER_TIMEOUT = 4
+export const DEFAULT_POLICY: ResolvedPolicy = { ...DEFAULTS, stayMs: 0 }
 
-export function checkIntervalMs({ attemptTimeoutMs }: FailoverPolicy): number {
-  return attemptTimeoutMs / CHECKS_PER_TIMEOUT
+/** The evidence against a host or connection takes about this many checks. */
+export const CHECKS_PER_TIMEOUT = 4
+const DEFAULT_CHECK_MS = 50
+const REPORT_LIMIT_MS_MIN = 500
+
+/** How often a client checks a host or connection that keeps it waiting. */
+export function checkIntervalMs({ stayMs }: ResolvedPolicy): number {
+  return stayMs === 0 ? DEFAULT_CHECK_MS : stayMs / CHECKS_PER_TIMEOUT
+}
+
+/** How often a client tests the host and the connection of a subscription or blocking command. */
+export function listenIntervalMs({ stayMs }: ResolvedPolicy): number {
+  return stayMs === 0 ? CHECKS_PER_TIMEOUT * DEFAULT_CHECK_MS : stayMs / 2
+}
+
+/** The node's time limit for a health report. A shorter one would make a busy node report faults. */
+export function reportLimitMs({ attemptTimeoutMs }: FailoverPolicy): number {
+  return Math.max(REPORT_LIMIT_MS_MIN, Math.ceil(attemptTimeoutMs / 2))
 }
 
 /** The server remembers a Milvus request id for 10 minutes, so no call may retry for longer. */
@@ -90,10 +111,10 @@ const RANGES: Partial<Record<keyof FailoverPolicy, readonly [number, number]>> =
 const DEFAULT_RANGE = [1, 86_400_000] as const
 
 /** `otherNames`: the remaining options of the caller. Any other name is reported as a misspelling. */
-export function resolvePolicy(options: FailoverOptions, otherNames: readonly string[]): FailoverPolicy {
+export function resolvePolicy(options: FailoverOptions, otherNames: readonly string[]): ResolvedPolicy {
   if (options.username !== undefined && options.password === undefined)
     throw new TypeError('username requires password')
-  const policy = { ...DEFAULT_POLICY }
+  const policy = { ...DEFAULTS }
   for (const [name, value] of Object.entries<unknown>(options)) {
     if (value === undefined || ['hosts', 'username', 'password', 'tls', ...otherNames].includes(name))
       continue
@@ -103,7 +124,7 @@ export function resolvePolicy(options: FailoverOptions, otherNames: readonly str
       throw new RangeError(`${name} must be a number from ${least} to ${most}`)
     policy[name as keyof FailoverPolicy] = value
   }
-  return policy
+  return { ...policy, stayMs: options.attemptTimeoutMs ?? 0 }
 }
 
 export type HostAddress = { readonly name: string; readonly host: string; readonly port: number }

@@ -22,19 +22,19 @@ export class RedisHost implements Endpoint {
   readonly #ioredis: typeof Ioredis
   readonly #options: RedisSettings
   readonly #watch: ConnectionWatch
+  readonly #address: HostAddress
   #testConnection: Ioredis.Redis | null = null
+  /** Replies arrive in order, so a probe behind a long command needs a second connection. */
+  #sideHost: RedisHost | null = null
   /** Whether the node of the current connection makes health reports. */
   #hasReports = false
   #isClosed = false
   #connection: Ioredis.Redis | null = null
   #ready: Promise<Ioredis.Redis> | null = null
 
-  constructor(
-    ioredis: typeof Ioredis,
-    { name, host, port }: HostAddress,
-    options: RedisSettings,
-    watch: ConnectionWatch,
-  ) {
+  constructor(ioredis: typeof Ioredis, address: HostAddress, options: RedisSettings, watch: ConnectionWatch) {
+    const { name, host, port } = address
+    this.#address = address
     this.#watch = watch
     this.name = name
     this.#ioredis = ioredis
@@ -61,6 +61,7 @@ export class RedisHost implements Endpoint {
     const connection = await this.#connect()
     if (connection.status !== 'ready' || !connection.stream.writable)
       throw new NotSentError(`the connection to ${this.name} is closed`)
+    this.#watch.wake()
     const results = await Promise.allSettled(
       commands.map(([name, ...args]) => {
         // Use an upper-case name to bypass the argument and reply transformers of ioredis, because the caller's Command already
@@ -77,7 +78,14 @@ export class RedisHost implements Endpoint {
     throw previousErrors.length === 0 ? last.reason : Object.assign(last.reason as Error, { previousErrors })
   }
 
-  async probe(withinMs: number): Promise<HealthReport | null> {
+  probe(withinMs: number): Promise<HealthReport | null> {
+    if (this.#isClosed || !this.#connection?.commandQueue.length) return this.#probeHere(withinMs)
+    this.#sideHost ??= new RedisHost(this.#ioredis, this.#address, this.#options, this.#watch)
+    // The node may have no free connection.
+    return this.#sideHost.#probeHere(withinMs).catch(() => this.#probeHere(withinMs))
+  }
+
+  async #probeHere(withinMs: number): Promise<HealthReport | null> {
     await this.#connect()
     if (this.#hasReports) {
       const [, report] = (await this.send([[...REPORT, String(withinMs)]])) as [number, Buffer]
@@ -107,6 +115,7 @@ export class RedisHost implements Endpoint {
     this.#isClosed = true
     this.#connection?.disconnect()
     this.#testConnection?.disconnect()
+    this.#sideHost?.close()
   }
 
   /**
@@ -130,7 +139,7 @@ export class RedisHost implements Endpoint {
     const watched = this.#watch.add({
       host: this,
       received: () => connection.stream.bytesRead,
-      isWaiting: () => connection.commandQueue.length > 0,
+      expects: () => (connection.commandQueue.length > 0 ? 'reply' : null),
       mayBeBusy: () => false,
       ping: () => void ping(),
       close: (cause) => connection.stream.destroy(cause),

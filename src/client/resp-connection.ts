@@ -24,6 +24,11 @@ export class RespConnection {
   onClose: (cause: Error) => void = () => {}
   /** Increases whenever bytes arrive. */
   chunksReceived = 0
+  /** Increases whenever bytes arrive that complete no reply: a heartbeat, or a part of a large reply. */
+  partialChunks = 0
+  /** Called before each socket write. */
+  onWrite: () => void = () => {}
+  #repliesReceived = 0
   readonly #socket: Socket
   readonly #waiters = new Queue<Waiter>()
   #output: ByteString = ''
@@ -36,8 +41,10 @@ export class RespConnection {
     socket.setNoDelay(true)
     socket.on('data', (chunk: Buffer) => {
       this.chunksReceived += 1
+      const repliesBefore = this.#repliesReceived
       try {
         parser.receive(chunk)
+        if (this.#repliesReceived === repliesBefore) this.partialChunks += 1
       } catch (error) {
         this.close(error as Error)
       }
@@ -86,12 +93,16 @@ export class RespConnection {
   }
 
   readonly #flush = (): void => {
-    if (this.#output !== '' && this.#failure === null) this.#socket.write(this.#output, 'latin1')
+    if (this.#output !== '' && this.#failure === null) {
+      this.onWrite()
+      this.#socket.write(this.#output, 'latin1')
+    }
     this.#output = ''
   }
 
   #receive(reply: RespReply): void {
     if (this.#failure !== null) return
+    this.#repliesReceived += 1
     const waiter = this.#waiters.shift()
     if (waiter === undefined) this.onReply(reply)
     else if (isRespError(reply)) waiter.reject(new ReplyError(reply.text))

@@ -9,7 +9,7 @@ import type { SimNode } from '../../cluster/sim-node.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const CALLS = 60
-const EXECUTIONS_MAX = 1.5 * CALLS
+const EXECUTIONS_MAX = 1.2 * CALLS
 const SLOW = { filter: 'n == 424242' }
 /** A view runs this many long reads at a time, and shares its thread between them. */
 const RUNNING_MAX = 8

@@ -8,7 +8,7 @@ import { connectDatabase } from '../../../src/library/remote/connect.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import type { SimCluster, SimClusterOptions } from '../../cluster/sim-cluster.ts'
 import { openSimSocket } from '../../library/sim-socket.ts'
-import { createSimClock } from '../../world/clock.ts'
+import { createSimClock, type SimClock } from '../../world/clock.ts'
 
 export type ConnectScenario = {
   readonly cluster: SimCluster
@@ -21,11 +21,13 @@ export type ConnectScenario = {
   readonly delayNext: (...delay: Delay) => void
   /** Sets the error of the application's wall clock. */
   readonly skewClock: (skewMs: number) => void
+  /** Freezing it pauses the event loop of the client, but not the script. */
+  readonly clientClock: SimClock
 }
 
 type Delay = readonly [direction: 'request' | 'reply', text: string, delayMs: number]
 
-const HEARTBEAT_MS = 250
+const HEARTBEAT_MS = 50
 /** A longer delay ends like a broken connection, at about the client's deadline. */
 const BUSY_MS_MAX = 14_000
 const TIMEOUT_MS = 120_000
@@ -39,6 +41,7 @@ export async function runConnected(
   const losses: true[] = []
   const delays: Delay[] = []
   let skewMs = 0
+  const clientClock = createSimClock(cluster.scheduler)
   const scenario: ConnectScenario = {
     cluster,
     connect: attachApplication(
@@ -46,7 +49,10 @@ export async function runConnected(
       () => losses.pop() ?? false,
       delays,
       () => skewMs,
+      undefined,
+      clientClock,
     ),
+    clientClock,
     skewClock: (ms) => {
       skewMs = ms
     },
@@ -64,8 +70,8 @@ export function attachApplication(
   delays: Delay[] = [],
   skewMs: () => number = () => 0,
   emit: Emit = () => {},
+  clock: SimClock = createSimClock(scheduler),
 ): ConnectScenario['connect'] {
-  const clock = createSimClock(scheduler)
   const wallMs = clock.wallMs.bind(clock)
   Object.assign(clock, { wallMs: () => wallMs() + skewMs() })
   const sockets = { clock, network: network.attach('application', clock), losesData }

@@ -98,14 +98,14 @@ scenario(
 )
 
 scenario(
-  'all calls leave a node that is cut off from its peers after one attempt timeout',
+  'all calls leave a node that is cut off from its peers within half a second',
   { nodes: 3, hedgeAfterMs: Infinity },
   async ({ cluster, rows }) => {
     await Promise.all(times(3, () => rows.aggregate()))
     cluster.network.partition([['n3'], ['n1', 'n2']])
     const startedMs = cluster.scheduler.nowMs
     await Promise.all(times(60, (id) => (id % 2 === 0 ? rows.aggregate() : rows.upsert([{ id, n: 1 }]))))
-    assert.equal(Math.floor((cluster.scheduler.nowMs - startedMs) / 200), 5)
+    assert.ok(cluster.scheduler.nowMs - startedMs <= 500, `${cluster.scheduler.nowMs - startedMs} ms`)
   },
 )
 
@@ -179,7 +179,7 @@ scenario(
 
 scenario('a burst of batched reads outlasts the deadline', { deadlineMs: 1_000 }, async (rig) => {
   const { cluster, rows, outcome } = rig
-  cluster.network.setLink('n1', 'application', { bytesPerMs: 30 })
+  cluster.network.setLink('n1', 'application', { bandwidthBytesPerMs: 30 })
   const outcomes = await distinct(times(2_000, () => outcome(rows.get([0]))))
   assert.ok(outcomes.includes('ok 2') && outcomes.every((one) => one.startsWith('ok')), outcomes.join())
 })

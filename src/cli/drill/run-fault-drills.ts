@@ -31,6 +31,9 @@ export type Verdict = {
 
 export type FaultDrillResult = Outcome & Verdict & { readonly drill: FaultDrillName; readonly method: string }
 
+/** What a single fault should cost a call on an idle host. Only `--max-pause` fails a drill, because a slow host cannot meet this. */
+const TARGET_PAUSE_MS = 500
+
 export function runFaultDrills(
   names: readonly FaultDrillName[],
   flags: FaultDrillFlags,
@@ -48,7 +51,8 @@ export function runFaultDrills(
       const outcome = await cluster.use(() => rehearse(drill, cluster, (entry) => print(renderEntry(entry))))
       const result = { drill, method, ...outcome, ...conclude(outcome, flags.maxPause, start) }
       results.push(result)
-      print(renderVerdict(result) + (names.length > 1 ? '\n' : ''))
+      const note = result.passed ? describeSlowCalls(result, start.describeHost) : ''
+      print(renderVerdict(result) + note + (names.length > 1 ? '\n' : ''))
     }
     return reportResults(results, flags, context)
   })
@@ -122,6 +126,15 @@ export function judgeLoad(load: CallReport & Partial<Audit>, maxPauseMs: number)
   if ((load.doubledWrites ?? 0) > 0) failures.push('writes were applied twice')
   if (load.longestPauseMs > maxPauseMs) failures.push(`the longest pause exceeds --max-pause ${maxPauseMs}ms`)
   return failures
+}
+
+/** Leaves out the wait for a job, which spans several calls. */
+function describeSlowCalls({ pausesMs }: CallReport, describeHost: () => string | null): string {
+  const slow = Object.keys(pausesMs).filter(
+    (kind) => kind !== 'job' && (pausesMs[kind] ?? 0) > TARGET_PAUSE_MS,
+  )
+  if (slow.length === 0) return ''
+  return `\nCalls above the target of ${TARGET_PAUSE_MS} ms: ${slow.join(', ')}. ${describeHost() ?? ''}`.trimEnd()
 }
 
 export function renderEntry({ atMs, kind, text }: TimelineEntry): string {

@@ -7,7 +7,7 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { type ClientEnv, SYSTEM_ENV } from '../../client/client-env.ts'
 import type { Emit } from '../../client/host-pool.ts'
-import { type FailoverPolicy, type HostAddress, parseHosts, resolvePolicy } from '../../client/policy.ts'
+import { type HostAddress, parseHosts, type ResolvedPolicy, resolvePolicy } from '../../client/policy.ts'
 import { resolveTls } from '../../client/tls.ts'
 
 /** Shared by all sockets, because each read is copied before the next begins. */
@@ -23,7 +23,7 @@ export type RemoteSettings = {
   /** The commands that start each connection. */
   readonly setup: readonly (readonly ByteString[])[]
   readonly database: ByteString
-  readonly policy: FailoverPolicy
+  readonly policy: ResolvedPolicy
   /** How long an operation without a deadline, such as a backup, is retried. Default: the policy's deadline. */
   readonly retryMs?: number
   /** Observes retries, hedges and ejections. */

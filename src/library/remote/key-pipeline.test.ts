@@ -52,7 +52,8 @@ function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
       ({ host, connection: opened[opened.push(new FakeConnection()) - 1] }) as unknown as Link,
     isOrderEnforced: () => isOrderEnforced,
     hasBetter: () => false,
-    shouldLeave: () => false,
+    isUnhealthy: () => false,
+    watchHealth: () => ({ cancel: () => {} }),
     syncClock: async () => {},
   })
   t.after(() => pipeline.drain())

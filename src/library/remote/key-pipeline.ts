@@ -24,7 +24,7 @@ import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { Emit } from '../../client/host-pool.ts'
-import { CHECKS_PER_TIMEOUT, type FailoverPolicy } from '../../client/policy.ts'
+import { CHECKS_PER_TIMEOUT, checkIntervalMs, type ResolvedPolicy } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
@@ -59,15 +59,17 @@ export type KeyRequest = {
 
 export type KeyPipelineOptions = {
   readonly env: ClientEnv
-  readonly policy: FailoverPolicy
+  readonly policy: ResolvedPolicy
   readonly ids: RequestIds
   /** Whether the cluster version has ordered sessions. */
   readonly isOrderEnforced: () => boolean
   /** Connects to a node that has just reached a quorum: the best one, or with `rotates` the next in turn. */
   readonly connect: (rotates: boolean) => Promise<Link>
-  /** See `HostPool.hasBetter` and `HostHealth.shouldLeave`. */
+  /** See `HostPool.hasBetter`. */
   readonly hasBetter: (host: RemoteHost) => boolean
-  readonly shouldLeave: (host: RemoteHost) => boolean
+  readonly isUnhealthy: (host: RemoteHost) => boolean
+  /** See `HostHealth.watch`. */
+  readonly watchHealth: (host: RemoteHost, sentMs: number, leave: () => void) => Timer
   /** Asks for the nodes' time, which dates new request IDs. */
   readonly syncClock: () => Promise<void>
   /** Receives the retries. */
@@ -131,6 +133,9 @@ export class KeyPipeline {
   #connectedTick = 0
   #earlierStartTick: number | null = null
   #timer: Timer | null = null
+  #stallTimer: Timer | null = null
+  /** The oldest call in flight at the last check, and the watch on its node if it was the oldest before too. */
+  #head: { readonly entry: Entry; readonly sinceMs: number; watch: Timer | null } | null = null
   #onIdle = (): void => {}
 
   constructor(options: KeyPipelineOptions) {
@@ -160,7 +165,9 @@ export class KeyPipeline {
         isRedated: false,
         failure: undefined,
       })
-      this.#timer ??= startPeriodicTask(this.#options.env.clock, this.#tickMs, () => this.#tick())
+      const { env, policy } = this.#options
+      this.#timer ??= startPeriodicTask(env.clock, this.#tickMs, () => this.#tick())
+      this.#stallTimer ??= startPeriodicTask(env.clock, checkIntervalMs(policy), () => this.#checkStall())
       this.#proceed()
     })
   }
@@ -252,6 +259,7 @@ export class KeyPipeline {
 
   #takeSent(): Entry {
     const entry = this.#sent.shift() as Entry
+    if (entry === this.#head?.entry) this.#forgetHead()
     this.#sentBytes -= entry.request.bytes
     if (isPlainRead(entry)) this.#sentPlainReads -= 1
     return entry
@@ -403,7 +411,7 @@ export class KeyPipeline {
       connection.onReply = (reply) => this.#receive(reply)
       connection.onClose = (cause) => this.#disconnected(cause)
       host.watch(connection, {
-        isWaiting: () => this.#sent.length > 0,
+        expects: () => (this.#sent.length > 0 ? 'reply' : null),
         mayBeBusy: () => this.#sent.length > 0,
         // Replies arrive in order, so a ping behind a call would show nothing. `onClose` handles a failure.
         ping: () => void (this.#sent.length === 0 && Promise.allSettled([connection.call(PING)])),
@@ -433,9 +441,7 @@ export class KeyPipeline {
     }
     if (this.#isIdle) this.#stopTimer()
     else if (stalledTicks * this.#tickMs > policy.deadlineMs) this.#expire()
-    if (this.#isIdle) return
-    this.#considerMove()
-    this.#leaveIfUnhealthy()
+    if (!this.#isIdle) this.#considerMove()
   }
 
   #expire(): void {
@@ -469,11 +475,11 @@ export class KeyPipeline {
   }
 
   #considerMove(): void {
-    const { env, hasBetter, shouldLeave } = this.#options
+    const { env, hasBetter, isUnhealthy } = this.#options
     const link = this.#link
     if (link === null || this.#isMoving || env.clock.monotonicMs() < this.#staysUntilMs) return
     if (!hasBetter(link.host)) return
-    if (shouldLeave(link.host)) this.#isMoving = true
+    if (isUnhealthy(link.host)) this.#isMoving = true
     else void this.#prepareMove(link)
   }
 
@@ -493,24 +499,28 @@ export class KeyPipeline {
     this.#staysUntilMs = env.clock.monotonicMs() + STAY_ATTEMPTS * policy.attemptTimeoutMs
   }
 
-  /**
-   * Closes the connection if its calls have stalled for an attempt timeout and the node is unhealthy. The health checks
-   * start before that timeout, so that probing does not delay a failover.
-   */
-  #leaveIfUnhealthy(): void {
-    const link = this.#link
-    const stalledTicks = this.#ticks - Math.max(this.#progressTick, this.#connectedTick)
-    if (link === null || stalledTicks < 2) return
-    // A node without a quorum still answers some commands, such as PUBLISH. That must not restart the timeout of the calls behind them.
-    const oldestTick = Math.min(this.#progressTick, this.#sent.toArray()[0]?.startedTick ?? this.#ticks)
-    const waitedTicks = this.#ticks - Math.max(oldestTick, this.#connectedTick)
-    if (this.#options.shouldLeave(link.host) && waitedTicks > CHECKS_PER_TIMEOUT)
-      link.connection.close(new Error(`${link.host.name} does not reply`))
+  /** Watches the node while the oldest call in flight stays the same, and closes the connection if another node is healthier. */
+  #checkStall(): void {
+    const { env, watchHealth } = this.#options
+    const [link, entry] = [this.#link, this.#sent.first]
+    if (link === null || entry === undefined) return
+    if (this.#head === null) this.#head = { entry, sinceMs: env.clock.monotonicMs(), watch: null }
+    else
+      this.#head.watch ??= watchHealth(link.host, this.#head.sinceMs, () =>
+        link.connection.close(new Error(`${link.host.name} does not reply`)),
+      )
+  }
+
+  #forgetHead(): void {
+    this.#head?.watch?.cancel()
+    this.#head = null
   }
 
   #stopTimer(): void {
     this.#timer?.cancel()
     this.#timer = null
+    this.#stallTimer?.cancel()
+    this.#stallTimer = null
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
-import { checkIntervalMs, type FailoverPolicy } from '../../client/policy.ts'
+import { checkIntervalMs, type ResolvedPolicy } from '../../client/policy.ts'
 
 /** A call is slow after this time, or after a quarter of its deadline. */
 const SLOW_MS_MAX = 2_000
@@ -18,7 +18,7 @@ export class LoadWatch {
   #checks = 0
   #isAsking = false
 
-  constructor(policy: FailoverPolicy, ask: () => Promise<Outcome>) {
+  constructor(policy: ResolvedPolicy, ask: () => Promise<Outcome>) {
     this.#ask = ask
     this.#slowChecks = Math.min(SLOW_MS_MAX, policy.deadlineMs / 4) / checkIntervalMs(policy)
   }

@@ -78,6 +78,10 @@ export class RemoteHost implements Endpoint {
     this.loadWatch = new LoadWatch(settings.policy, () => this.call(askLoads, null))
   }
 
+  get backlogSignals(): number {
+    return this.#shared?.partialChunks ?? 0
+  }
+
   /** Opens a connection and logs in. A new connection can be silent too, so a second one races it after the attempt timeout. */
   async open(): Promise<RespConnection> {
     const { untilServed, env, policy } = this.#settings
@@ -112,7 +116,7 @@ export class RemoteHost implements Endpoint {
   /** Closes a connection from `open` if it goes silent. `mayBeBusy` matters only for a node that sends no heartbeats. */
   watch(
     connection: RespConnection,
-    use: Pick<WatchedConnection, 'isWaiting' | 'mayBeBusy' | 'ping' | 'onCheck'>,
+    use: Pick<WatchedConnection, 'expects' | 'mayBeBusy' | 'ping' | 'onCheck'>,
   ): void {
     const state = this.#connections.get(connection)
     if (state === undefined) return
@@ -123,6 +127,7 @@ export class RemoteHost implements Endpoint {
       mayBeBusy: () => !state.hasHeartbeats && use.mayBeBusy(),
       close: (cause) => connection.close(cause),
     })
+    connection.onWrite = () => this.#watch.wake()
   }
 
   /** `signal` asks the node to end the call early. `dropSignal` ends only a call that waits for the connection. */
@@ -237,7 +242,10 @@ export class RemoteHost implements Endpoint {
   #share(connection: RespConnection): RespConnection {
     if (connection.failure !== null) return connection
     this.watch(connection, {
-      isWaiting: () => this.#pending.size > 0,
+      expects: () => {
+        if (this.#pending.size === 0) return null
+        return this.#pending.values().every(({ call }) => call.operation === 'wait') ? 'message' : 'reply'
+      },
       mayBeBusy: () => this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES,
       ping: () => connection.send(PING),
       onCheck: () =>

@@ -5,40 +5,20 @@
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Verdict } from '../../client/call.ts'
 import type { Failover } from '../../client/failover.ts'
-import { type NeededGroup, REPORT_CHECKS } from '../../client/host-health.ts'
+import type { NeededGroup } from '../../client/host-health.ts'
 import type { Route } from '../../client/host-pool.ts'
-import { checkIntervalMs } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
 import type { Timer } from '../../env/clock.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { RemoteSettings } from './connect-options.ts'
 import type { RemoteHost } from './remote-host.ts'
 
 export type Link = { readonly host: RemoteHost; readonly connection: RespConnection }
 
-type Listener = {
-  readonly host: RemoteHost
-  readonly group: NeededGroup
-  readonly leave: () => void
-  strikes: number
-}
-
-/**
- * A listener leaves its node after this many checks have found a healthier one, with no healthy report between. One check could do so by
- * chance, because the nodes recover one after another after an election.
- */
-const STRIKES_MAX = 2
-
 export class RemoteNodes {
   readonly #failover: Failover<RemoteHost>
-  readonly #settings: RemoteSettings
-  readonly #listeners = new Set<Listener>()
-  #timer: Timer | null = null
 
-  constructor(failover: Failover<RemoteHost>, settings: RemoteSettings) {
+  constructor(failover: Failover<RemoteHost>) {
     this.#failover = failover
-    this.#settings = settings
   }
 
   /** Opens a connection to the best node that reaches a quorum. Rejects at the deadline, or if the login is refused. */
@@ -62,34 +42,9 @@ export class RemoteNodes {
     }
   }
 
-  /** Probes the node until the result is cancelled, and calls `leave` if another node is healthier. */
+  /** Probes the node of a listener until the result is cancelled, and calls `leave` if another node is healthier. */
   whenUnhealthy(host: RemoteHost, group: NeededGroup, leave: () => void): Timer {
-    const { env, policy, addresses } = this.#settings
-    const listener = { host, group, leave, strikes: 0 }
-    this.#listeners.add(listener)
-    if (addresses.length > 1)
-      this.#timer ??= startPeriodicTask(env.clock, checkIntervalMs(policy), () => this.#check())
-    const cancel = (): void => {
-      this.#listeners.delete(listener)
-      if (this.#listeners.size > 0) return
-      this.#timer?.cancel()
-      this.#timer = null
-    }
-    return { cancel }
-  }
-
-  #check(): void {
-    const { health } = this.#failover.pool
-    const maxAgeMs = REPORT_CHECKS * checkIntervalMs(this.#settings.policy)
-    for (const listener of this.#listeners) {
-      const { host, group } = listener
-      if (health.shouldLeave(host, group, maxAgeMs)) {
-        if (++listener.strikes === STRIKES_MAX) listener.leave()
-      } else if (health.faultsOf(host, group) === 0) {
-        // Only a healthy report clears the count. Another node's report may merely be older than this node's latest.
-        listener.strikes = 0
-      }
-    }
+    return this.#failover.pool.health.watch(host, { group, sentMs: null, leave })
   }
 }
 

@@ -59,7 +59,7 @@ async function subscribeOn(
   const closed = new AbortController()
   const health = nodes.whenUnhealthy(host, null, () => connection.close())
   host.watch(connection, {
-    isWaiting: () => true,
+    expects: () => 'message',
     mayBeBusy: () => false,
     ping: () => connection.send(['ping']),
   })

@@ -20,7 +20,13 @@ import { type Candidate, Election } from './election.ts'
  * A call waits for recovery for as long as the node can deduplicate it. A Unix socket closes when its peer dies, so a silent
  * node is only busy or suspended.
  */
-const POLICY = { ...DEFAULT_POLICY, deadlineMs: DEADLINE_MS_MAX, attemptTimeoutMs: 60_000, backoffMaxMs: 200 }
+const POLICY = {
+  ...DEFAULT_POLICY,
+  deadlineMs: DEADLINE_MS_MAX,
+  attemptTimeoutMs: 60_000,
+  stayMs: 60_000,
+  backoffMaxMs: 200,
+}
 
 /** The property of an operation's first argument that holds a URL or a path. */
 const LOCATIONS: Partial<Record<keyof Operations, string>> = { backup: 'to', 'snapshots.startRestore': 'url' }

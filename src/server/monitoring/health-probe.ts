@@ -19,6 +19,8 @@ import type { Readiness } from './readiness.ts'
 const POLL_MS = 20
 /** A check of a replica that does not catch up ends after this many polls. The next probe starts another. */
 const POLLS_MAX = 250
+/** A report without a fault also answers the probes of this time, which bounds the cost of many clients. */
+const REUSE_MS = 20
 const READ = { isWrite: false, bytes: 64, lane: null } as const
 /** A group that does not own this key answers with a redirection, which shows just as well that it serves reads. */
 const KEY_READ = { kind: 'client', args: ['exists', 'holdfast:probe'], session: null } as const
@@ -29,6 +31,7 @@ export class HealthProbe {
   readonly #node: NodeContext
   readonly #readiness: Readiness
   readonly #checks = new Map<GroupId, Check>()
+  #healthy: { readonly startedMs: number; readonly report: HealthReport } | null = null
 
   constructor(node: NodeContext, readiness: Readiness) {
     this.#node = node
@@ -37,6 +40,14 @@ export class HealthProbe {
 
   /** Resolves after at most `withinMs`. */
   async report(withinMs: number): Promise<HealthReport> {
+    const startedMs = this.#node.world.clock.monotonicMs()
+    if (this.#healthy !== null && startedMs - this.#healthy.startedMs < REUSE_MS) return this.#healthy.report
+    const report = await this.#measure(withinMs)
+    this.#healthy = report.unserved.length === 0 ? { startedMs, report } : null
+    return report
+  }
+
+  async #measure(withinMs: number): Promise<HealthReport> {
     const { cluster, isStopping } = this.#node
     const { catalog } = cluster
     const dataGroups = catalog?.groups.filter(({ founding }) => founding === null) ?? []
