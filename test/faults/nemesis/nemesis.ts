@@ -24,6 +24,7 @@ import { DISK_FAULTS } from './faults/disk-faults.ts'
 import type { Fault } from './faults/fault.ts'
 import { NETWORK_FAULTS } from './faults/network-faults.ts'
 import { PROCESS_FAULTS } from './faults/process-faults.ts'
+import { LibraryWriter } from './library-writer.ts'
 import { NemesisReport } from './nemesis-report.ts'
 import { runRound } from './nemesis-round.ts'
 import { createWorld, type NemesisWorld } from './nemesis-world.ts'
@@ -84,6 +85,7 @@ async function injectFaults(
   faults: readonly Fault[],
 ): Promise<void> {
   const random = createSimRandom(seed)
+  const library = await LibraryWriter.start(world.cluster.endpoints)
   const pauses = new PauseMeter(world.cluster.endpoints, seed)
   const endMs = performance.now() + minutes * 60_000
   report.memory(world.memory())
@@ -102,6 +104,7 @@ async function injectFaults(
     }
   } finally {
     await pauses.stopClients()
+    report.finding(...(await library.finish()))
   }
   report.numbered(pauses.acknowledged, pauses.unknown, await pauses.verify())
 }
