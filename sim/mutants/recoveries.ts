@@ -93,13 +93,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     name: 'index-files-unpaced',
     source: 'a copy of index files takes the bandwidth of the clients',
     isDirectedOnly: true,
-    edits: [
-      edit(
-        'src/server/collections/index-copies/peer-indexes.ts',
-        'pacer.take(next.value.length,',
-        'pacer.take(0,',
-      ),
-    ],
+    edits: [edit('src/replica/stream/stream-server.ts', 'pacer.take(data.length,', 'pacer.take(0,')],
   },
   {
     name: 'restored-index-files-abandoned',

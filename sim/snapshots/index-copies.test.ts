@@ -190,6 +190,20 @@ test('a replaced node copies the indexes at the copy rate, through its own crash
   }
 })
 
+test('the copy of an index file resumes after a lost connection', async (t) => {
+  const world = await createIndexed('resume', 3, { copyRate: 500 })
+  const { cluster } = world
+  const install = t.mock.method(IndexDirectory.prototype, 'install')
+  const node = replaceNode(world)
+  await cluster.runUntil('one file has arrived', () => node.indexes.length === 1 && isCopying(node), 120_000)
+  await cluster.run(500)
+  assert(isCopying(node))
+  for (const { host } of cluster.nodes) if (host !== node.host) cluster.network.reset(host, node.host)
+  await cluster.run(2 * BUILD_MS)
+  assertWarm(world)
+  assert.deepEqual([install.mock.callCount(), builtCount(world)], [STARTS.length, 0])
+})
+
 test('a replaced node whose copies fail builds the indexes', async () => {
   const world = await createIndexed('faults', 3)
   const node = replaceNode(world, 1)

@@ -161,8 +161,8 @@ export const FEATURE_VERSIONS = {
   /** Peer requests for index files, and index files in backups and snapshots, which an older node would remove as garbage. */
   indexCopies: 10,
 
-  /** Peer requests for the records of a group that changed since the last backup. */
-  remoteChanges: 11,
+  /** The byte stream between peers, and the requests for the records of a group that changed since the last backup. */
+  byteStreams: 11,
   /** The commands and peer requests that recover a group from quorum loss, and the fence that keeps the lost nodes out. */
   quorumRecovery: 11,
   /** Unique constraints with `ignoreCase` or `where`, watches of folded strings, and shard reads in their order. */

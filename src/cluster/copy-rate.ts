@@ -1,6 +1,6 @@
 /**
- * The limit on the rate at which each node sends Raft snapshots (docs/operations/replica-recovery.md). A limit in the catalog
- * overrides the option of every node.
+ * The limit on the rate at which each node sends Raft snapshots and byte streams (docs/operations/replica-recovery.md). A limit in
+ * the catalog overrides the option of every node.
  */
 import type { Catalog, CopyRate, Decision } from './catalog.ts'
 

@@ -162,7 +162,7 @@ function addMemberCommands(add: Add, run: Run): void {
   )
   add(
     'set-copy-rate',
-    'Limit the bytes per second at which each node copies replicas, including running copies.',
+    'Limit the bytes per second at which each node sends replicas, index files and backup data to other nodes, including running copies.',
   )
     .argument(
       '<rate>',

@@ -247,7 +247,8 @@ labTest('a source is neither idle nor closed during a read', {}, async (lab) => 
   assert.equal(await lab.copy(served.handle, { ...RETRY, endOffset: 1 }), 1)
   const failing = assert.rejects(lab.copy(served.handle), /has expired/)
   await lab.wait(1_000)
-  await served.close()
+  void served.close()
+  await lab.sender.stop()
   assert.deepEqual(events, ['read', 'read', 'close'])
   await failing
 })
@@ -276,6 +277,18 @@ labTest("a generator's error reaches every read, and never looks like the end", 
   // The source has forgotten the earlier part and the start of this one, and cannot skip ahead in the next.
   for (const options of [{ part: 0 }, { part: 1 }, { part: 2, offset: MIB }])
     await assert.rejects(lab.copy(handle, { ...RETRY, ...options }), /out of order/)
+})
+
+labTest('a generated source frees its window only once that part has ended', {}, async (lab) => {
+  const source = new GeneratedSource(() => blocksOf(MIB))
+  const handle = lab.serve(source)
+  await lab.copy(handle, { ...RETRY, part: 1, endOffset: MIB / 2 })
+  source.onReceived(1)
+  assert.equal(await lab.copy(handle, { ...RETRY, part: 1 }), MIB)
+  source.onReceived(0)
+  assert.equal(await lab.copy(handle, { ...RETRY, part: 1 }), MIB)
+  source.onReceived(1)
+  await assert.rejects(lab.copy(handle, { ...RETRY, part: 1, offset: MIB - 1 }), /out of order/)
 })
 
 labTest('requests beyond the limits are refused without a read', {}, async (lab) => {

@@ -22,7 +22,7 @@ export type ByteStreamsWorld = StreamServerWorld & {
 
 export class ByteStreams {
   readonly #world: ByteStreamsWorld
-  /** By handle. The callers of `serve` limit their number. */
+  /** By handle, until their sources have closed. The callers of `serve` limit their number. */
   readonly #served = new Map<number, ServedStream>()
   readonly #windows = new Map<ReplicaId, ReadWindow>()
   #isStopped = false
@@ -34,11 +34,15 @@ export class ByteStreams {
     )
   }
 
+  get isStopped(): boolean {
+    return this.#isStopped
+  }
+
   /** Takes ownership of `source`. It is closed when its reader releases it, after `idleMs` without a request, or when the node stops. */
   serve(source: StreamSource, idleMs: number): ServedStream {
     const handle = this.#newHandle()
-    const onClosing = (): void => void this.#served.delete(handle)
-    const served = new ServedStream(this.#world, handle, source, { idleMs, onClosing })
+    const onClosed = (): void => void this.#served.delete(handle)
+    const served = new ServedStream(this.#world, handle, source, { idleMs, onClosed })
     this.#served.set(handle, served)
     if (this.#isStopped) void served.close()
     return served
@@ -73,7 +77,7 @@ export class ByteStreams {
     if (range === null) {
       void served?.close()
       respond(writeDone)
-    } else if (served === undefined) respond((writer) => writeError(writer, unknownStream()))
+    } else if (served?.isOpen !== true) respond((writer) => writeError(writer, unknownStream()))
     else served.onRequest(range, respond)
   }
 

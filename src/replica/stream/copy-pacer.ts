@@ -1,4 +1,4 @@
-/** Limits the rate at which a node sends snapshots, over all its groups together, so that clients keep most of its bandwidth. */
+/** Limits the rate at which a node sends snapshots and byte streams, all together, so that clients keep most of its bandwidth. */
 import { type Clock, sleep } from '../../env/clock.ts'
 
 /** A waiting sender checks this often, so a new limit takes effect at once. It is also the longest burst after a pause. */

@@ -13,6 +13,7 @@ export class GeneratedSource implements StreamSource {
   #blocks: AsyncIterator<Uint8Array> | null = null
   /** The latest result of `#blocks`. A rejection stays here, because an iterator that has thrown would report a clean end next. */
   #latest: Promise<IteratorResult<Uint8Array>> | null = null
+  #isEnded = false
   /** The blocks from `#keptOffset` to `#generatedOffset`. */
   #kept: Uint8Array[] = []
   #keptOffset = 0
@@ -25,14 +26,19 @@ export class GeneratedSource implements StreamSource {
 
   async read(part: number, offset: number, bytes: number): Promise<Uint8Array> {
     if (part > this.#part) await this.#begin(part)
-    const isEnded = (await this.#latest)?.done === true
-    if (part < this.#part || offset < this.#keptOffset || (offset > this.#generatedOffset && !isEnded))
+    await this.#latest
+    if (part < this.#part || offset < this.#keptOffset || (offset > this.#generatedOffset && !this.#isEnded))
       throw storageError('peerProtocol', { message: `offset ${offset} of part ${part} is out of order` })
     const end = offset + bytes
-    if (!isEnded) await this.#generateUntil(end)
+    await this.#generateUntil(end)
     const data = this.#slice(offset, end)
     this.#forgetBefore(end - WINDOW_BYTES_MAX)
     return data
+  }
+
+  /** Frees the last window of a part that its reader has received to the end. */
+  onReceived(part: number): void {
+    if (part === this.#part && this.#isEnded) this.#forgetBefore(this.#generatedOffset)
   }
 
   async close(): Promise<void> {
@@ -46,14 +52,16 @@ export class GeneratedSource implements StreamSource {
     this.#part = part
     this.#blocks = blocks
     this.#latest = null
+    this.#isEnded = false
     this.#keptOffset = 0
     this.#generatedOffset = 0
   }
 
   async #generateUntil(end: number): Promise<void> {
-    while (this.#generatedOffset < end) {
+    while (!this.#isEnded && this.#generatedOffset < end) {
       this.#latest = (this.#blocks as AsyncIterator<Uint8Array>).next()
       const next = await this.#latest
+      this.#isEnded = next.done === true
       if (next.done === true) return
       this.#kept.push(next.value)
       this.#generatedOffset += next.value.length

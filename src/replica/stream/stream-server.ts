@@ -37,7 +37,7 @@ export class ServedStream {
   readonly #world: StreamServerWorld
   readonly #source: StreamSource
   readonly #idleMs: number
-  readonly #onClosing: () => void
+  readonly #onClosed: () => void
   /** The requests that wait behind the one being answered, oldest first. */
   #queue: Queued[] = []
   /** Resolves when the queue is empty. Null while no request is being answered. */
@@ -49,20 +49,24 @@ export class ServedStream {
     world: StreamServerWorld,
     handle: number,
     source: StreamSource,
-    { idleMs, onClosing }: { readonly idleMs: number; readonly onClosing: () => void },
+    { idleMs, onClosed }: { readonly idleMs: number; readonly onClosed: () => void },
   ) {
     this.#world = world
     this.handle = handle
     this.#source = source
     this.#idleMs = idleMs
-    this.#onClosing = onClosing
+    this.#onClosed = onClosed
     this.touch()
+  }
+
+  get isOpen(): boolean {
+    return this.#closing === null
   }
 
   /** Restarts the idle timeout, which does not run while a request is being answered. */
   touch(): void {
     this.#idleTimer?.cancel()
-    if (this.#closing !== null || this.#answering !== null) return
+    if (!this.isOpen || this.#answering !== null) return
     this.#idleTimer = this.#world.clock.setTimer(this.#idleMs, () => void this.close())
   }
 
@@ -73,7 +77,7 @@ export class ServedStream {
   }
 
   onRequest(range: ChunkRange, respond: Respond): void {
-    assert(this.#closing === null)
+    assert(this.isOpen)
     // A reader that goes back has lost its connection. Its earlier requests would spend the copy rate on responses that nobody receives.
     const isSuperseded = ({ range: { part, offset } }: Queued): boolean =>
       part === range.part && offset >= range.offset
@@ -94,7 +98,7 @@ export class ServedStream {
 
   async #answer({ range, respond, arrivedMs }: Queued): Promise<void> {
     const { clock, pacer } = this.#world
-    const isClosing = (): boolean => this.#closing !== null
+    const isClosing = (): boolean => !this.isOpen
     try {
       if (isClosing()) throw unknownStream()
       const data = await this.#source.read(range.part, range.offset, range.bytes)
@@ -110,13 +114,13 @@ export class ServedStream {
 
   async #close(): Promise<void> {
     this.#idleTimer?.cancel()
-    this.#onClosing()
     await this.#answering
     await this.#source
       .close()
       .catch((error: unknown) =>
         this.#world.logger.warning('closing the source of a byte stream failed', { reason: String(error) }),
       )
+    this.#onClosed()
   }
 }
 

@@ -39,7 +39,8 @@ export const RECOVERY_OPTIONS = {
   'copy-rate': {
     kind: copyRateKind,
     default: DEFAULT_COPY_RATE,
-    summary: 'Maximum bytes per second at which the node sends copies of its replicas',
+    summary:
+      'Maximum bytes per second at which the node sends replicas, index files and backup data to other nodes',
     detail:
       '`holdfast cluster set-copy-rate` overrides it on all nodes without a restart. See ' +
       '[Limit the copy rate](../operations/replica-recovery.md#limit-the-copy-rate).',

@@ -6,6 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { Cancellation, type CancelSignal } from '../../base/cancellation.ts'
 import { redactText } from '../../base/display/redaction.ts'
 import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
@@ -69,7 +70,7 @@ export type BackupServiceOptions = {
   readonly directoryId: string
   /** Only the control group's leader runs scheduled backups. */
   readonly isLeader: () => boolean
-  readonly freeze: (group: GroupId) => Promise<FrozenState>
+  readonly freeze: (group: GroupId, signal: CancelSignal) => Promise<FrozenState>
   readonly cuts: Cuts
   readonly catalog: () => Catalog | null
   readonly publishedRestores: () => number
@@ -97,7 +98,7 @@ export class BackupService {
   #rivals: readonly string[] = []
   #store: ObjectStore | null = null
   #ended: Promise<void> = Promise.resolve()
-  #isStopped = false
+  readonly #stopped = new Cancellation()
 
   constructor(parts: BackupServiceOptions) {
     this.#parts = parts
@@ -146,7 +147,7 @@ export class BackupService {
 
   /** Starts the schedule. */
   start(): void {
-    if (this.#parts.options.to === null || this.#isStopped) return
+    if (this.#parts.options.to === null || this.#stopped.aborted) return
     const { intervalMs, keepMs } = this.#parts.options
     const pollMs = Math.min(SCHEDULE_POLL_MS, intervalMs, Math.max(POLL_MS_MIN, keepMs * POLL_KEEP_SHARE))
     this.#timer = this.#parts.clock.setTimer(pollMs, () => {
@@ -168,7 +169,7 @@ export class BackupService {
         hint: 'Name a destination (holdfast backup create --to URL, or backup({ to }) in the library), or set backup-to.',
       })
     }
-    if (this.#isStopped) throw storageError('nodeDraining')
+    if (this.#stopped.aborted) throw storageError('nodeDraining')
     if (this.#running !== null) {
       const { location } = this.#running
       throw storageError('backupInProgress', {
@@ -192,7 +193,7 @@ export class BackupService {
 
   /** Cancels the running backup. The next one, on this node or another, resumes it. */
   async stop(): Promise<void> {
-    this.#isStopped = true
+    this.#stopped.abort(storageError('cancelled', { message: 'the node is stopping' }))
     this.#timer?.cancel()
     await this.#prover.pause()
     if (this.#running === null) return
@@ -222,7 +223,7 @@ export class BackupService {
         logger.warning('backup completed with a warning', { error: outcome.problem })
     } catch (thrown) {
       const error = this.#fail(attempt, location, thrown)
-      const level = this.#isStopped ? 'info' : 'error'
+      const level = this.#stopped.aborted ? 'info' : 'error'
       logger[level]('backup failed', { location, error })
     } finally {
       this.#running = null
@@ -246,7 +247,7 @@ export class BackupService {
     const store = await world.stores.open(url)
     this.#store = store
     try {
-      if (this.#isStopped) throw storageError('cancelled', { message: 'the node is stopping' })
+      this.#stopped.throwIfAborted()
       await assertFit(store)
       const codec = { compression: world.compression, key: options.key }
       const claim = await this.history.claim({ store, codec }, true)
@@ -271,8 +272,12 @@ export class BackupService {
           keepMs: url === options.to ? options.keepMs : null,
           keepsBase: options.archive !== undefined,
           freeze: async () => {
-            const isStopped = (): boolean => this.#isStopped
-            frozen = await freezeGroups({ ...this.#parts, catalog: () => this.#catalog(), isStopped })
+            frozen = await freezeGroups({
+              ...this.#parts,
+              catalog: () => this.#catalog(),
+              freeze: (group) => this.#parts.freeze(group, this.#stopped),
+              isStopped: () => this.#stopped.aborted,
+            })
             this.history.assertSamePast(claim)
             return { sources: frozen.sources, isConsistent: frozen.isConsistent }
           },
@@ -328,7 +333,7 @@ export class BackupService {
     const { clock } = this.#parts
     let sinceMs = clock.monotonicMs()
     return async () => {
-      if (this.#isStopped) throw storageError('cancelled', { message: 'the node is stopping' })
+      this.#stopped.throwIfAborted()
       const workedMs = clock.monotonicMs() - sinceMs
       if (workedMs < WORK_MS) return
       await sleep(clock, PAUSE_MS)
@@ -338,7 +343,7 @@ export class BackupService {
 
   #keepProof(): void {
     const { isLeader, logger } = this.#parts
-    if (isLeader() && !this.#isStopped) this.#prover.poll()
+    if (isLeader() && !this.#stopped.aborted) this.#prover.poll()
     else this.#prover.pause().catch((error: unknown) => logger.info('closing the store failed', { error }))
   }
 
@@ -364,13 +369,13 @@ export class BackupService {
           // Another node may have stored a backup, or this one has just claimed the history.
           this.#prover.invalidate()
           this.#keepProof()
-        } else if (this.#running === null && !this.#isStopped) {
+        } else if (this.#running === null && !this.#stopped.aborted) {
           this.begin(null, false)
           this.#isScheduledFailure = true
         }
       },
       (thrown: unknown) => {
-        if (this.#isStopped) return
+        if (this.#stopped.aborted) return
         const error = this.#fail(0, withoutParameters(url), thrown)
         this.#isScheduledFailure = true
         logger.error('checking the backup schedule failed', { error })

@@ -7,17 +7,23 @@
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
+import type { ByteStreams } from '../../replica/stream/byte-streams.ts'
+import { readOutcome } from '../../replica/stream/stream-codec.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { ChangesSince } from '../../storage/backup/write-group.ts'
+import type { RunRecord } from '../../storage/objects/run-records.ts'
 import type { FrozenState } from './frozen-state.ts'
-import { readChanged, readOutcome, readPage, Step } from './state-codec.ts'
+import { readLegacyPages } from './legacy-pages.ts'
+import { type Contents, decodePages, partOf, Step } from './state-codec.ts'
 
-const ANSWER_ATTEMPTS_MAX = 60
+/** How long to retry while the other node is unreachable. No timeout limits a wait for the copy rate. */
+const RETRY_MS = 30_000
 const PAUSE_MS = 500
 /** The keepalive interval, well below the server's idle timeout (state-server.ts). */
 const KEEP_MS = 30_000
@@ -27,14 +33,21 @@ type Field = number | ByteString
 export type RemoteStateWorld = {
   readonly clock: Clock
   readonly transport: Pick<Transport, 'request' | 'isConnected'>
+  readonly streams: ByteStreams
+  /** See `FEATURE_VERSIONS.byteStreams`. */
+  readonly hasStreams: () => boolean
   readonly replicasOf: (group: GroupId) => readonly ReplicaId[]
   readonly isStopping: () => boolean
-  /** Whether the cluster version allows requests for tracked changes. */
-  readonly asksForChanges: () => boolean
 }
 
 /** Uses the first replica that can freeze its state. Throws the last error if none can. */
-export async function freezeRemote(world: RemoteStateWorld, group: GroupId): Promise<FrozenState> {
+export async function freezeRemote(
+  world: RemoteStateWorld,
+  group: GroupId,
+  signal: CancelSignal,
+): Promise<FrozenState> {
+  // Decide before the freeze: a node that runs an earlier release at that time knows no stream with the state's handle.
+  const isStreamed = world.hasStreams()
   let failure: StorageError = storageError('groupUnavailable', {
     message: `backup failed: no replica of group ${group} is reachable`,
   })
@@ -45,7 +58,7 @@ export async function freezeRemote(world: RemoteStateWorld, group: GroupId): Pro
         writer.varint(group)
       })
       if (answer === null) continue
-      return new RemoteState(world, replica, answer)
+      return new RemoteState(world, replica, answer, { isStreamed, signal })
     } catch (error) {
       failure = toStorageError(error)
     }
@@ -53,37 +66,43 @@ export async function freezeRemote(world: RemoteStateWorld, group: GroupId): Pro
   throw failure
 }
 
+type Reading = { readonly isStreamed: boolean; readonly signal: CancelSignal }
+
 class RemoteState implements FrozenState {
   readonly encoded: string
   readonly digest: string
   readonly #world: RemoteStateWorld
   readonly #server: ReplicaId
-  readonly #number: number
+  readonly #handle: number
+  readonly #reading: Reading
   #pass = 0
   #timer: Timer
 
-  constructor(world: RemoteStateWorld, server: ReplicaId, answer: ByteReader) {
+  constructor(world: RemoteStateWorld, server: ReplicaId, answer: ByteReader, reading: Reading) {
+    this.#reading = reading
     this.#world = world
     this.#server = server
-    this.#number = answer.varint()
+    this.#handle = answer.varint()
     this.encoded = answer.byteString()
     this.digest = answer.byteString()
     this.#timer = this.#keep()
   }
 
   pages(): AsyncGenerator<readonly KeyValue[]> {
-    return this.#read(Step.page, readPage)
+    if (this.#reading.isStreamed) return this.#read('records') as AsyncGenerator<readonly KeyValue[]>
+    const pass = ++this.#pass
+    return readLegacyPages((page) => this.#ask(Step.page, pass, page))
   }
 
   readonly changesSince: ChangesSince = async (applied, recordsMax) => {
-    if (!this.#world.asksForChanges()) return null
+    if (!this.#reading.isStreamed) return null
     const answer = await this.#ask(Step.changes, applied, recordsMax)
-    return answer.u8() === 0 ? null : this.#read(Step.changed, readChanged)
+    return answer.u8() === 0 ? null : this.#read('changes')
   }
 
   /** If the request is lost, the server keeps tracking from an earlier state, which only adds keys to the next changes. */
   readonly commit = async (records: number): Promise<void> => {
-    if (!this.#world.asksForChanges()) return
+    if (!this.#reading.isStreamed) return
     const request = (writer: ByteWriter): void => this.#write(writer, Step.commit, records)
     await ask(this.#world, this.#server, request).catch(() => undefined)
   }
@@ -98,22 +117,13 @@ class RemoteState implements FrozenState {
     await ask(this.#world, this.#server, (writer) => this.#write(writer, Step.close)).catch(() => undefined)
   }
 
-  /** Prefetches the next page while the caller processes the current one. */
-  async *#read<Item>(
-    step: number,
-    decode: (answer: ByteReader) => readonly Item[],
-  ): AsyncGenerator<readonly Item[]> {
-    this.#pass += 1
-    const pass = this.#pass
-    let reading = this.#ask(step, pass, 0).then(decode)
-    for (let next = 1; ; next++) {
-      const records = await reading
-      if (records.length === 0) return
-      reading = this.#ask(step, pass, next).then(decode)
-      // Avoid an unhandled rejection. The error is thrown when the promise is awaited.
-      reading.catch(() => undefined)
-      yield records
-    }
+  /** Numbers the pass when its first page is requested, because the server ends all passes with a lower number. */
+  async *#read(contents: Contents): AsyncGenerator<readonly RunRecord[]> {
+    const options = { part: partOf(++this.#pass, contents), retryMs: RETRY_MS, signal: this.#reading.signal }
+    yield* decodePages(this.#world.streams.read(this.#server, this.#handle, options))
+    // The states of all groups stay open until the backup ends, and each would hold a window of bytes. If this request is lost, one does.
+    const request = (writer: ByteWriter): void => this.#write(writer, Step.received, options.part)
+    this.#world.transport.request(RequestKind.frozenState, this.#server, request, () => {})
   }
 
   #keep(): Timer {
@@ -125,7 +135,7 @@ class RemoteState implements FrozenState {
   }
 
   async #ask(step: number, ...fields: readonly Field[]): Promise<ByteReader> {
-    for (let attempt = 1; attempt <= ANSWER_ATTEMPTS_MAX; attempt++) {
+    for (let attempt = 1; attempt <= RETRY_MS / PAUSE_MS; attempt++) {
       const answer = await ask(this.#world, this.#server, (writer) => this.#write(writer, step, ...fields))
       if (answer !== null) return answer
       if (this.#world.isStopping()) throw storageError('cancelled', { message: 'the node is stopping' })
@@ -138,7 +148,7 @@ class RemoteState implements FrozenState {
 
   #write(writer: ByteWriter, step: number, ...fields: readonly Field[]): void {
     writer.u8(step)
-    writer.varint(this.#number)
+    writer.varint(this.#handle)
     for (const field of fields)
       if (typeof field === 'number') writer.varint(field)
       else writer.byteString(field)

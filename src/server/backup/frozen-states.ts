@@ -1,6 +1,6 @@
 /** Freezes group states for backups: any group for a backup that runs here, and local groups for other nodes. */
+import type { CancelSignal } from '../../base/cancellation.ts'
 import type { GroupId } from '../../base/ids.ts'
-import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
@@ -8,36 +8,32 @@ import type { ChangeTracker } from './change-tracker.ts'
 import { freezeLocal } from './frozen-local.ts'
 import { freezeRemote, type RemoteStateWorld } from './frozen-remote.ts'
 import type { FrozenState, LocalState } from './frozen-state.ts'
-import { StateServer } from './state-server.ts'
+import { StateServer, type StateServerWorld } from './state-server.ts'
 
-export type FreezingWorld = RemoteStateWorld & {
-  readonly random: Random
-  readonly transport: Pick<Transport, 'handle'>
-  readonly groupHere: (group: GroupId) => AnyGroup | null
-  /** See `MemoryLeases.charge`. The transport charges the pages that cross nodes. */
-  readonly charge: (bytes: number) => void
-  /** Null without a backup schedule, because no further backup may follow. */
-  readonly tracker: ChangeTracker | null
-}
+export type FreezingWorld = RemoteStateWorld &
+  StateServerWorld & {
+    readonly transport: Pick<Transport, 'handle'>
+    readonly groupHere: (group: GroupId) => AnyGroup | null
+    /** Null without a backup schedule, because no further backup may follow. */
+    readonly tracker: ChangeTracker | null
+  }
 
 export class FrozenStates {
   readonly #world: FreezingWorld
-  readonly #server: StateServer
 
   constructor(world: FreezingWorld) {
     this.#world = world
-    this.#server = new StateServer(world.clock, world.random, (id) => this.#freezeHere(id))
-    world.transport.handle(RequestKind.frozenState, (_from, body, respond) =>
-      this.#server.serve(body, respond),
-    )
+    const server = new StateServer(world, (id) => this.#freezeHere(id))
+    world.transport.handle(RequestKind.frozenState, (_from, body, respond) => server.serve(body, respond))
   }
 
-  freeze(id: GroupId): Promise<FrozenState> {
-    return this.#freezeHere(id, this.#world.charge) ?? freezeRemote(this.#world, id)
+  /** `signal` ends a read from another node, which may wait long for the copy rate. */
+  freeze(id: GroupId, signal: CancelSignal): Promise<FrozenState> {
+    return this.#freezeHere(id, this.#world.charge) ?? freezeRemote(this.#world, id, signal)
   }
 
+  /** Call after the node's byte streams have stopped, which closes the states that it serves. */
   async stop(): Promise<void> {
-    await this.#server.stop()
     await this.#world.tracker?.stop()
   }
 

@@ -2,80 +2,81 @@
  * The protocol for reading a group's frozen state from another node (request kind `frozenState`):
  *
  *   request  = step u8, then
- *     0 freeze: group varint
- *     1 page:   state varint, pass varint, page varint   (from 0; the last page may be requested again)
- *     2 check:  state varint                             (fails on known corruption; also a keepalive)
- *     3 close:  state varint
+ *     0 freeze:   group varint
+ *     1 page:     below cluster version 11 (legacy-pages.ts)
+ *     2 check:    handle varint                    (fails on known corruption; also a keepalive)
+ *     3 close:    handle varint
  *   and from cluster version 11
- *     4 changes: state varint, applied record bytes, record limit varint   (prepares the changes since that state)
- *     5 changed: as page, for the prepared changes
- *     6 commit:  state varint, records varint            (the state is backed up)
+ *     4 changes:  handle varint, applied record bytes, record limit varint   (prepares the changes since that state)
+ *     5 commit:   handle varint, records varint    (the state is backed up)
+ *     6 received: handle varint, part varint       (the reader has the whole part, so the sender can free its window)
  *   response = 0, error as JSON | 1, then
- *     freeze: state varint, applied record bytes, state hash bytes
- *     page:   count varint, count × (key bytes, value bytes)   (count 0: the end)
+ *     freeze:  handle varint, applied record bytes, state hash bytes
  *     changes: 1 if they are known, else 0
- *     changed: records of a backup run, up to the end of the response   (none: the end)
+ *
+ * The records travel on the byte stream with that handle. Each pass over them is a part with a higher number than the last. An even
+ * part has all records, and an odd one the prepared changes:
+ *
+ *   part = (length u32, records of a backup run)*
  */
 
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import { utf8ToBytes } from '../../base/bytes.ts'
-import { errorFromJson, errorToJson } from '../../base/errors/error-json.ts'
-import type { StorageError } from '../../base/errors/errors.ts'
-import { readJson } from '../../base/json/read-json.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import { Buffer } from 'node:buffer'
+import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import { ByteWriter } from '../../base/byte-writer.ts'
 import { RecordJoiner, type RunRecord, writeRecord } from '../../storage/objects/run-records.ts'
 
-export const Step = { freeze: 0, page: 1, check: 2, close: 3, changes: 4, changed: 5, commit: 6 } as const
+export const Step = { freeze: 0, page: 1, check: 2, close: 3, changes: 4, commit: 5, received: 6 } as const
 
-const FAILED = 0
-const DONE = 1
+export type Contents = 'records' | 'changes'
 
-export function writeDone(writer: ByteWriter): void {
-  writer.u8(DONE)
+const LENGTH_BYTES = 4
+/** The most that the encoding adds to a record's key and value. */
+const RECORD_OVERHEAD_BYTES = 11
+
+export function partOf(pass: number, contents: Contents): number {
+  return 2 * pass + (contents === 'changes' ? 1 : 0)
 }
 
-export function writeError(writer: ByteWriter, error: StorageError): void {
-  writer.u8(FAILED)
-  writer.byteString(utf8ToBytes(JSON.stringify(errorToJson(error))))
+export function contentsOf(part: number): Contents {
+  return part % 2 === 1 ? 'changes' : 'records'
 }
 
-/** Returns the reader positioned at the result, or throws the remote error. */
-export function readOutcome(body: ByteReader): ByteReader {
-  const outcome = body.u8()
-  if (outcome === DONE) return body
-  if (outcome !== FAILED) throw new MalformedBytes(`outcome ${outcome} of a frozen state`)
-  throw readError(body)
-}
-
-function readError(body: ByteReader): StorageError {
-  const json = readJson(body)
-  try {
-    return errorFromJson(json)
-  } catch (error) {
-    throw error instanceof TypeError ? new MalformedBytes(error.message) : error
-  }
-}
-
-export function writePage(writer: ByteWriter, records: readonly KeyValue[]): void {
-  writer.varint(records.length)
-  for (const { key, value } of records) {
-    writer.byteString(key)
-    writer.byteString(value)
-  }
-}
-
-export function readPage(reader: ByteReader): readonly KeyValue[] {
-  const records: KeyValue[] = []
-  for (let left = reader.varint(); left > 0; left--)
-    records.push({ key: reader.byteString(), value: reader.byteString() })
-  return records
-}
-
-export function writeChanged(writer: ByteWriter, records: readonly RunRecord[]): void {
+export function encodePage(records: readonly RunRecord[]): Buffer {
+  const writer = new ByteWriter(
+    records.reduce(
+      (sum, { key, value }) => sum + key.length + (value?.length ?? 0) + RECORD_OVERHEAD_BYTES,
+      LENGTH_BYTES,
+    ),
+  )
+  writer.u32(0)
   for (const { key, value } of records) writeRecord(writer, key, value)
+  writer.patchU32(0, writer.length - LENGTH_BYTES)
+  return writer.takeBytes()
 }
 
-export function readChanged(reader: ByteReader): readonly RunRecord[] {
-  return new RecordJoiner().read(reader)
+/** Splits the chunks of a part into pages. The chunks of a large page are concatenated once, after its last byte. */
+export async function* decodePages(chunks: AsyncIterable<Buffer>): AsyncGenerator<readonly RunRecord[]> {
+  let held: Buffer[] = []
+  let heldBytes = 0
+  const take = (bytes: number): Buffer => {
+    const last = held.at(-1) ?? Buffer.alloc(0)
+    const taken = held.length === 1 ? last.subarray(0, bytes) : Buffer.concat(held, bytes)
+    heldBytes -= bytes
+    held = heldBytes === 0 ? [] : [last.subarray(last.length - heldBytes)]
+    return taken
+  }
+  /** Null until the length of the next page has arrived. */
+  let pageBytes: number | null = null
+  for await (const chunk of chunks) {
+    held.push(chunk)
+    heldBytes += chunk.length
+    while (heldBytes >= (pageBytes ?? LENGTH_BYTES)) {
+      if (pageBytes === null) pageBytes = take(LENGTH_BYTES).readUInt32LE()
+      else {
+        yield new RecordJoiner().read(new ByteReader(take(pageBytes)))
+        pageBytes = null
+      }
+    }
+  }
+  if (heldBytes > 0 || pageBytes !== null) throw new MalformedBytes('a frozen state ends within a page')
 }

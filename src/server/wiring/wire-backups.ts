@@ -28,9 +28,10 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
     groupHere: (group) => node.groupHere(group),
     replicasOf: (group) => node.cluster.replicasOf(group),
     isStopping: () => node.isStopping,
-    random: node.world.random,
+    streams: node.byteStreams,
+    pacer: node.copyPacer,
+    hasStreams: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.byteStreams,
     charge: (bytes) => node.workingMemory.charge(bytes),
-    asksForChanges: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.remoteChanges,
     tracker: backup?.to
       ? new ChangeTracker(node.world, {
           memoryLimitBytes: memory?.measure().limitBytes ?? Number.POSITIVE_INFINITY,
@@ -123,7 +124,7 @@ export function wireBackups(
     directoryId: node.identity.directoryId,
     isLeader: () => node.groupHere(CONTROL_GROUP)?.isLeader === true,
     cuts: node.cuts,
-    freeze: (group) => frozen.freeze(group),
+    freeze: (group, signal) => frozen.freeze(group, signal),
     catalog: () => node.cluster.catalog,
     publishedRestores: () => node.snapshots?.publishedRestores ?? 0,
     indexOffers: () => node.indexesToSave(),

@@ -52,7 +52,9 @@ function wireIndexCopies(node: NodeContext, space: SpaceService): IndexCopies | 
   return new IndexCopies({
     ...world,
     transport,
+    streams: node.byteStreams,
     pacer: node.copyPacer,
+    hasStreams: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.byteStreams,
     storage: world.indexStorage,
     availableBytes: () => space.availableBytes,
     isSupported: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.indexCopies,

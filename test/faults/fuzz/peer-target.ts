@@ -16,6 +16,7 @@ import { decodeMessage, encodeMessage } from '../../../src/raft/message-codec.ts
 import { decodePayload, type EntryPayload, encodePayload } from '../../../src/replica/log/entry-payload.ts'
 import * as snapshot from '../../../src/replica/snapshot/snapshot-codec.ts'
 import { decodeApplied, encodeApplied } from '../../../src/replica/state/engine-records.ts'
+import { readOutcome, writeDone, writeError } from '../../../src/replica/stream/stream-codec.ts'
 import {
   FrameError,
   FrameSplitter,
@@ -23,13 +24,7 @@ import {
   HELLO_BYTES_MAX,
   makeFrame,
 } from '../../../src/replica/transport/frame.ts'
-import {
-  readOutcome,
-  readPage,
-  writeDone,
-  writeError,
-  writePage,
-} from '../../../src/server/backup/state-codec.ts'
+import { readPage, writePage } from '../../../src/server/backup/legacy-pages.ts'
 import {
   readReply,
   readRequest,

@@ -17,7 +17,6 @@ import {
 } from './index-offer.ts'
 
 export const INDEX_DIRECTORY = 'indexes'
-/** One block is one peer message, which delays the Raft messages behind it. */
 const BLOCK_BYTES = 256 * 1024
 /** Not `.tmp`: the views' thread removes such files when it starts, which may be during a copy. */
 const PARTIAL_SUFFIX = '.part'
@@ -28,6 +27,8 @@ const PARTIAL_SUFFIX = '.part'
 const SHARED_LISTING = { namesMin: 256, lifeMs: 1_000 }
 
 type Listing = { readonly byShard: Map<string, string[]>; readonly untilMs: number }
+
+type OpenIndexFile = IndexReader & Pick<DiskFile, 'read'>
 
 export type IndexDisk = Pick<Disk, 'list' | 'rename' | 'remove' | 'makeDirectory'> & {
   open(path: string, mode: 'create' | 'read'): Promise<Pick<DiskFile, 'read' | 'write' | 'size' | 'close'>>
@@ -61,7 +62,7 @@ export class IndexDirectory {
   }
 
   /** See `IndexOffer.open`. */
-  async open(name: string): Promise<IndexReader> {
+  async open(name: string): Promise<OpenIndexFile> {
     const reader = await this.#open(name).catch(nullIfMissing)
     if (reader !== null) return reader
     const position = positionOf(name)
@@ -127,7 +128,7 @@ export class IndexDirectory {
     return (await listing).byShard.get(shard) ?? []
   }
 
-  async #open(name: string): Promise<IndexReader> {
+  async #open(name: string): Promise<OpenIndexFile> {
     const file = await this.#disk.open(pathOf(name), 'read')
     const sizeBytes = await file.size().catch(async (error: unknown) => {
       await file.close()
@@ -137,7 +138,13 @@ export class IndexDirectory {
       for (let offset = 0; offset < sizeBytes; offset += BLOCK_BYTES)
         yield await file.read(offset, Math.min(BLOCK_BYTES, sizeBytes - offset))
     }
-    return { name, sizeBytes, blocks, close: () => file.close() }
+    return {
+      name,
+      sizeBytes,
+      blocks,
+      read: (offset, length) => file.read(offset, length),
+      close: () => file.close(),
+    }
   }
 
   async #write(path: string, reader: IndexReader, onBlock: (bytes: number) => void): Promise<void> {

@@ -1,51 +1,58 @@
 /**
- * Both ends of the request by which a node reads the index files of a peer (docs/internals/formats/peer-frames.md). The sender keeps a
- * file open for its reader, so that a build that replaces the file does not end the copy.
+ * Both ends of the request by which a node lists and opens the index files of a peer (docs/internals/formats/peer-frames.md). The
+ * contents travel on a byte stream. The sender keeps a file open for its reader, so that a build that replaces the file does not end
+ * the copy.
  *
- * Failure model: no request is retried. A peer that does not answer offers nothing, and a failed read ends the copy of that file.
+ * Failure model: a peer that does not answer offers nothing. The copy of a file resumes after a short loss of the connection, and
+ * any other failure ends it.
  */
-import { Buffer } from 'node:buffer'
 import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteWriter } from '../../../base/byte-writer.ts'
+import { Cancellation } from '../../../base/cancellation.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
-import { type Random, randomHex } from '../../../env/random.ts'
+import type { ByteStreams } from '../../../replica/stream/byte-streams.ts'
 import type { CopyPacer } from '../../../replica/stream/copy-pacer.ts'
+import type { ServedStream, StreamSource } from '../../../replica/stream/stream-server.ts'
 import { RequestKind } from '../../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../../replica/transport/timed-request.ts'
 import type { Transport } from '../../../replica/transport/transport.ts'
 import type { IndexDirectory } from './index-directory.ts'
 import { copyableOf, type IndexEntry, type IndexOffer, type IndexReader, positionOf } from './index-offer.ts'
+import { type LegacyBlockServer, readLegacyBlocks, serveLegacyBlocks } from './legacy-blocks.ts'
 
-const Step = { list: 1, open: 2, read: 3, close: 4 } as const
+const Step = { list: 1, open: 2 } as const
 const TIMEOUT_MS = 5_000
-/** A read waits for its turn under the copy rate. */
-const READ_TIMEOUT_MS = 30_000
+/** A chunk waits for its turn under the copy rate. */
+const READ_TIMEOUT_MS = 60_000
+/** How long a copy waits for a lost connection. It is short, because a table may be loading and other peers have the file too. */
+const RETRY_MS = 5_000
 /** The sender closes all files after this long without a read. An upload opens a peer's files early, and may send others first. */
 const IDLE_MS = 15 * 60_000
 /** Beyond this, the sender closes the file that was read least recently. */
 const OPEN_FILES_MAX = 64
-const HANDLE_BYTES = 8
 
 export type PeerWorld = {
   readonly clock: Clock
-  readonly random: Random
   readonly logger: Logger
   readonly transport: Pick<Transport, 'handle' | 'request'>
+  readonly streams: ByteStreams
   readonly pacer: CopyPacer
+  /** See `FEATURE_VERSIONS.byteStreams`. */
+  readonly hasStreams: () => boolean
 }
 
 type Response = ((writer: ByteWriter) => void) | null
-type OpenFile = { readonly reader: IndexReader; readonly blocks: AsyncIterator<Buffer, void> }
+type OpenFile = { readonly stream: ServedStream; readonly legacyBlocks: LegacyBlockServer }
 
 export class PeerIndexes {
   readonly #world: PeerWorld
   readonly #directory: IndexDirectory
-  /** By handle, least recently read first. */
+  /** By the stream's handle, in decimal as on the wire. The file that was read least recently comes first. */
   readonly #open = new Map<string, OpenFile>()
-  #idleTimer: Timer | null = null
-  #isStopped = false
+  readonly #stopped = new Cancellation()
 
   constructor(world: PeerWorld, directory: IndexDirectory) {
     this.#world = world
@@ -62,7 +69,7 @@ export class PeerIndexes {
 
   /** The peer's files of one shard, or of all if `prefix` is empty. */
   async offers(peer: ReplicaId, prefix: string): Promise<IndexOffer[]> {
-    const listed = await this.#ask(peer, Step.list, prefix, (body) => {
+    const listed = await this.#ask(peer, Step.list, prefix, TIMEOUT_MS, (body) => {
       const entries: IndexEntry[] = []
       while (body.remaining > 0) entries.push(readEntry(body))
       return entries.filter(({ name }) => name.startsWith(prefix))
@@ -73,35 +80,29 @@ export class PeerIndexes {
     }))
   }
 
+  /** Ends this node's reads. The files that it sends close with the node's byte streams. */
   stop(): void {
-    this.#isStopped = true
-    this.#idleTimer?.cancel()
-    this.#closeBeyond(0)
+    this.#stopped.abort(storageError('cancelled', { message: 'the node is stopping' }))
   }
 
   async #openRemote(peer: ReplicaId, wanted: string): Promise<IndexReader> {
-    const opened = await this.#ask(peer, Step.open, wanted, (body) => {
-      const entry = readEntry(body)
+    const { streams, hasStreams } = this.#world
+    const isStreamed = hasStreams()
+    const opened = await this.#ask(peer, Step.open, wanted, TIMEOUT_MS, (body) => {
+      const [entry, handle] = [readEntry(body), body.byteString()]
       if (positionOf(entry.name) !== positionOf(wanted)) throw new MalformedBytes('not the requested file')
-      return { ...entry, handle: body.byteString() }
+      if (isStreamed && !/^\d{1,15}$/.test(handle)) throw new MalformedBytes('not the handle of a stream')
+      return { entry, handle }
     })
     if (opened === null) throw new Error('the peer did not open the file')
-    const { name, sizeBytes, handle } = opened
-    const read = (): Promise<Buffer | null> =>
-      this.#ask(peer, Step.read, handle, (body) => Buffer.from(body.bytes()))
-    async function* blocks(): AsyncGenerator<Buffer> {
-      for (let offset = 0; offset < sizeBytes; ) {
-        const block = await read()
-        if (block === null || block.length === 0) throw new Error('the peer stopped sending the file')
-        offset += block.length
-        yield block
-      }
-    }
+    const { entry, handle } = opened
+    if (!isStreamed)
+      return readLegacyBlocks(entry, (step, read) => this.#ask(peer, step, handle, READ_TIMEOUT_MS, read))
+    const limits = { retryMs: RETRY_MS, timeoutMs: READ_TIMEOUT_MS, signal: this.#stopped }
     return {
-      name,
-      sizeBytes,
-      blocks,
-      close: async () => void this.#ask(peer, Step.close, handle, () => null),
+      ...entry,
+      blocks: () => streams.read(peer, Number(handle), { ...limits, endOffset: entry.sizeBytes }),
+      close: async () => streams.release(peer, Number(handle)),
     }
   }
 
@@ -109,9 +110,10 @@ export class PeerIndexes {
     peer: ReplicaId,
     step: number,
     argument: string,
+    timeoutMs: number,
     read: (body: ByteReader) => Result,
   ): Promise<Result | null> {
-    if (this.#isStopped) return null
+    if (this.#stopped.aborted) return null
     return timedRequest(this.#world, peer, {
       kind: RequestKind.indexFiles,
       write: (writer) => {
@@ -119,17 +121,15 @@ export class PeerIndexes {
         writer.byteString(argument)
       },
       read: (body) => body && read(body),
-      timeoutMs: step === Step.read ? READ_TIMEOUT_MS : TIMEOUT_MS,
+      timeoutMs,
       timeoutResult: null,
     })
   }
 
   async #answer(step: number, argument: string): Promise<Response> {
-    if (this.#isStopped) return null
+    if (this.#stopped.aborted) return null
     if (step === Step.open) return this.#openLocal(argument)
-    if (step === Step.read) return this.#readLocal(argument)
-    if (step === Step.close) this.#close(argument)
-    if (step !== Step.list) return null
+    if (step !== Step.list) return this.#use(argument)?.legacyBlocks(step) ?? null
     const offers = await this.#directory.offers(argument)
     return (writer) => {
       for (const offer of offers) writeEntry(writer, offer)
@@ -137,46 +137,35 @@ export class PeerIndexes {
   }
 
   async #openLocal(name: string): Promise<Response> {
-    const reader = await this.#directory.open(name)
-    // Random, so that a handle from before a restart names no other file.
-    const handle = randomHex(this.#world.random, HANDLE_BYTES)
-    this.#keepOpen(handle, { reader, blocks: reader.blocks()[Symbol.asyncIterator]() })
+    const { streams, pacer } = this.#world
+    const file = await this.#directory.open(name)
+    const source: StreamSource = {
+      read: (_part, offset, bytes) => {
+        this.#use(handle)
+        return file.read(offset, bytes)
+      },
+      close: () => {
+        this.#open.delete(handle)
+        return file.close()
+      },
+    }
+    const stream = streams.serve(source, IDLE_MS)
+    const handle = String(stream.handle)
+    this.#open.set(handle, { stream, legacyBlocks: serveLegacyBlocks(file, stream, pacer) })
+    for (const oldest of [...this.#open.values()].slice(0, -OPEN_FILES_MAX)) void oldest.stream.close()
     return (writer) => {
-      writeEntry(writer, reader)
+      writeEntry(writer, file)
       writer.byteString(handle)
     }
   }
 
-  async #readLocal(handle: string): Promise<Response> {
-    const file = this.#open.get(handle)
-    if (file === undefined) return null
-    this.#keepOpen(handle, file)
-    const next = await file.blocks.next()
-    if (next.done === true) return null
-    await this.#world.pacer.take(next.value.length, () => !this.#open.has(handle))
-    return (writer) => writer.bytes(next.value)
-  }
-
-  #keepOpen(handle: string, file: OpenFile): void {
-    this.#open.delete(handle)
-    this.#open.set(handle, file)
-    this.#closeBeyond(this.#isStopped ? 0 : OPEN_FILES_MAX)
-    this.#idleTimer?.cancel()
-    if (!this.#isStopped) this.#idleTimer = this.#world.clock.setTimer(IDLE_MS, () => this.#closeBeyond(0))
-  }
-
-  #closeBeyond(count: number): void {
-    for (const handle of this.#open.keys()) if (this.#open.size > count) this.#close(handle)
-  }
-
-  #close(handle: string): void {
+  /** Records a read of one file, which restarts the idle timeout of all. */
+  #use(handle: string): OpenFile | undefined {
     const file = this.#open.get(handle)
     this.#open.delete(handle)
-    file?.reader
-      .close()
-      .catch((error: unknown) =>
-        this.#world.logger.info('closing an index file failed', { reason: String(error) }),
-      )
+    if (file !== undefined) this.#open.set(handle, file)
+    for (const { stream } of this.#open.values()) stream.touch()
+    return file
   }
 }
 
