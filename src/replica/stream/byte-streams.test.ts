@@ -177,7 +177,7 @@ for (const [streams, subject] of [
         125_000,
         0.1,
       )
-      assert(Math.min(...rates) > 5_000, `a stream starves: ${rates}`)
+      assert(Math.min(...rates) > 5_000, `a stream starves: ${rates.join()}`)
       assert(longestMs < 150, `a message took ${longestMs} ms`)
     },
   )
@@ -200,10 +200,9 @@ for (const [kind, sourceOf] of Object.entries({
     const startMs = lab.nowMs()
     const copy = { isRunning: true }
     const copying = lab.copy(lab.serve(sourceOf(20 * MIB))).finally(() => (copy.isRunning = false))
-    // A full window takes longer than this under the copy rate, so the sender must drop the requests of a lost connection.
-    for (await lab.wait(5_000); copy.isRunning && lab.nowMs() < startMs + 40_000; await lab.wait(5_000))
+    for (await lab.wait(5_000); copy.isRunning && lab.nowMs() < startMs + 25_000; await lab.wait(5_000))
       lab.reconnect()
-    assert(!copy.isRunning)
+    assert(!copy.isRunning, 'the requests of lost connections have used up the copy rate')
     assert.equal(await copying, 20 * MIB)
   })
 
