@@ -16,7 +16,7 @@ export type Benchmark = {
 }
 
 const QUICK = '--rounds 1 --seconds 0.2'
-const KEYS = { quick: `${QUICK} --keys 2000`, results: 'keys' }
+const KEYS = { quick: '--rounds 1 --seconds 0.5 --keys 2000', results: 'keys' }
 
 /** Together, they take about 12 minutes. Every peer has the same rounds and warm-up as Holdfast. */
 export const BENCHMARKS = {
@@ -48,7 +48,7 @@ export const BENCHMARKS = {
     title: 'Keys on one node',
     ...KEYS,
     command:
-      'keys/main.ts --only holdfast-1,released-1,kvrocks,redis-always --tests set,get --pipelines 1 --rounds 3',
+      'keys/main.ts --only holdfast-1,released-1,kvrocks,redis-always --tests set,get --pipelines 1 --rounds 3 --seconds 1.5',
   },
   replicated: {
     title: 'Keys on three nodes',
@@ -58,7 +58,7 @@ export const BENCHMARKS = {
   vectors: {
     title: 'Searches',
     command:
-      'vectors/main.ts text-50k --only holdfast,connect,released,released-connect,pgvector,library,released-library,zvec ' +
+      'vectors/main.ts text-50k --only connect,released-connect,pgvector,library,released-library,zvec ' +
       '--scopes all,selective --seconds 0.5 --warm-up 2000 --reuse',
     quick: `${QUICK} --warm-up 10 --rows 1000`,
     results: 'vectors-text-50k',

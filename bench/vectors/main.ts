@@ -36,7 +36,7 @@ import { RunningStore } from './running-store.ts'
 import { CLIENTS_MAX } from './store.ts'
 import { BuildTimeout } from './store-client.ts'
 import type { SearchCost } from './store-task.ts'
-import { isLibrary, STORE_NAMES, STORES, type Store } from './stores.ts'
+import { isLibrary, STORE_NAMES, STORES, type Store, type StoreName } from './stores.ts'
 
 /** Steps of √2, up to pgvector's maximum. */
 const EFFORTS = [10, 14, 20, 28, 40, 56, 80, 112, 160, 224, 320, 448, 640, 1_000] as const
@@ -71,10 +71,13 @@ const chosenScopes = (data: DataSet): Scope[] => scopesOf(data).filter((scope) =
 
 type Sweep = Required<Pick<SearchFigures, 'sweep' | 'defaults'>>
 
-type Swept = {
-  readonly store: RunningStore
-  readonly build: BuildFigures | null
-  readonly sweeps: Partial<Record<Scope, Sweep>>
+type Started = { readonly store: RunningStore; readonly build: BuildFigures | null }
+type Swept = Started & { readonly sweeps: Partial<Record<Scope, Sweep>> }
+
+/** Adds the stores whose servers these search. An added store builds its index, but is not measured. */
+function withHosts(names: readonly StoreName[]): StoreName[] {
+  const hosts = names.map((name) => (STORES[name] as Store).guestOf)
+  return STORE_NAMES.filter((name) => names.includes(name) || hosts.some((host) => host === name))
 }
 
 async function compare(name: DataSetName, data: DataSet): Promise<void> {
@@ -85,12 +88,15 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
     seconds: measureMs / 1_000,
     stores: {},
   }
-  const stores = only.map((store) => new RunningStore(store, data, values.profile))
+  const stores = withHosts(only).map((store) => new RunningStore(store, data, values.profile))
   try {
+    const started: Started[] = []
     const swept: Swept[] = []
     for (const store of stores) {
       try {
-        swept.push(await buildAndSweep(store, data, swept))
+        const build = await buildOrJoin(store, data, started)
+        started.push({ store, build })
+        if (only.includes(store.name)) swept.push({ store, build, sweeps: await sweepScopes(store, data) })
       } catch (error) {
         const isTimeout = error instanceof BuildTimeout
         run.stores[store.name] = { failure: isTimeout ? 'timeout' : 'error' }
@@ -121,12 +127,12 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
 async function buildOrJoin(
   store: RunningStore,
   data: DataSet,
-  earlier: readonly Swept[],
+  earlier: readonly Started[],
 ): Promise<BuildFigures | null> {
   const { guestOf }: Store = STORES[store.name]
   if (guestOf !== undefined) {
     const host =
-      earlier.find((one) => one.store.name === guestOf) ?? assert.fail(`${store.name} must follow ${guestOf}`)
+      earlier.find((one) => one.store.name === guestOf) ?? assert.fail(`${store.name} needs ${guestOf}`)
     await store.join(host.store)
     return host.build
   }
@@ -142,12 +148,11 @@ async function buildOrJoin(
   return build
 }
 
-async function buildAndSweep(store: RunningStore, data: DataSet, earlier: readonly Swept[]): Promise<Swept> {
-  const build = await buildOrJoin(store, data, earlier)
+async function sweepScopes(store: RunningStore, data: DataSet): Promise<Swept['sweeps']> {
   const sweeps: Swept['sweeps'] = {}
   for (const scope of chosenScopes(data)) sweeps[scope] = await sweep(store, data, scope)
   say(`${store.name}: ${store.memoryMib().toFixed(0)} MiB for ${rawMib(data).toFixed(0)} MiB of vectors`)
-  return { store, build, sweeps }
+  return sweeps
 }
 
 async function sweep(store: RunningStore, data: DataSet, scope: Scope): Promise<Sweep> {
