@@ -15,7 +15,7 @@ import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
 import { runQuorumLoss } from './quorum-loss/run-quorum-loss.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
-import { runRecovery, SCENARIO_NAMES, type ScenarioName } from './recovery/run-recovery.ts'
+import { copyKindsOf, runRecovery, SCENARIO_NAMES, type ScenarioName } from './recovery/run-recovery.ts'
 import { runSeed } from './seeds/run-seed.ts'
 import { runReplacementSeed } from './snapshots/run-replacement.ts'
 import { runSnapshotSeed } from './snapshots/run-snapshots.ts'
@@ -111,9 +111,11 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     case 'library':
       await runLibrary(seed)
       return
-    case 'recovery':
-      await runRecovery(SCENARIO_NAMES[seed % SCENARIO_NAMES.length] as ScenarioName, seed)
+    case 'recovery': {
+      const scenario = SCENARIO_NAMES[seed % SCENARIO_NAMES.length] as ScenarioName
+      for (const kind of copyKindsOf(scenario)) await runRecovery(scenario, kind, seed)
       return
+    }
     case 'quorum-loss':
       await runQuorumLoss(seed)
       return

@@ -2,6 +2,8 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const RECEIVER = 'src/replica/snapshot/snapshot-receiver.ts'
+const INHERITED = 'src/replica/snapshot/files/inherited-state.ts'
+const FILE_COPIES = 'sim/recovery/file-copies.test.ts'
 const TRANSFERS = 'src/replica/snapshot/resumable-transfer.test.ts'
 
 export const RECOVERY_MUTANTS: readonly Mutant[] = [
@@ -22,6 +24,38 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     source: 'the records after the checkpoint may come from an earlier sender',
     isDirectedOnly: true,
     edits: [edit(RECEIVER, 'this.#reuseIn(recovered.epoch, true)', 'this.#reuseIn(recovered.epoch, false)')],
+  },
+  {
+    name: 'copied-files-lack-the-install-flag',
+    source: "a crash before the log's base record looks like a lost WAL tail",
+    isDirectedOnly: true,
+    edits: [edit(INHERITED, 'encodeApplied(applied, true)', 'encodeApplied(applied)')],
+  },
+  {
+    name: 'copied-files-keep-staged-records',
+    source: "the sender's files include a snapshot that it was receiving",
+    isDirectedOnly: true,
+    edits: [edit(INHERITED, '  await removeGarbage(engine, applied, null)\n', '')],
+  },
+  {
+    name: 'copied-files-reuse-an-epoch',
+    source: "the next FLUSHALL takes the epoch of the sender's data",
+    isDirectedOnly: true,
+    edits: [
+      edit('src/replica/state/state-memory.ts', 'applied.epochs.data + 1, applied.epochs.meta + 1', '0'),
+    ],
+  },
+  {
+    name: 'copied-files-unverified-after-a-restart',
+    source: 'only the process that installed the files knows that they are unchecked',
+    isDirectedOnly: true,
+    edits: [edit(INHERITED, "stored === null ? null : stored === 'erase' ? 'erase' : 'verify'", 'null')],
+  },
+  {
+    name: 'failed-file-copy-starts-again',
+    source: 'the copy of records ignores the files that have arrived',
+    isDirectedOnly: true,
+    edits: [edit(RECEIVER, 'oldState() ?? this.files?.base ?? null', 'oldState()')],
   },
   {
     name: 'history-with-a-gap',
@@ -133,6 +167,14 @@ export const RECOVERY_TESTS = {
   'leftovers-unchecked-after-a-restart': {
     file: TRANSFERS,
     title: 'the records of an earlier sender are still checked',
+  },
+  'copied-files-lack-the-install-flag': { file: FILE_COPIES, title: 'from a power loss at any step' },
+  'copied-files-keep-staged-records': { file: FILE_COPIES, title: 'inherits neither' },
+  'copied-files-reuse-an-epoch': { file: FILE_COPIES, title: 'inherits neither' },
+  'copied-files-unverified-after-a-restart': { file: FILE_COPIES, title: 'does not match its hash' },
+  'failed-file-copy-starts-again': {
+    file: FILE_COPIES,
+    title: 'after the loss of its sender',
   },
   'history-with-a-gap': {
     file: 'src/storage/history/log-history.test.ts',

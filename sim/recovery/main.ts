@@ -1,10 +1,10 @@
 /**
  * `node sim/recovery/main.ts [--scenario REGEXP] [--seeds A..B] [--log]` runs each seed of the scenarios whose whole name
- * matches, and prints the bytes received or the report of the failure. `--log` adds the nodes' logs and the failure's stack.
+ * matches, with each kind of copy, and prints the bytes received or the report of the failure. `--log` adds the nodes' logs and the failure's stack.
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { runRecovery, SCENARIO_NAMES } from './run-recovery.ts'
+import { copyKindsOf, runRecovery, SCENARIO_NAMES } from './run-recovery.ts'
 
 const { values } = parseArgs({
   options: {
@@ -20,10 +20,10 @@ if (names.length === 0) {
   process.exitCode = 2
 }
 for (let seed = first; seed <= last; seed++) {
-  for (const name of names) {
+  for (const [name, kind] of names.flatMap((one) => copyKindsOf(one).map((each) => [one, each] as const))) {
     try {
-      const events = await runRecovery(name, seed, values.log ? console.log : undefined)
-      console.log(`ok ${name}, seed ${seed}, at ${events.at(-1)}`)
+      const events = await runRecovery(name, kind, seed, values.log ? console.log : undefined)
+      console.log(`ok ${name} with ${kind}, seed ${seed}, at ${events.at(-1)}`)
     } catch (error) {
       if (!(error instanceof Error)) throw error
       console.log(`FAILED ${error.message}`)

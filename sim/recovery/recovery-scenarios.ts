@@ -5,9 +5,16 @@
 import assert from 'node:assert/strict'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { corruptHistory, fillDisk, freeDisk, historyFiles, keepNearlyFull } from './disk-states.ts'
-import { DATA_BYTES, KIB, LOG_BYTES, type Recovery, type RecoveryWorld } from './recovery-world.ts'
+import {
+  type CopyKind,
+  DATA_BYTES,
+  KIB,
+  LOG_BYTES,
+  type Recovery,
+  type RecoveryWorld,
+} from './recovery-world.ts'
 
-type RecoveryScenario = (world: RecoveryWorld) => Promise<void>
+export type RecoveryScenario = (world: RecoveryWorld) => Promise<void>
 /** A second fault during a recovery. */
 type Disturbance = (world: RecoveryWorld, recovery: Recovery) => Promise<void>
 type Outage = 'crash' | 'partition'
@@ -22,7 +29,20 @@ const changeLeader: Disturbance = (world, { receiver }) =>
 const restartSender: Disturbance = (world, { receiver, traffic }) =>
   world.restart(traffic.mainSenderTo(receiver))
 
-export const SCENARIOS = {
+/** The scenarios that copy an empty replica. They run with both kinds of copy. */
+export const COPY_SCENARIOS = {
+  join: copy({ kind: 'liveNode' }),
+  replacement: copy({}),
+  copyWithLeaderChange: copy({ whileCopying: changeLeader }),
+  copyWithReceiverCrash: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'crash') }),
+  copyWithReceiverRestart: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'stop') }),
+  copyWithSenderRestart: copy({ whileCopying: restartSender, end: 'records' }),
+  copyWithSenderLoss,
+  copyWithPartition: copy({ whileCopying: partitionReceiver }),
+  fullReceiver,
+} satisfies Record<string, RecoveryScenario>
+
+export const OTHER_SCENARIOS = {
   outageByCrash: outage({ kind: 'crash' }),
   outageByPartition: outage({ kind: 'partition' }),
   outageWithNewLeader: outage({ whileAway: changeLeader }),
@@ -31,13 +51,6 @@ export const SCENARIOS = {
   catchUpWithReceiverRestart: outage({ whileCatchingUp: (world, { receiver }) => world.restart(receiver) }),
   catchUpWithSenderRestart: outage({ whileCatchingUp: restartSender }),
   rollingRestart,
-  join: copy({ kind: 'liveNode' }),
-  replacement: copy({}),
-  copyWithLeaderChange: copy({ whileCopying: changeLeader }),
-  copyWithReceiverCrash: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'crash') }),
-  copyWithReceiverRestart: copy({ whileCopying: (world, { receiver }) => world.restart(receiver, 'stop') }),
-  copyWithSenderRestart: copy({ whileCopying: restartSender }),
-  copyWithSenderLoss,
   corruptBlocks,
   corruptEngine: corruptEngine(),
   repairWithLeaderChange: corruptEngine(changeLeader),
@@ -45,7 +58,6 @@ export const SCENARIOS = {
   repairWithFullDisk: lastCopyUnderRepair((world) => world.cluster.run(2_000)),
   repairWithFullDiskAtStart: lastCopyUnderRepair((world, { receiver }) => world.restart(receiver)),
   fullSender,
-  fullReceiver,
   corruptHistory: unusableHistory('corrupt'),
   deletedHistory: unusableHistory('deleted'),
 } satisfies Record<string, RecoveryScenario>
@@ -122,7 +134,11 @@ async function rollingRestart(world: RecoveryWorld): Promise<void> {
 
 // ---- Copies
 
-function copy(plan: { readonly kind?: Replacement; readonly whileCopying?: Disturbance }): RecoveryScenario {
+function copy(plan: {
+  readonly kind?: Replacement
+  readonly whileCopying?: Disturbance
+  readonly end?: CopyKind
+}): RecoveryScenario {
   return async (world) => {
     const recovery = await beginCopy(world, plan.kind)
     if (plan.whileCopying !== undefined) {
@@ -130,11 +146,18 @@ function copy(plan: { readonly kind?: Replacement; readonly whileCopying?: Distu
       await plan.whileCopying(world, recovery)
     }
     await world.expectCopy(recovery)
+    await world.expectCopyKind(recovery, plan.end)
   }
 }
 
+async function partitionReceiver(world: RecoveryWorld, { receiver }: Recovery): Promise<void> {
+  const bringBack = takeAway(world, receiver, 'partition')
+  await world.cluster.run(world.random.between(500, 8_000))
+  await bringBack()
+}
+
 /** Replaces a follower with an empty node. */
-async function beginCopy(
+export async function beginCopy(
   world: RecoveryWorld,
   kind: Replacement = world.random.pick(['wipe', 'deadNode']),
 ): Promise<Recovery> {
@@ -160,6 +183,7 @@ async function copyWithSenderLoss(world: RecoveryWorld): Promise<void> {
   world.crash(sender)
   if (world.members.includes(sender)) await world.replace(sender)
   await world.expectCopy(recovery)
+  await world.expectCopyKind(recovery, 'records')
 }
 
 /** The replica can read most of its old state, so the repair sends only a small part of the data. */
@@ -248,6 +272,7 @@ async function fullReceiver(world: RecoveryWorld): Promise<void> {
   await writeBetween(world, 0.05, 0.15)
   freeDisk(world, receiver)
   await world.expectCopy(world.measure(receiver))
+  await world.expectCopyKind(interrupted, 'records')
 }
 
 function unusableHistory(fault: 'corrupt' | 'deleted'): RecoveryScenario {

@@ -15,6 +15,7 @@ import { connectScenarioClient, leaderOf } from '../cluster/scenario-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { pollUntil } from '../seeds/settle.ts'
+import type { SimLogLine } from '../world/logger.ts'
 import type { SimRandom } from '../world/random.ts'
 import { awaitRedundancy } from './redundancy.ts'
 import { type SteadyWrites, WRITE_BYTES_PER_MS } from './steady-writes.ts'
@@ -33,8 +34,11 @@ const BOUND_FACTOR = 1.5
 /** A recovery must not end by starving the writers. They may lose this share of their rate to elections and restarts. */
 const LOST_RATE_SHARE_MAX = 0.5
 
+/** How an empty replica is copied. Any other replica always gets records. */
+export type CopyKind = 'files' | 'records'
+
 /** The node options, scaled down to match the data and the bandwidth. */
-export function scaledOptions(dataGroups: number): Partial<NodeOptions> {
+export function scaledOptions(dataGroups: number, copyKind: CopyKind): Partial<NodeOptions> {
   const logBytesMax = LOG_BYTES / dataGroups
   return {
     dataGroups,
@@ -47,9 +51,17 @@ export function scaledOptions(dataGroups: number): Partial<NodeOptions> {
       maxMessageBytes: 8 * KIB,
       maxInflightBytes: 2 * logBytesMax,
       snapshotChunkBytes: 8 * KIB,
+      fileCopyBytesMin: copyKind === 'files' ? DATA_BYTES / 8 : Number.POSITIVE_INFINITY,
       store: { ...DEFAULT_GROUP_OPTIONS.store, flushBytes: logBytesMax / 4, cacheBytes: 4 * logBytesMax },
     },
   }
+}
+
+export const FILES_BEGUN = 'sending a snapshot of files'
+
+/** The line's message, which for a snapshot includes its kind. */
+export function eventOf({ message, fields }: SimLogLine): string {
+  return message === 'sending a snapshot' ? `${message} of ${String(fields['kind'])}` : message
 }
 
 /** A recovery that is being measured. */
@@ -66,6 +78,7 @@ export class RecoveryWorld {
   readonly cluster: SimCluster
   readonly random: SimRandom
   readonly writes: SteadyWrites
+  readonly copyKind: CopyKind
   /** The nodes that must be the voters of every group once the recovery has ended. */
   members: readonly SimNode[]
   readonly #events: string[]
@@ -74,11 +87,18 @@ export class RecoveryWorld {
   readonly #spares: SimNode[]
 
   /** `events` receives one line for each step and measurement. */
-  constructor(scenario: Scenario, random: SimRandom, writes: SteadyWrites, events: string[]) {
+  constructor(
+    scenario: Scenario,
+    random: SimRandom,
+    writes: SteadyWrites,
+    copyKind: CopyKind,
+    events: string[],
+  ) {
     const { nodes } = scenario.cluster
     this.cluster = scenario.cluster
     this.random = random
     this.writes = writes
+    this.copyKind = copyKind
     this.members = nodes.slice(0, 3)
     this.#events = events
     this.#scenario = scenario
@@ -224,6 +244,26 @@ export class RecoveryWorld {
     const missedBytes = isWriting ? this.missedBytes(recovery) : 0
     const basis = `${factor} × ${formatKib(dataBytes)} of data + ${formatKib(missedBytes)} of writes`
     this.#judge(recovery, factor * dataBytes + missedBytes, basis, violations)
+  }
+
+  /** Whether any node has logged this message since the recovery began. */
+  hasLogged({ startedMs }: Recovery, message: string): boolean {
+    return this.cluster.log.lines.some((line) => line.timeMs >= startedMs && eventOf(line) === message)
+  }
+
+  /**
+   * Requires that an empty replica was copied in the run's way. With files, `end` says whether they arrived, or a fault has made
+   * records complete the copy. A replica that has its files must verify and compact them.
+   */
+  async expectCopyKind(recovery: Recovery, end: CopyKind = 'files'): Promise<void> {
+    const isFiles = this.copyKind === 'files'
+    assert.equal(this.hasLogged(recovery, FILES_BEGUN), isFiles, 'whether a file copy began')
+    const hasArrived = this.hasLogged(recovery, 'received the files of a replica')
+    if (end === 'files') assert.equal(hasArrived, isFiles, 'whether a file copy ended')
+    if (!hasArrived) return
+    await this.waitUntil('the copy is checked', () =>
+      this.hasLogged(recovery, 'erased the deleted values of a copied replica'),
+    )
   }
 
   async expectRedundancy(): Promise<void> {

@@ -16,9 +16,11 @@ import { describeNode } from '../seeds/describe-node.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
-import { SCENARIOS } from './recovery-scenarios.ts'
+import { FILE_SCENARIOS } from './file-scenarios.ts'
+import { COPY_SCENARIOS, OTHER_SCENARIOS } from './recovery-scenarios.ts'
 import {
   BANDWIDTH_BYTES_PER_MS,
+  type CopyKind,
   DATA_BYTES,
   DISK_BYTES,
   RecoveryWorld,
@@ -26,8 +28,15 @@ import {
 } from './recovery-world.ts'
 import { SteadyWrites } from './steady-writes.ts'
 
+const SCENARIOS = { ...OTHER_SCENARIOS, ...COPY_SCENARIOS, ...FILE_SCENARIOS }
+
 export type ScenarioName = keyof typeof SCENARIOS
 export const SCENARIO_NAMES = Object.keys(SCENARIOS) as readonly ScenarioName[]
+
+/** Only the scenarios that copy an empty replica differ with the kind of copy. */
+export function copyKindsOf(name: ScenarioName): readonly CopyKind[] {
+  return name in COPY_SCENARIOS ? ['files', 'records'] : ['files']
+}
 
 /** Three data nodes and the gateway start at once. The other hosts are spares. */
 const FIRST_NODES = 4
@@ -37,6 +46,7 @@ const VALUE_BYTES = [1_024, 2_048, 4_096]
 /** Returns the steps and measurements of the run. Throws a report if a check fails. `onLine` receives the nodes' logs. */
 export async function runRecovery(
   name: ScenarioName,
+  copyKind: CopyKind,
   seed: number,
   onLine: (line: string) => void = () => {},
 ): Promise<readonly string[]> {
@@ -46,7 +56,7 @@ export async function runRecovery(
   const cluster = createSimCluster({
     seed: `${name}/${seed}`,
     nodes: HOSTS,
-    node: scaledOptions(dataGroups),
+    node: scaledOptions(dataGroups, copyKind),
     remembersFrames: false,
     capacityBytes: () => DISK_BYTES,
     onLine,
@@ -55,14 +65,14 @@ export async function runRecovery(
   try {
     await failOnUnhandledRejection(cluster.scheduler, async () => {
       const { scenario, writes } = await startCluster(cluster, random, valueBytes)
-      const world = new RecoveryWorld(scenario, random, writes, events)
+      const world = new RecoveryWorld(scenario, random, writes, copyKind, events)
       await prepare(scenario, world)
       await SCENARIOS[name](world)
       await verify(scenario, world)
     })
   } catch (cause) {
     const report = [
-      `${name}, seed ${seed}: ${cause instanceof Error ? cause.message : String(cause)}`,
+      `${name} with ${copyKind}, seed ${seed}: ${cause instanceof Error ? cause.message : String(cause)}`,
       ...events,
       ...cluster.nodes.flatMap(describeNode),
       ...cluster.nodes.flatMap(describeFaults),

@@ -327,6 +327,7 @@ function smallGroupOptions(random: SimRandom, mustCompact: boolean): Partial<Gro
     logBytesMax: random.pick(mustCompact ? [0.25, 1] : [1, 20, 500]) * KIB,
     logKeepBytes: random.pick(mustCompact ? [0, 1] : [0, 1, 20]) * KIB,
     checkIntervalMs: random.pick([200, 2_000]),
+    fileCopyBytesMin: random.fork('files').pick([0, Number.POSITIVE_INFINITY]),
     snapshotChunkBytes: random.fork('chunks').pick([1, 16, 256]) * KIB,
   }
 }

@@ -169,4 +169,6 @@ export const FEATURE_VERSIONS = {
   uniqueOptions: 11,
   /** The switch of a rebuild or a replacement records how far its copy reaches. */
   copyMarkers: 11,
+  /** The peer requests that copy an empty replica as files, and the directory and the engine record that they leave. */
+  fileCopies: 11,
 } as const

@@ -50,7 +50,7 @@ type Watched = {
 }
 
 async function start(options: Partial<NodeOptions> = {}): Promise<Watched> {
-  const scaled = scaledOptions(1)
+  const scaled = scaledOptions(1, 'records')
   const node = {
     ...scaled,
     // A chunk is sent about once a second, and a catch-up sends one entry per round trip.
@@ -86,6 +86,7 @@ async function start(options: Partial<NodeOptions> = {}): Promise<Watched> {
     scenario,
     random,
     writesTo(await settle('connect', connect(gateway.host))),
+    'records',
     [],
   )
   const load = async (dataBytes: number): Promise<void> => {

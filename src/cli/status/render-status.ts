@@ -48,7 +48,7 @@ function recoveryRow(recovery: ReplicaRecoveryStatus): readonly Cell[] {
   return [
     node,
     group,
-    phase,
+    recovery.isFileCopy === true ? `${phase} (files)` : phase,
     source ?? '-',
     remainingBytes === null ? showBytes(doneBytes) : `${showBytes(doneBytes)} ${share}`,
     bytesPerSecond === null ? '-' : `${showBytes(bytesPerSecond)}/s`,

@@ -40,6 +40,8 @@ export type GroupOptions = {
   readonly logKeepBytes: number
   /** The size at which a chunk of a snapshot ends. */
   readonly snapshotChunkBytes: number
+  /** An empty replica of a group of at least this size is copied as files. For a smaller one, records are as fast. */
+  readonly fileCopyBytesMin: number
   readonly renewal: ReopenLimits
   /** The interval between state checks. A check is skipped if nothing was applied since the last one. */
   readonly checkIntervalMs: number
@@ -70,6 +72,7 @@ export const DEFAULT_GROUP_OPTIONS: GroupOptions = {
   logBytesMax: 16 * MIB,
   logKeepBytes: 4 * MIB,
   snapshotChunkBytes: MIB / 4,
+  fileCopyBytesMin: 32 * MIB,
   renewal: { pauseMsMax: 5_000, attemptsMax: 0 },
   checkIntervalMs: 2_000,
 }

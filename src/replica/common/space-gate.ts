@@ -9,7 +9,20 @@ import type { Message } from '../../raft/message.ts'
 /** Unless a refusal is final, the gateway retries the write. */
 export type Refusal = { readonly error: StorageError; readonly isFinal: boolean }
 
-export interface SpaceGate {
+/** The disk space that a file copy may use, on the sender for its checkpoint and on the receiver for the files. */
+export interface FileSpace {
+  /** Returns the function that ends the reservation, or null if the disk cannot spare the bytes beside the other reservations. */
+  reserveForFiles(bytes: number): (() => void) | null
+  /** The disk is full, or is about to be. */
+  readonly isSpaceLow: boolean
+}
+
+/** Without `space`, the disk has no limit. */
+export function reserveFileSpace(space: FileSpace | undefined, bytes: number): (() => void) | null {
+  return space === undefined ? () => {} : space.reserveForFiles(bytes)
+}
+
+export interface SpaceGate extends FileSpace {
   readonly workingMemory: MemoryLeases & ReplicationMemory
   /** Charges the rows that a command adds to the memory budget, or returns why they do not fit. */
   admitRows(command: unknown, bytes: number): Refusal | null

@@ -30,6 +30,7 @@ export async function closeReplica(
     if (isDiskFull(error)) warn(error)
     else logger.error('flushing the state failed; the next start replays the WAL', { group: id, error })
   }
+  await receiver.files?.stop()
   await engine.close().catch((error: unknown) => {
     if (!isDiskFull(error)) throw error
     warn(error)

@@ -6,7 +6,7 @@ import type { LogIndex } from '../../base/log-entry.ts'
 import type { Machine } from '../../base/machine.ts'
 import type { OperationLatencies } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
-import type { Engine } from '../../env/engine.ts'
+import type { Engine, EngineStore } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import type { Raft } from '../../raft/raft.ts'
@@ -20,6 +20,7 @@ import type { SlowDisks } from '../health/disk-watch.ts'
 import type { GroupHealth } from '../health/replica-health.ts'
 import type { LogRetention } from '../log/log-holds.ts'
 import type { StateStore } from '../state/state-store.ts'
+import type { ByteStreams } from '../stream/byte-streams.ts'
 import type { CopyPacer } from '../stream/copy-pacer.ts'
 import type { Transport } from '../transport/transport.ts'
 
@@ -41,6 +42,9 @@ export type GroupWorld = {
   /** Without it, a replica that needs compacted entries always gets a snapshot. */
   readonly logHistory?: LogHistory
   readonly pacer?: CopyPacer
+  readonly engines: EngineStore
+  /** Without it, every snapshot is sent as records. */
+  readonly byteStreams?: ByteStreams
   /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
@@ -67,6 +71,12 @@ export type OpenedGroup<Command, Reply> = {
   readonly makesStateGrow: (command: Command) => boolean
   readonly preparer?: Preparer<Command> | undefined
   readonly engine: Engine
+  /** Absent if the replica has no usable engine. */
+  readonly fileCopy?: {
+    /** An earlier replica of the group has left the files of a copy. */
+    readonly hasLeftovers: boolean
+    readonly replaceEngine: (successor: string) => Promise<void>
+  }
   /** Set if the replica has no usable engine: see lifecycle/reopened-state.ts. */
   readonly fault?: ReplicaFault
   /** True if the replica has moved back to a node that hosted it before: see replica-tombstone.ts. */

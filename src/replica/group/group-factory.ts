@@ -17,16 +17,18 @@ import { type GroupOptions, shareOf } from '../common/group-options.ts'
 import type { ReplicaFault } from '../common/replica-fault.ts'
 import type { SpaceGate } from '../common/space-gate.ts'
 import type { SlowDisks } from '../health/disk-watch.ts'
-import { groupEngineName, type OpenedState } from '../lifecycle/open-group.ts'
+import { groupEngineName, incomingEngineName, type OpenedState } from '../lifecycle/open-group.ts'
 import { placeholderState } from '../lifecycle/reopened-state.ts'
 import type { LogRetention } from '../log/log-holds.ts'
 import { ReadMemory } from '../memory/read-memory.ts'
+import { ReplaceableEngine } from '../snapshot/files/replaceable-engine.ts'
 import type { Filtering, FilterObserver } from '../state/filter-scanner.ts'
 import { StateStore } from '../state/state-store.ts'
+import type { ByteStreams } from '../stream/byte-streams.ts'
 import type { CopyPacer } from '../stream/copy-pacer.ts'
 import type { Transport } from '../transport/transport.ts'
 import { Group } from './group.ts'
-import type { GroupCallbacks } from './group-contract.ts'
+import type { GroupCallbacks, OpenedGroup } from './group-contract.ts'
 import type { GroupMachine } from './group-machine.ts'
 
 // oxlint-disable-next-line typescript/no-explicit-any -- groups of different machines stand side by side here; GroupMachine ties each to its own types
@@ -54,6 +56,8 @@ export type GroupFactoryWorld = {
   /** Without it, a replica that needs compacted entries always gets a snapshot. */
   readonly logHistory?: LogHistory
   readonly pacer?: CopyPacer
+  /** Without it, every snapshot is sent as records. */
+  readonly byteStreams?: ByteStreams
   /** The cluster version. A leader raises its group's state machine version to it before the next command. Defaults to 1. */
   readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
@@ -92,13 +96,17 @@ export class GroupFactory {
   }
 
   async open(id: GroupId, load: (engine: Engine) => Promise<OpenedState>): Promise<AnyGroup> {
-    const engine = await this.#world.engines.open(groupEngineName(id))
+    const { engines } = this.#world
+    const name = groupEngineName(id)
+    const engine = new ReplaceableEngine(engines, name, await engines.open(name))
     try {
       const state = await load(engine)
       if (state.logRepair.length > 0) await this.#append(state)
       // The engine now has every entry that the log lacks.
       await this.#world.logHistory?.unpin(id)
-      return this.#make(id, engine, state)
+      const hasLeftovers = (await engines.list()).includes(incomingEngineName(id))
+      const replaceEngine = (successor: string): Promise<void> => engine.replaceWith(successor)
+      return this.#make(id, engine, state, { fileCopy: { hasLeftovers, replaceEngine } })
     } catch (error) {
       await engine.close()
       throw error
@@ -108,7 +116,7 @@ export class GroupFactory {
   /** Opens a replica that has a log but no engine. It votes and acknowledges entries, and needs a peer's snapshot. */
   openStateless(found: RecoveredGroup, fault: ReplicaFault): AnyGroup {
     const { engine, state } = placeholderState(found)
-    return this.#make(found.group, engine, state, fault)
+    return this.#make(found.group, engine, state, { fault })
   }
 
   #append(state: OpenedState): Promise<void> {
@@ -136,7 +144,12 @@ export class GroupFactory {
     }
   }
 
-  #make(id: GroupId, engine: Engine, state: OpenedState, fault?: ReplicaFault): AnyGroup {
+  #make(
+    id: GroupId,
+    engine: Engine,
+    state: OpenedState,
+    engineState: Pick<OpenedGroup<unknown, unknown>, 'fault' | 'fileCopy'>,
+  ): AnyGroup {
     const { machine, advanceTime, makesStateGrow, preparer } = this.#callbacks.machineOf(id)
     const groupOptions = shareOf(this.#options, this.#callbacks.dataGroups())
     const options: RaftOptions = {
@@ -157,7 +170,7 @@ export class GroupFactory {
         preparer,
         engine,
         isReturning: state.isReturning === true,
-        ...(fault === undefined ? {} : { fault }),
+        ...engineState,
         makeStore: (callbacks) =>
           new StateStore(engine, state, groupOptions.store, callbacks, this.#filteringOf(id, raft, machine)),
       },

@@ -11,7 +11,7 @@ import { Applier } from '../apply/applier.ts'
 import type { PreparationHost } from '../apply/preparation.ts'
 import { CatchUpSender } from '../catch-up/catch-up-sender.ts'
 import { checkpointBytesOf, type GroupOptions } from '../common/group-options.ts'
-import { isOvertaken } from '../common/leadership.ts'
+import { isOnlyVoter, isOvertaken } from '../common/leadership.ts'
 import { isOnlyNodeLow, spaceFacts } from '../common/space-gate.ts'
 import type { GroupHealth } from '../health/replica-health.ts'
 import { Stalls } from '../health/stall.ts'
@@ -22,6 +22,9 @@ import { LogHolds } from '../log/log-holds.ts'
 import { Persister } from '../log/persister.ts'
 import { ImmediateReads } from '../read/immediate-reads.ts'
 import { Reader } from '../read/reader.ts'
+import { FileReceiver } from '../snapshot/files/file-receiver.ts'
+import { InheritedState } from '../snapshot/files/inherited-state.ts'
+import type { OfferSnapshot } from '../snapshot/incoming-snapshot.ts'
 import { RaftSnapshotDispatch } from '../snapshot/snapshot-dispatch.ts'
 import { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import type { StateStore } from '../state/state-store.ts'
@@ -74,6 +77,7 @@ export type GroupParts<Command, Reply> = {
   readonly immediateReads: ImmediateReads<Command, Reply>
   readonly admission: Admission<Command, Reply>
   readonly receiver: RaftSnapshotReceiver
+  readonly inherited: InheritedState
   readonly snapshots: RaftSnapshotDispatch
   readonly history: GroupLogHistory
   readonly catchUpSender: CatchUpSender
@@ -211,14 +215,22 @@ function preparationHost<Command, Reply>(
 
 /** The components that bring a lagging replica up to date, on both sides. */
 function makeRecoveryParts<Command, Reply>(
-  { id, raft, machine }: OpenedGroup<Command, Reply>,
+  opened: OpenedGroup<Command, Reply>,
   store: StateStore,
   world: GroupWorld,
   options: GroupOptions,
   hooks: GroupHooks,
-): Pick<GroupParts<Command, Reply>, 'history' | 'holds' | 'catchUpSender' | 'snapshots' | 'receiver'> {
+): Pick<
+  GroupParts<Command, Reply>,
+  'history' | 'holds' | 'catchUpSender' | 'snapshots' | 'receiver' | 'inherited'
+> {
+  const { id, raft } = opened
   const history = new GroupLogHistory(id, raft, world.logHistory, options.maxMessageBytes)
-  const sending = { ...world, chunkBytes: options.snapshotChunkBytes }
+  const sending = {
+    ...world,
+    chunkBytes: options.snapshotChunkBytes,
+    fileCopyBytesMin: options.fileCopyBytesMin,
+  }
   const snapshots = new RaftSnapshotDispatch(id, raft, { store, history }, sending, {
     maySend: hooks.isFit,
     onEnd: hooks.onSnapshotSent,
@@ -226,32 +238,77 @@ function makeRecoveryParts<Command, Reply>(
   })
   const followsSnapshot = (peer: ReplicaId): boolean => snapshots.hasServed(peer)
   const catchUpSender = new CatchUpSender(id, raft, history, world, { ...hooks, followsSnapshot })
-  const receiver = new RaftSnapshotReceiver({
-    store,
-    clock: world.clock,
-    partitionOf: (key) => machine.partitionOf(key),
-    requireVersion: hooks.requireVersion,
-    logger: world.logger,
-    term: () => raft.term,
-    checkpointBytes: checkpointBytesOf(options),
-    oldState: () => (store.applied.position.index === 0 ? null : store.readStored),
-    isObsolete: (index) => index <= raft.commit,
-    offer: (position, membership, from, term) => {
-      const isAccepted = offerSnapshot(
-        raft,
-        { position, membership: decodeMembership(membership) },
-        from,
-        term,
-      )
-      hooks.schedule()
-      return isAccepted
-    },
-  })
+  const inherited = makeInheritedState(opened, store, world, hooks)
+  const receiver = makeReceiver(opened, { store, inherited }, world, options, hooks)
   const holds = new LogHolds()
   holds.register('snapshot', () => snapshots.neededAfter)
   holds.register('catchUp', () => catchUpSender.neededAfter)
   holds.register('repair', () => (hooks.isSpilling() ? INDEX_ZERO : null))
-  return { history, holds, catchUpSender, snapshots, receiver }
+  return { history, holds, catchUpSender, snapshots, receiver, inherited }
+}
+
+function makeReceiver<Command, Reply>(
+  { id, raft, machine, fileCopy }: OpenedGroup<Command, Reply>,
+  { store, inherited }: Pick<GroupParts<Command, Reply>, 'store' | 'inherited'>,
+  world: GroupWorld,
+  options: GroupOptions,
+  hooks: GroupHooks,
+): RaftSnapshotReceiver {
+  const { clock, logger, engines, byteStreams, space } = world
+  const offer: OfferSnapshot = (position, membership, from, term) => {
+    const isAccepted = offerSnapshot(raft, { position, membership: decodeMembership(membership) }, from, term)
+    hooks.schedule()
+    return isAccepted
+  }
+  const shared = { clock, logger, offer, requireVersion: hooks.requireVersion, term: () => raft.term }
+  const files =
+    fileCopy &&
+    byteStreams &&
+    engines.files &&
+    new FileReceiver({
+      ...shared,
+      group: id,
+      engines,
+      files: engines.files,
+      byteStreams,
+      space,
+      hasLeftovers: fileCopy.hasLeftovers,
+      isEmpty: () => raft.commit === 0 && store.applied.position.index === 0,
+      hasRecords: () => receiver.hasRecords,
+      replaceEngine: (successor) => {
+        inherited.onInherited()
+        return fileCopy.replaceEngine(successor)
+      },
+    })
+  const receiver: RaftSnapshotReceiver = new RaftSnapshotReceiver({
+    ...shared,
+    store,
+    files,
+    partitionOf: (key) => machine.partitionOf(key),
+    checkpointBytes: checkpointBytesOf(options),
+    oldState: () => (store.applied.position.index === 0 ? null : store.readStored),
+    isObsolete: (index) => index <= raft.commit,
+  })
+  return receiver
+}
+
+function makeInheritedState<Command, Reply>(
+  { id, raft, machine, engine }: OpenedGroup<Command, Reply>,
+  store: StateStore,
+  { logger }: GroupWorld,
+  hooks: GroupHooks,
+): InheritedState {
+  return new InheritedState({
+    engine,
+    store,
+    partitionOf: (key) => machine.partitionOf(key),
+    onMismatch: (reason) => {
+      logger.error('the state of a copied replica is corrupt', { group: id, reason })
+      // No peer can repair a sole voter, and it must keep serving the last copy.
+      if (!isOnlyVoter(raft.membershipAt(raft.lastIndex), raft.id)) hooks.onDivergence(reason, true)
+    },
+    onEngineFault: (error) => hooks.onError('checking a copied state failed', error, false),
+  })
 }
 
 /**

@@ -110,6 +110,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
       logger: recordingLogger([]),
       log: { append: (records: LogRecord[]) => logged.push(...records.map(({ kind }) => kind)) } as never,
       transport: {} as never,
+      engines: createMemoryEngineStore(),
       incarnation: 1,
       nextStream: () => 1,
       shortage: () => null,

@@ -30,6 +30,7 @@ import type { GroupLogHistory } from '../log/group-log-history.ts'
 import type { LogHolds } from '../log/log-holds.ts'
 import { LogRepair } from '../log/log-repair.ts'
 import type { ImmediateReads } from '../read/immediate-reads.ts'
+import type { InheritedState } from '../snapshot/files/inherited-state.ts'
 import type { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { FollowPace } from '../write/follow-pace.ts'
@@ -59,6 +60,7 @@ export class Group<Command, Reply> {
   readonly raft: Raft
   readonly store: StateStore
   readonly receiver: RaftSnapshotReceiver
+  readonly inherited: InheritedState
   readonly history: GroupLogHistory
   readonly holds: LogHolds
   readonly #engine: Engine
@@ -108,6 +110,7 @@ export class Group<Command, Reply> {
     this.#parts = parts
     this.store = parts.store
     this.receiver = parts.receiver
+    this.inherited = parts.inherited
     this.sent = parts.sent
     this.history = parts.history
     this.holds = parts.holds

@@ -3,8 +3,8 @@ import type { ReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { CatchUpSender } from '../catch-up/catch-up-sender.ts'
 import type { GroupLogHistory } from '../log/group-log-history.ts'
+import type { IncomingSnapshot } from '../snapshot/incoming-snapshot.ts'
 import type { SnapshotObstacle } from '../snapshot/snapshot-dispatch.ts'
-import type { IncomingSnapshot } from '../snapshot/snapshot-receiver.ts'
 
 /**
  * A group's leader reports the peers that lack compacted entries (`catch-up` and `waiting`). A replica reports its own `copy`
@@ -21,6 +21,8 @@ export type ReplicaRecovery = {
    * - `replay`: a replica under repair applies the entries that were committed during its copy.
    */
   readonly phase: 'catch-up' | 'waiting' | 'copy' | 'replay'
+  /** Set while a copy is sent as the engine's files, and not as records. */
+  readonly isFileCopy?: true
   /** Grows within a phase. A copy counts the records that the replica already had, and starts at 0 with a new sender. */
   readonly doneBytes: number
   /** In a copy, grows while a large value is on its way, which `doneBytes` counts only once it is complete. */
@@ -36,6 +38,7 @@ export function describeCopy(replica: ReplicaId, incoming: IncomingSnapshot | nu
     replica,
     source: incoming === null || incoming.isIdle ? null : incoming.from,
     phase: 'copy',
+    ...(incoming?.isFileCopy && { isFileCopy: true }),
     doneBytes,
     ...(incoming !== null && { signsOfProgress: incoming.signsOfProgress }),
     remainingBytes: totalBytes === 0 ? null : Math.max(0, totalBytes - doneBytes),

@@ -23,6 +23,12 @@ export type RaftSnapshotParties = {
   readonly sending: (id: GroupId) => SendingGroup | null
 }
 
+const STARTING_KINDS: ReadonlySet<number> = new Set([
+  RequestKind.snapshotBegin,
+  RequestKind.snapshotOpen,
+  RequestKind.filesProbe,
+])
+
 export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties: RaftSnapshotParties): void {
   const route = (
     kind: number,
@@ -32,7 +38,7 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
       // The group ID is the first field of each request. The receiver decodes the whole body again.
       const id = body.peekVarint() as GroupId
       const group = parties.receiving(id)
-      const isStart = kind === RequestKind.snapshotBegin || kind === RequestKind.snapshotOpen
+      const isStart = STARTING_KINDS.has(kind)
       if (from === null || group?.health.kind !== 'healthy') respond(null)
       else if (isStart && parties.hasSpace?.(id) === false) respond(null)
       else take(group, from, body, respond)
@@ -43,6 +49,16 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
   route(RequestKind.snapshotChunk, ({ receiver }, ...request) => receiver.chunk(...request))
   route(RequestKind.snapshotUpdate, ({ receiver }, ...request) => receiver.update(...request))
   route(RequestKind.snapshotEnd, ({ receiver }, ...request) => receiver.end(...request))
+  // A replica under repair has no file receiver. Its sender never asks, unless Raft wants a snapshot for it too.
+  route(RequestKind.filesProbe, ({ receiver: { files } }, _from, body, respond) =>
+    files === undefined ? respond((writer) => writer.u8(0)) : files.probe(body, respond),
+  )
+  route(RequestKind.filesOffer, ({ receiver: { files } }, from, body, respond) =>
+    files === undefined ? respond(null) : files.offer(from, body, respond),
+  )
+  route(RequestKind.filesPoll, ({ receiver: { files } }, from, body, respond) =>
+    files === undefined ? respond(null) : files.poll(from, body, respond),
+  )
   route(RequestKind.snapshotStatus, ({ raft, receiver: { incoming } }, from, _body, respond) => {
     const other = incoming === null || incoming.isIdle || incoming.from === from ? null : incoming
     respond((writer) => writeStatus(writer, { commit: raft.commit, other }))

@@ -10,7 +10,13 @@ import type { EngineStore } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { LogHistory } from '../../storage/history/log-history.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
-import { droppedEngineName, groupEngineName, groupOfDroppedEngine, refillEngineName } from './open-group.ts'
+import {
+  droppedEngineName,
+  groupEngineName,
+  groupOfDroppedEngine,
+  incomingEngineName,
+  refillEngineName,
+} from './open-group.ts'
 
 /** The delay between attempts while the disk rejects writes. */
 const PAUSE_MS = 1_000
@@ -66,5 +72,6 @@ async function endDropped({ log, engines, logHistory }: DropWorld, group: GroupI
   await logHistory?.unpin(group)
   await logHistory?.clear(group)
   await engines.destroy(refillEngineName(group))
+  await engines.destroy(incomingEngineName(group))
   await engines.destroy(droppedEngineName(group))
 }

@@ -7,7 +7,14 @@ import type { GroupId } from '../../base/ids.ts'
 import { EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { LogCorruption } from '../../storage/log/shared-log.ts'
 import { APPLIED_KEY } from '../state/engine-records.ts'
-import { groupEngineName, groupOfEngine, groupOfSuccessor, isRefill, isRestore } from './open-group.ts'
+import {
+  groupEngineName,
+  groupOfEngine,
+  groupOfIncoming,
+  groupOfSuccessor,
+  isRefill,
+  isRestore,
+} from './open-group.ts'
 
 /** Replaces a group's engine and returns the quarantine path of the old one. May be retried after a failure. */
 export async function replaceEngine(
@@ -44,6 +51,8 @@ export async function cleanUpEngines(
     if (place !== null && known.has(place))
       await replaceEngine(engines, place, name, 'the process died while it was replaced')
     else if (place !== null || isRestore(name)) await engines.destroy(name)
+    const receiver = groupOfIncoming(name)
+    if (receiver !== null && !known.has(receiver)) await engines.destroy(name)
     const group = groupOfEngine(name)
     if (group === null || known.has(group)) continue
     const isBlank = (losses.length === 0 || !isAlone) && !(await hasAppliedRecord(engines, name))

@@ -325,6 +325,7 @@ export function emptyApplied(membership: Uint8Array): AppliedRecord {
 
 const ENGINE_NAME = /^group-(\d+)$/
 const DROPPED_NAME = /^dropped-(\d+)$/
+const INCOMING_NAME = /^incoming-(\d+)$/
 const SUCCESSOR_NAME = /^next-(\d+)$/
 
 export function groupEngineName(group: GroupId): string {
@@ -338,6 +339,16 @@ export function refillEngineName(group: GroupId): string {
 
 export function isRefill(name: string): boolean {
   return /^refill-\d+$/.test(name)
+}
+
+/** The name of an engine that is arriving as files, for an empty replica. */
+export function incomingEngineName(group: GroupId): string {
+  return `incoming-${group}`
+}
+
+/** Returns null if the name is not that of an engine that is arriving as files. */
+export function groupOfIncoming(name: string): GroupId | null {
+  return groupIn(INCOMING_NAME, name)
 }
 
 /** The name of an engine that is being loaded from a backup, for a group that has no replica left. */

@@ -1,6 +1,7 @@
 /**
  * Receives a snapshot chunk by chunk into the staging area, and offers it to Raft when it is complete
- * (docs/internals/formats/snapshot-stream.md). Each group receives one snapshot at a time.
+ * (docs/internals/formats/snapshot-stream.md). Each group receives one snapshot at a time: as records here, or as files
+ * in the `FileReceiver` to which this class passes its group's events.
  *
  * A resumable transfer survives a new term and a restart. Another sender may take over once it is idle, and inherits its
  * records. A transfer of an earlier release ends with its sender's term, and its records are deleted.
@@ -22,28 +23,20 @@ import { epochsOf, type StagedSnapshot } from '../state/staging-area.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import type { Respond } from '../transport/transport.ts'
+import type { FileReceiver } from './files/file-receiver.ts'
+import {
+  ABANDONED_MS,
+  IDLE_MS,
+  type IncomingSnapshot,
+  type OfferSnapshot,
+  RECONNECT_MS,
+  type ReceivedRaftSnapshot,
+} from './incoming-snapshot.ts'
 import { type ReadPage, RecordReuse } from './record-reuse.ts'
 import * as codec from './snapshot-codec.ts'
 
-/** A transfer is idle once its sender has been silent for this long. */
-const IDLE_MS = 5_000
-/** The same after the sender's connection has closed: long enough to reconnect. */
-const RECONNECT_MS = 1_000
 /** The longest that one chunk is assumed to travel. Later large messages from its sender are other traffic. */
 const CHUNK_MS_MAX = 10 * 60_000
-/** The staged records are discarded if no sender continues them within this time. */
-const ABANDONED_MS = 60 * 60_000
-
-export type ReceivedRaftSnapshot = { readonly applied: AppliedRecord; readonly hash: StoredHash }
-
-/** The snapshot that a replica is receiving. */
-export type IncomingSnapshot = Readonly<
-  Pick<StagedSnapshot, 'from' | 'index' | 'doneBytes' | 'totalBytes'>
-> & {
-  /** The sender is silent. */
-  readonly isIdle: boolean
-  readonly signsOfProgress: number
-}
 
 type Transfer = StagedSnapshot & {
   /** Null unless the transfer is resumable. */
@@ -89,16 +82,9 @@ export type SnapshotReceiverDependencies = {
   readonly oldState: () => ReadPage | null
   /** Whether the replica has no use for a snapshot at this index. */
   readonly isObsolete: (index: LogIndex) => boolean
-  /**
-   * Returns true if Raft accepts the snapshot, in which case a later Ready installs it. Returns null if the decision must wait,
-   * and the sender then repeats its `end`. `term` is a term in which `from` led.
-   */
-  readonly offer: (
-    position: LogPosition,
-    membership: Uint8Array,
-    from: ReplicaId,
-    term: Term,
-  ) => boolean | null
+  readonly offer: OfferSnapshot
+  /** Absent if the replica cannot receive files. */
+  readonly files?: FileReceiver | undefined
 }
 
 export class RaftSnapshotReceiver {
@@ -147,8 +133,17 @@ export class RaftSnapshotReceiver {
     return this.#signsOfProgress
   }
 
+  get files(): FileReceiver | undefined {
+    return this.#dependencies.files
+  }
+
+  /** Whether records are staged, or a queued request may stage some. */
+  get hasRecords(): boolean {
+    return this.#transfer !== null || this.#queued > 0
+  }
+
   get incoming(): IncomingSnapshot | null {
-    if (this.#transfer === null) return null
+    if (this.#transfer === null) return this.files?.incoming ?? null
     const { from, index, doneBytes, totalBytes } = this.#transfer
     const isIdle = this.#idleMs >= 0 && this.#queued === 0
     return { from, index, doneBytes, totalBytes, isIdle, signsOfProgress: this.#signsOfProgress }
@@ -167,6 +162,7 @@ export class RaftSnapshotReceiver {
       let transfer = this.#transferOf(from, begin.id)
       if (transfer === null) {
         const applied = this.#appliedOf(begin)
+        if (this.files?.yieldTo(from) === false) return respond(null)
         await this.#discard()
         const epoch = this.#dependencies.store.allocateEpoch()
         transfer = this.#makeTransfer(emptyStaged(epoch, from, begin.id, applied, 0), null)
@@ -201,6 +197,7 @@ export class RaftSnapshotReceiver {
     const current = this.#transfer
     const isBusy = current !== null && current.from !== from && this.#idleMs < 0
     if (isBusy || open.term < term() || isObsolete(applied.position.index)) return null
+    if (this.files?.yieldTo(from) === false) return null
     const epoch = current?.epoch ?? store.allocateEpoch()
     const staged = emptyStaged(epoch, from, open.id, applied, open.totalBytes)
     const transfer = this.#makeTransfer(staged, this.#reuseIn(epoch, current !== null))
@@ -344,12 +341,14 @@ export class RaftSnapshotReceiver {
 
   /** Call when a connection to the peer has closed. */
   peerClosed(peer: ReplicaId): void {
+    this.files?.peerClosed(peer)
     if (this.#transfer?.from !== peer) return
     this.#idleFromMs = Math.min(this.#idleFromMs, this.#dependencies.clock.monotonicMs() + RECONNECT_MS)
   }
 
   /** Call periodically. Discards staged records that will not be used, or that are idle while `needsSpace` returns true. */
   tick(needsSpace: () => boolean): void {
+    this.files?.tick()
     if (this.#transfer === null || this.#queued > 0) return
     this.#discardIf(({ reuse, index }) => {
       if (reuse === null) return false
@@ -372,6 +371,8 @@ export class RaftSnapshotReceiver {
 
   /** Removes and returns the snapshot that Raft accepted at this position. */
   take(position: LogPosition): ReceivedRaftSnapshot {
+    const copied = this.files?.take(position) ?? null
+    if (copied !== null) return copied
     const accepted = this.#accepted
     this.#accepted = null
     if (accepted === null || accepted.applied.position.index !== position.index) {
@@ -388,7 +389,7 @@ export class RaftSnapshotReceiver {
 
   #reuseIn(epoch: number, hasLeftovers: boolean): RecordReuse {
     const { store, oldState } = this.#dependencies
-    return new RecordReuse(store.staging, epoch, hasLeftovers, oldState())
+    return new RecordReuse(store.staging, epoch, hasLeftovers, oldState() ?? this.files?.base ?? null)
   }
 
   /** Also counts the transfer's sender as active. */

@@ -11,6 +11,8 @@ import { isMetaKey } from './overlay.ts'
 export const APPLIED_KEY: ByteString = 'A'
 /** The checkpoint of an incoming snapshot (staging-area.ts). It sorts last, so that the table files of earlier chunks do not overlap it. */
 export const STAGED_KEY: ByteString = 'S'
+/** The next step for a state that arrived as files (snapshot/files/inherited-state.ts). */
+export const INHERITED_KEY: ByteString = 'I'
 const HASH_PREFIX = 'H'
 const META_SPACE = 'M'
 const DATA_SPACE = 'D'

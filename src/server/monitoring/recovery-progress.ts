@@ -12,6 +12,8 @@ export type ReplicaRecoveryStatus = RecoveryMeasurement & {
   readonly node: NodeId
   /** The node that sends the data; null if there is none at present, or the reporting node does not know it. */
   readonly source: NodeId | null
+  /** Present while a copy is sent as the engine's files. Only the recovering node reports it. */
+  readonly isFileCopy?: true
 }
 
 export type RecoverySample = {
@@ -52,7 +54,13 @@ export class RecoveryProgress {
         this.#meters.set(key, meter)
         const measured = meter.measure(report, nowMs)
         const source = report.source === null ? null : nameOf(report.source)
-        recoveries.push({ group: group.id, node: nameOf(report.replica), source, ...measured })
+        recoveries.push({
+          group: group.id,
+          node: nameOf(report.replica),
+          source,
+          ...measured,
+          ...(report.isFileCopy && { isFileCopy: true }),
+        })
         const isAdvancing = measured.obstacle === null && (measured.bytesPerSecond ?? 0) > 0
         if (report.replica === group.raft.id && isAdvancing) progressing.add(group.id)
       }

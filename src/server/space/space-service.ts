@@ -20,6 +20,7 @@ import { shardsGainingRows } from '../machines.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { FieldErasure } from './field-erasure.ts'
+import { FileCopyFollowUp } from './file-copy-follow-up.ts'
 import { historyBudgetOf } from './log-history-limits.ts'
 import { PeerSpace } from './peer-space.ts'
 import { RowAdmission } from './row-admission.ts'
@@ -48,6 +49,9 @@ export class SpaceService implements SpaceGate, DiskPressure {
   readonly #node: NodeContext
   readonly #reclaimer: SpaceReclaimer | null
   readonly #peers: PeerSpace
+  readonly #followUp: FileCopyFollowUp
+  /** The sum of the reservations of running file copies. */
+  #reservedBytes = 0
   #rows: RowAdmission | null = null
   #erasure: FieldErasure | null = null
   #pausedGroups = ''
@@ -86,6 +90,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
       engineSpace === undefined
         ? null
         : new SpaceReclaimer({ clock, logger, engineSpace, budget, groups, measure })
+    const isSpaceLow = (): boolean => this.isSpaceLow
+    this.#followUp = new FileCopyFollowUp({ clock, logger, groups, reclaimer: this.#reclaimer, isSpaceLow })
   }
 
   /** Null if memory is not monitored. */
@@ -145,7 +151,10 @@ export class SpaceService implements SpaceGate, DiskPressure {
 
   /** Resolves after the first measurement, so that a node on a full disk never reports itself healthy. */
   async start(): Promise<void> {
-    this.#timer = startPeriodicTask(this.#node.world.clock, RECLAIM_INTERVAL_MS, () => this.#reclaimer?.run())
+    this.#timer = startPeriodicTask(this.#node.world.clock, RECLAIM_INTERVAL_MS, () => {
+      this.#followUp.poll()
+      return this.#reclaimer?.run()
+    })
     // The first measurement must know the size of the log history, or it would underestimate the history's budget.
     await this.logHistory.load()
     await this.monitor.start()
@@ -156,7 +165,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
-    await Promise.all([this.monitor.stop(), this.#erasure?.stop()])
+    await Promise.all([this.monitor.stop(), this.#erasure?.stop(), this.#followUp.stop()])
   }
 
   /** Why writes through this node are rejected: its own shortage, or that of a group's majority. */
@@ -175,6 +184,25 @@ export class SpaceService implements SpaceGate, DiskPressure {
   get availableForDataBytes(): number {
     const { latest, shortage } = this.monitor.budget
     return shortage === null && latest !== null ? latest.availableBytes + latest.evictableHistoryBytes : 0
+  }
+
+  /** What a file copy may take without causing a write to be rejected. Null before the first measurement. */
+  get #spareBytes(): number | null {
+    const { latest } = this.monitor.budget
+    return latest && this.availableForDataBytes - planSpace(latest.space.totalBytes).resumeMarginBytes
+  }
+
+  get isSpaceLow(): boolean {
+    return (this.#spareBytes ?? 0) < 0
+  }
+
+  reserveForFiles(bytes: number): (() => void) | null {
+    const spareBytes = this.#spareBytes
+    if (spareBytes === null || this.#reservedBytes + bytes > spareBytes) return null
+    this.#reservedBytes += bytes
+    return () => {
+      this.#reservedBytes -= bytes
+    }
   }
 
   get isAnyDiskFull(): boolean {

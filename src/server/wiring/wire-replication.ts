@@ -31,6 +31,7 @@ export function wireGroupHost(
       space,
       logHistory: space.logHistory,
       pacer: node.copyPacer,
+      byteStreams: node.byteStreams,
       ...(node.logRetention !== null && { retention: node.logRetention }),
       ...(node.events !== null && { events: node.events }),
       latencies: node.world.measurements.latencies,

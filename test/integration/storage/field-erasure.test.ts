@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { randomBytes } from 'node:crypto'
-import { readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile, rm } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -142,3 +142,32 @@ test('a dropped field is erased in the group that its shards have left', OPTIONS
   })
   await assertErased(node)
 })
+
+test(
+  'a replica that is copied as files erases the values that its sender had yet to erase',
+  OPTIONS,
+  async (t) => {
+    const cluster = await start(t, 3)
+    const leader = await cluster.leader()
+    const copied = cluster.nodes.find((node) => node !== leader) as NodeProcess
+    await copied.kill()
+    await withNode(leader.directory, async (db) => {
+      await db.keys.set('secret', SECRET)
+      for (let at = 0; at < 36; at++) await db.keys.set(`key${at}`, noise(1_000_000))
+      await untilStored(leader, /^engines\/group-1\/\d+\.sst/)
+      await db.keys.delete('secret')
+    })
+    await rm(copied.directory, { recursive: true })
+    await copied.start([`--join=${leader.peer.host}:${leader.peer.port}`])
+    await until('the copy is compacted', () =>
+      copied.log.includes('erased the deleted values of a copied replica'),
+    )
+    assert.match(copied.log, /received the files of a replica[^]*verified the state hash/)
+    assert.deepEqual(await filesWithSecret(copied), [])
+    assert.equal(
+      await withNode(copied.directory, async (db) => (await db.keys.get('key35'))?.length),
+      1_000_000,
+    )
+    assert.deepEqual(await readdir(join(leader.directory, 'engines')), ['group-0', 'group-1'])
+  },
+)
