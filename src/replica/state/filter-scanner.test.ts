@@ -224,6 +224,17 @@ for (const source of ['write', 'snapshot'])
     assert.deepEqual(store.unknownOldValues([{ partition: 0, key: EARLY, value: 'w' }], false, null), [EARLY])
   })
 
+test('a key that was reported absent can be written with others after its filter is discarded', async () => {
+  const { store, scan } = await open()
+  await scan()
+  await store.fetch(['p0'], [])
+  assert.equal(store.get(EARLY), null)
+  store.limit({ ...STORE_LIMITS, cacheBytes: 16 * 1_024 })
+  assert.deepEqual([store.get('s-absent'), store.memoryBytes > 0], [undefined, true])
+  await write(store, [EARLY, 'p1'], 'v')
+  await assertFilter(store, ['p1'], 'answers')
+})
+
 test('a scan does not mistake the deletions of an unfinished install for its end', async () => {
   const { store, engine, seen, beginScan, finishScan } = await open()
   const install = await stage(store, [EARLY])
