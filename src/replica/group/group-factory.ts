@@ -81,6 +81,7 @@ export class GroupFactory {
   readonly #world: GroupFactoryWorld
   readonly #options: GroupOptions
   readonly #callbacks: GroupFactoryCallbacks
+  readonly #runningScans = { count: 0 }
   #lastStream = 0
 
   constructor(
@@ -134,6 +135,7 @@ export class GroupFactory {
       keys,
       clock,
       replayIndex: raft.lastIndex,
+      runningScans: this.#runningScans,
       openLease: () => memory.open(true),
       onScanError: (error) =>
         logger.warning('the scan for the key filter failed; lookups of absent keys read the engine', {

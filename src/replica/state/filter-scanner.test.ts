@@ -12,24 +12,33 @@ import type { Filtering, ScanOutcome } from './filter-scanner.ts'
 import { StateStore } from './state-store.ts'
 import { StoredHash } from './stored-hash.ts'
 
-const SCAN = { missesBeforeScan: 2, pageRecords: 4, pauseMs: { min: 1, max: 1 } }
+const SCAN = { missesBeforeScan: 2, pageRecords: 4, pauseMs: { min: 1, max: 1_000 } }
 /** The last one is as close to the end of its prefix as a key may be. */
 const STORED = [...Array.from({ length: 11 }, (_, at) => `s${50 + at}`), 's\xfe\xff']
 /** It sorts before all stored keys, so a scan that has read one page never finds it. */
 const EARLY = 's1'
+const PAGE_MS = 10
 
 /** A store whose engine already has `keys`. The prefix 's' is scanned, and 'p' is probed. Only `nextPage` ends a pause. */
-async function open({ keys = STORED, value = 'v', count = STORED.length, replayIndex = 0 } = {}) {
+async function open({
+  keys = STORED,
+  value = 'v',
+  count = STORED.length,
+  replayIndex = 0,
+  runningScans = { count: 0 },
+} = {}) {
   const faults = new Map<EngineCall, EngineFault>()
   const engine = await createMemoryEngineStore({ faultFor: (call) => faults.get(call) ?? null }).open('e')
   const engineKeys = makeEngineKeys(INITIAL_APPLIED.epochs)
   await engine.write(keys.map((key) => ({ kind: 'put', key: engineKeys.of(key), value })))
   const timers = new Set<() => void>()
+  const pausesMs: number[] = []
   const clock: Clock = {
     wallMs: () => 0,
-    monotonicMs: () => 0,
+    monotonicMs: () => seen.pages * PAGE_MS,
     endOfTurn: () => assert.fail(),
-    setTimer: (_delayMs, run) => {
+    setTimer: (delayMs, run) => {
+      pausesMs.push(delayMs)
       timers.add(run)
       return { cancel: () => void timers.delete(run) }
     },
@@ -42,6 +51,7 @@ async function open({ keys = STORED, value = 'v', count = STORED.length, replayI
     },
     clock,
     replayIndex,
+    runningScans,
     openLease: () => {
       seen.pages += 1
       seen.leases += 1
@@ -66,7 +76,7 @@ async function open({ keys = STORED, value = 'v', count = STORED.length, replayI
     while (timers.size > 0) await nextPage()
   }
   const scan = (misses?: number): Promise<void> => beginScan(misses).then(finishScan)
-  return { store, engine, faults, timers, seen, nextPage, beginScan, finishScan, scan }
+  return { store, engine, faults, timers, pausesMs, seen, nextPage, beginScan, finishScan, scan }
 }
 
 const nextPosition = (store: StateStore) => ({
@@ -117,6 +127,17 @@ test('a scan continues after a page that ends at its size limit', async () => {
   const { store, scan } = await open({ value: 'v'.repeat(300_000) })
   await scan()
   await assertFilter(store, STORED, 'answers')
+})
+
+test('a scan pauses longer while another store of the node scans', async () => {
+  const runningScans = { count: 0 }
+  const [first, second] = [await open({ runningScans }), await open({ runningScans })]
+  await first.beginScan()
+  await second.beginScan()
+  await first.nextPage()
+  await second.finishScan()
+  await first.finishScan()
+  assert.deepEqual(first.pausesMs, [2 * PAGE_MS, 4 * PAGE_MS, 2 * PAGE_MS])
 })
 
 test('only lookups of absent keys start a scan', async () => {

@@ -20,7 +20,10 @@ import type { StateMemory } from './state-memory.ts'
 import { FILTER_SCAN_LIMITS, type FilterScanLimits } from './store-limits.ts'
 
 const PAGE_BYTES = 512 * 1024
-/** The pause after a page is this multiple of the time that the page took, which grows with the load on the node and the disk. */
+/**
+ * The pause after a page is this multiple of the time that the page took, for each scan on the node. That time grows with the load
+ * on the node and the disk.
+ */
 const PAUSE_FACTOR = 2
 /** The engine reads values along with their keys. A scan ends once it has read more than `base`, plus `perKey` for each key. */
 const READ_BYTES_MAX = { base: 8 * 1024 * 1024, perKey: 4 * 1024 }
@@ -46,6 +49,8 @@ export type Filtering = {
   readonly clock: Clock
   /** The end of the log when the replica opened. No scan competes with the replay of the entries up to it. */
   readonly replayIndex: number
+  /** Shared by the stores of a node, whose scans tend to start together. */
+  readonly runningScans: { count: number }
   /** Opens a lease that admits the memory of one page. */
   readonly openLease: () => { readonly guard: Guard; release(): void }
   readonly onScanError: (error: unknown) => void
@@ -97,6 +102,7 @@ export class FilterScanner {
   async #run(prefix: ByteString): Promise<void> {
     this.#isRunning = true
     this.#scannedKeys = 0
+    this.#filtering.runningScans.count += 1
     this.#filtering.observer?.onScanBegin()
     const outcome = await this.#scan(prefix).catch((error: unknown): ScanOutcome => {
       // The engine may be closed as soon as the store has stopped.
@@ -109,6 +115,7 @@ export class FilterScanner {
     const misses = factor * this.#limits.missesBeforeScan + this.#scannedKeys / SCANNED_KEYS_PER_MISS
     this.#missesLeft.set(prefix, misses)
     this.#isRunning = false
+    this.#filtering.runningScans.count -= 1
     this.#filtering.observer?.onScanEnd(outcome)
   }
 
@@ -132,7 +139,7 @@ export class FilterScanner {
       readBytes += page.bytes
       if (readBytes > READ_BYTES_MAX.base + READ_BYTES_MAX.perKey * this.#scannedKeys) return 'valuesTooLarge'
       span = { from: page.next, to }
-      await this.#sleep(PAUSE_FACTOR * (this.#filtering.clock.monotonicMs() - beginMs))
+      await this.#pauseAfter(this.#filtering.clock.monotonicMs() - beginMs)
     }
     return 'cancelled'
   }
@@ -156,8 +163,9 @@ export class FilterScanner {
     }
   }
 
-  async #sleep(delayMs: number): Promise<void> {
+  async #pauseAfter(pageMs: number): Promise<void> {
     const { pauseMs } = this.#limits
+    const delayMs = PAUSE_FACTOR * this.#filtering.runningScans.count * pageMs
     await new Promise<void>((resume) => {
       const timer = this.#filtering.clock.setTimer(
         Math.min(pauseMs.max, Math.max(pauseMs.min, delayMs)),
