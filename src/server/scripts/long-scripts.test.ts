@@ -173,6 +173,22 @@ test('the leader reuses the outcome of random commands and publications', async 
   assert(group.isReused)
 })
 
+test('a script that uses one key name in two databases reaches both keys', async () => {
+  const group = await openGroup()
+  const source = `redis.call('set', 'k', 'zero') redis.call('select', 1) redis.call('set', 'k', 'one')
+    local one = redis.call('get', 'k') redis.call('select', 0) return { redis.call('get', 'k'), one }`
+  assert.deepEqual(await evaluate(group, source), ['zero', 'one'])
+})
+
+test('EVALSHA sees a SCRIPT FLUSH earlier in its batch', async () => {
+  const group = await openGroup()
+  const sha = (await group.call('script|load', 'load', 'return 1')) as string
+  const bySha = ['evalsha', sha, '0']
+  const replies = await group.callBatch(['eval', 'return 1', '0'], bySha, ['script|flush', 'flush'], bySha)
+  assert.equal(replies[1], 1)
+  assert.match(JSON.stringify(replies[3]), /NOSCRIPT/)
+})
+
 const FLUSH_AND_SET = "redis.call('flushall') return redis.call('incr', '{t}watched')"
 for (const [name, rest] of Object.entries({
   'in a script': [['eval', FLUSH_AND_SET, '0']],
