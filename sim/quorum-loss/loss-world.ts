@@ -46,6 +46,7 @@ const NODE_OPTIONS: Partial<NodeOptions> = {
   groupOptions: {
     logBytesMax: LOG_BYTES,
     logKeepBytes: LOG_BYTES / 4,
+    fileCopyBytesMin: 0,
     store: { ...DEFAULT_GROUP_OPTIONS.store, flushBytes: LOG_BYTES / 4 },
   },
 }

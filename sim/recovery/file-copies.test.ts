@@ -249,6 +249,15 @@ test('after the loss of its sender, a replica is not sent the records in its fil
   await lab.verify()
 })
 
+test('a receiver whose own engine turns out to be corrupt is repaired without waiting for its file copy', async () => {
+  const lab = await Lab.start({ copyRate: 10 * KIB, scrubIntervalMs: 1_000 })
+  lab.wipeReceiver()
+  await lab.until(BEGUN)
+  lab.receiver.corruptEngines(1)
+  await lab.until('rebuilt a corrupt engine from the leader')
+  await lab.verify()
+})
+
 test('a cluster below version 11 copies records', async () => {
   const lab = await Lab.start({ holdClusterVersion: 10 })
   lab.wipeReceiver()

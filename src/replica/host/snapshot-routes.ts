@@ -4,6 +4,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { GroupHealth } from '../health/replica-health.ts'
+import { writeDeclined } from '../snapshot/files/file-codec.ts'
 import { writeStatus } from '../snapshot/snapshot-codec.ts'
 import type { RaftSnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import { RequestKind } from '../transport/request-kinds.ts'
@@ -49,15 +50,15 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
   route(RequestKind.snapshotChunk, ({ receiver }, ...request) => receiver.chunk(...request))
   route(RequestKind.snapshotUpdate, ({ receiver }, ...request) => receiver.update(...request))
   route(RequestKind.snapshotEnd, ({ receiver }, ...request) => receiver.end(...request))
-  // A replica under repair has no file receiver. Its sender never asks, unless Raft wants a snapshot for it too.
+  // A repair has no file receiver. It declines at once, because the sender serves one transfer per peer and the repair needs records.
   route(RequestKind.filesProbe, ({ receiver: { files } }, _from, body, respond) =>
     files === undefined ? respond((writer) => writer.u8(0)) : files.probe(body, respond),
   )
   route(RequestKind.filesOffer, ({ receiver: { files } }, from, body, respond) =>
-    files === undefined ? respond(null) : files.offer(from, body, respond),
+    files === undefined ? respond(writeDeclined) : files.offer(from, body, respond),
   )
   route(RequestKind.filesPoll, ({ receiver: { files } }, from, body, respond) =>
-    files === undefined ? respond(null) : files.poll(from, body, respond),
+    files === undefined ? respond(writeDeclined) : files.poll(from, body, respond),
   )
   route(RequestKind.snapshotStatus, ({ raft, receiver: { incoming } }, from, _body, respond) => {
     const other = incoming === null || incoming.isIdle || incoming.from === from ? null : incoming

@@ -72,6 +72,10 @@ export function writeReply(writer: ByteWriter, { outcome, doneBytes }: FilesRepl
   writer.varint(doneBytes)
 }
 
+export function writeDeclined(writer: ByteWriter): void {
+  writeReply(writer, { outcome: 'declined', doneBytes: 0 })
+}
+
 export function readReply(body: ByteReader): FilesReply {
   const outcome = OUTCOMES[body.u8()]
   if (outcome === undefined) throw new MalformedBytes('unknown outcome of a file copy')

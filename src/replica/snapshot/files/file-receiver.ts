@@ -182,8 +182,7 @@ export class FileReceiver {
   #answer(from: ReplicaId, { handle }: codec.FilesId, respond: Respond): void {
     if (this.#isStopped || this.#phase.is('recovering')) return respond(null)
     const transfer = this.#transfer
-    if (transfer?.from !== from || transfer.header.handle !== handle)
-      return respond((writer) => codec.writeReply(writer, { outcome: 'declined', doneBytes: 0 }))
+    if (transfer?.from !== from || transfer.header.handle !== handle) return respond(codec.writeDeclined)
     this.#markActive()
     // Only a live sender triggers the offer. Its checkpoint may be from before a recovery from quorum loss, which fences it out.
     this.#offerIfComplete()
