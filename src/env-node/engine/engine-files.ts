@@ -11,7 +11,7 @@
  * without it. docs/internals/design/storage-engine.md describes what a witness cannot detect.
  */
 import { Buffer } from 'node:buffer'
-import { open, readdir, readFile, rm, stat } from 'node:fs/promises'
+import { type FileHandle, open, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
@@ -19,7 +19,7 @@ import { EngineFault } from '../../env/engine.ts'
 import { rename, retryWhileBusy } from '../files/busy-files.ts'
 import { syncFolder } from '../files/sync-folder.ts'
 import type { SavedSizes } from './largest-values.ts'
-import { checkLogBytes } from './log-check.ts'
+import { checkLogBlock, LOG_BLOCK_BYTES, type LogCheck } from './log-check.ts'
 
 const WITNESS = 'WITNESS'
 const WITNESS_VERSION = FORMAT_VERSIONS.engineWitness
@@ -105,30 +105,60 @@ export async function checkIdentity(
   if (!/^MANIFEST-\d{6,}$/.test(manifest) || current.length !== manifest.length + 1) {
     throw corruption(`${name}/CURRENT`, 'does not name a MANIFEST')
   }
-  const bytes = await readIfExists(join(folder, manifest))
-  if (bytes === null) throw corruption(`${name}/${manifest}`, 'is missing')
-  if (witness !== null) checkAgainstWitness(name, manifest, bytes, witness)
-  const found = checkLogBytes(bytes)
-  if (found.kind === 'damaged')
-    throw corruption(`${name}/${manifest}`, `${found.reason} at byte ${found.offset}`)
+  if (!files.includes(manifest)) throw corruption(`${name}/${manifest}`, 'is missing')
+  await checkManifest(folder, name, manifest, witness)
   return manifest
 }
 
-/** Throws a corruption fault unless the MANIFEST begins with the bytes that the witness describes. */
-export function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witness: Witness): void {
+/**
+ * Throws a corruption fault unless the MANIFEST consists of valid records and begins with the bytes that the witness describes. Its
+ * last record may be torn. Nothing may append to the file meanwhile. It can reach 1 GiB, so it is read one block at a time.
+ */
+export async function checkManifest(
+  folder: string,
+  name: string,
+  manifest: string,
+  witness: Witness | null,
+): Promise<{ readonly crc: number; readonly isTorn: boolean }> {
   const number = (file: string) => Number(file.slice('MANIFEST-'.length))
-  if (number(manifest) < number(witness.manifest)) {
+  if (witness !== null && number(manifest) < number(witness.manifest))
     throw corruption(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
+  // A newer MANIFEST begins with the old one's entire state, and the `WITNESS` file does not cover it yet.
+  const synced = manifest === witness?.manifest ? witness : { manifestBytes: 0, manifestCrc: 0 }
+  const path = join(folder, manifest)
+  const bytes = await sizeOf(path)
+  const state = { isInRecord: false }
+  let found: LogCheck | null = null
+  let [crc, syncedCrc] = [0, 0]
+  const handle = await open(path, 'r')
+  try {
+    const buffer = Buffer.allocUnsafeSlow(LOG_BLOCK_BYTES)
+    for (let offset = 0; offset < bytes; offset += LOG_BLOCK_BYTES) {
+      const block = buffer.subarray(0, Math.min(LOG_BLOCK_BYTES, bytes - offset))
+      await readFully(handle, block, offset)
+      if (offset < synced.manifestBytes)
+        syncedCrc = crc32(block.subarray(0, synced.manifestBytes - offset), crc)
+      crc = crc32(block, crc)
+      found ??= checkLogBlock(state, block, offset, offset + block.length === bytes)
+    }
+  } finally {
+    await handle.close()
   }
-  // Skip the comparison for a newer MANIFEST: it begins with the old one's entire state, and the `WITNESS` file does not cover it
-  // yet.
-  if (manifest !== witness.manifest) return
-  const isLongEnough = bytes.length >= witness.manifestBytes
-  if (!isLongEnough || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {
+  if (bytes < synced.manifestBytes || syncedCrc !== synced.manifestCrc)
     throw corruption(
       `${name}/${manifest}`,
-      `its first ${witness.manifestBytes} bytes differ from the synced content`,
+      `its first ${synced.manifestBytes} bytes differ from the synced content`,
     )
+  if (found?.kind === 'damaged')
+    throw corruption(`${name}/${manifest}`, `${found.reason} at byte ${found.offset}`)
+  return { crc, isTorn: found?.kind === 'torn' }
+}
+
+async function readFully(handle: FileHandle, into: Buffer, offset: number): Promise<void> {
+  for (let filled = 0; filled < into.length; ) {
+    const { bytesRead } = await handle.read(into, filled, into.length - filled, offset + filled)
+    if (bytesRead === 0) throw new Error('a file was truncated while it was read')
+    filled += bytesRead
   }
 }
 

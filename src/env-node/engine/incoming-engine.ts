@@ -8,7 +8,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type FileHandle, open, readdir, readFile, rm } from 'node:fs/promises'
+import { copyFile, type FileHandle, open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { ByteString } from '../../base/bytes.ts'
@@ -20,12 +20,13 @@ import {
   decodeListing,
   filesOf,
   type ListedFile,
+  type ListedTable,
   type Listing,
   totalBytesOf,
 } from './checkpoint-listing.ts'
-import { corruption, readIfExists, replaceFile, sizeOf, writeWitness } from './engine-files.ts'
+import { corruption, readIfExists, replaceFile, sizeOf, type TableSum, writeWitness } from './engine-files.ts'
 import { type EngineFolder, sumPrefix } from './engine-verify.ts'
-import { withoutTables } from './manifest-edit.ts'
+import { encodeDropEdit } from './manifest-edit.ts'
 import { faultOf } from './rocksdb-fault.ts'
 
 const TRANSFER = 'TRANSFER'
@@ -191,16 +192,12 @@ class IncomingFiles implements IncomingEngine {
     const { manifest, tables, largest } = this.#listing
     const complete = tables.slice(0, Math.max(0, this.#completeFiles - 1))
     if (this.#completeFiles > 0) {
-      const sent = await readFile(join(folder, SENT_MANIFEST))
-      if (crc32(sent) !== manifest.crc)
-        throw corruption(`${this.#place.name}/${SENT_MANIFEST}`, 'has changed')
-      const content = withoutTables(sent, tables.slice(complete.length))
-      // This also syncs the directory, and so the renames of the tables.
-      await replaceFile(folder, manifest.name, content)
+      const written = await this.#writeManifest(tables.slice(complete.length))
+      // This also syncs the directory, and so the names of the MANIFEST and the tables.
       await writeWitness(folder, {
         manifest: manifest.name,
-        manifestBytes: content.length,
-        manifestCrc: crc32(content),
+        manifestBytes: written.bytes,
+        manifestCrc: written.crc,
         tables: new Map(complete.map(({ name, bytes, crc }) => [name, { bytes, crc }])),
         largest,
       })
@@ -208,5 +205,23 @@ class IncomingFiles implements IncomingEngine {
     }
     const kept = new Set(['CURRENT', 'WITNESS', manifest.name, ...complete.map(({ name }) => name)])
     for (const file of await readdir(folder)) if (!kept.has(file)) await rm(join(folder, file))
+  }
+
+  /** Copies the sender's MANIFEST, and drops the `missing` tables from the copy. A crash leaves the original for another attempt. */
+  async #writeManifest(missing: readonly ListedTable[]): Promise<TableSum> {
+    const { folder } = this.#place
+    const { name, bytes, crc } = this.#listing.manifest
+    await copyFile(join(folder, SENT_MANIFEST), join(folder, name))
+    if ((await sumPrefix(this.#place, name, Number.POSITIVE_INFINITY)) !== crc)
+      throw corruption(`${this.#place.name}/${SENT_MANIFEST}`, 'has changed')
+    const edit = encodeDropEdit(bytes, missing)
+    const handle = await open(join(folder, name), 'a')
+    try {
+      await handle.appendFile(edit)
+      await handle.sync()
+    } finally {
+      await handle.close()
+    }
+    return { bytes: bytes + edit.length, crc: crc32(edit, crc) }
   }
 }

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, it } from 'node:test'
+import { checkLogBytes } from '../../../test/support/rocksdb-log.ts'
 import { crc32c } from './crc32c.ts'
-import { checkLogBytes, LOG_BLOCK_BYTES } from './log-check.ts'
+import { LOG_BLOCK_BYTES } from './log-check.ts'
 
 /** A log with these payloads, as RocksDB would write it. */
 function makeLog(payloads: readonly Buffer[]): Buffer {
@@ -55,7 +56,7 @@ describe('crc32c', () => {
   })
 })
 
-describe('checkLogBytes', () => {
+describe('checkLogBlock', () => {
   it('accepts an intact log and an empty one', () => {
     assert.deepEqual(checkLogBytes(LOG), { kind: 'whole' })
     assert.deepEqual(checkLogBytes(Buffer.alloc(0)), { kind: 'whole' })

@@ -79,16 +79,6 @@ export function checkLogBlock(
   return state.isInRecord ? { kind: 'torn', offset: blockOffset + block.length } : { kind: 'whole' }
 }
 
-export function checkLogBytes(bytes: Buffer): LogCheck {
-  const state: LogCheckState = { isInRecord: false }
-  for (let offset = 0; offset < bytes.length; offset += LOG_BLOCK_BYTES) {
-    const block = bytes.subarray(offset, offset + LOG_BLOCK_BYTES)
-    const found = checkLogBlock(state, block, offset, offset + LOG_BLOCK_BYTES >= bytes.length)
-    if (found !== null) return found
-  }
-  return { kind: 'whole' }
-}
-
 /** Returns false if a fragment of this type is out of sequence. */
 function followFragment(state: LogCheckState, type: number): boolean {
   const continues = type === 3 || type === 4

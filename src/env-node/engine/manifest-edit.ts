@@ -12,17 +12,18 @@ import { HEADER_BYTES, LOG_BLOCK_BYTES, maskedCrc } from './log-check.ts'
 const DELETED_FILE_TAG = 6
 const Fragment = { full: 1, first: 2, middle: 3, last: 4 } as const
 
-export function withoutTables(manifest: Buffer, tables: readonly ListedTable[]): Buffer {
-  if (tables.length === 0) return manifest
+/** Returns the bytes to append to a MANIFEST of `manifestBytes`. */
+export function encodeDropEdit(manifestBytes: number, tables: readonly ListedTable[]): Buffer {
+  if (tables.length === 0) return Buffer.alloc(0)
   const edit = new ByteWriter()
   for (const { level, name } of tables)
     for (const field of [DELETED_FILE_TAG, level, Number.parseInt(name, 10)]) edit.varint(field)
-  return appendRecord(manifest, edit.takeBytes())
+  return encodeRecord(manifestBytes, edit.takeBytes())
 }
 
-function appendRecord(log: Buffer, payload: Uint8Array): Buffer {
-  const parts = [log]
-  let blockBytesLeft = LOG_BLOCK_BYTES - (log.length % LOG_BLOCK_BYTES)
+function encodeRecord(offset: number, payload: Uint8Array): Buffer {
+  const parts: Buffer[] = []
+  let blockBytesLeft = LOG_BLOCK_BYTES - (offset % LOG_BLOCK_BYTES)
   // A remainder that is smaller than a header is padding. One that fits a header exactly takes an empty first fragment.
   if (blockBytesLeft < HEADER_BYTES) {
     parts.push(Buffer.alloc(blockBytesLeft))
