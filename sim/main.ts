@@ -6,12 +6,14 @@ import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
 import { runSeed, type SeedResult } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
+import { parseSeedRange } from './seeds/seed-range.ts'
 import { createRunners, failureOf, type SeedOutcome, type SeedRunner, twice } from './seeds/seed-runner.ts'
 import { shrink } from './seeds/shrink.ts'
 import { EXTRAS } from './simulations.ts'
 
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
 npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
+npm run sim -- --seeds random --minutes M   draws the first seed, and counts up from it
 
 Reduce a run:
   --strikes K         inject at most K faults
@@ -80,14 +82,16 @@ async function main(): Promise<number> {
     const isFullRun = Object.keys(limits).length === Object.keys(forced).length
     return runOne(numberOption('--seed', values.seed), limits, values.trace, isFullRun ? shrinkMs : 0)
   }
-  const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
+  if (values.seeds === 'random' && values.minutes === undefined)
+    return usageError('--seeds random needs --minutes')
+  const range = parseSeedRange(values.seeds)
   if (range === null) return usageError('specify --seed or --seeds')
-  if (Number(range[1]) > Number(range[2])) return usageError(`--seeds ${values.seeds}: the range is empty`)
+  if (range.from > range.to) return usageError(`--seeds ${values.seeds}: the range is empty`)
   const limitMs =
     values.minutes === undefined
       ? Number.POSITIVE_INFINITY
       : numberOption('--minutes', values.minutes) * 60_000
-  const seeds = { from: Number(range[1]), to: Number(range[2]), limitMs, limits }
+  const seeds = { ...range, limitMs, limits }
   const runners = createRunners(numberOption('--jobs', values.jobs))
   return runMany(seeds, values.twice ? runners.map(twice) : runners, values['keep-going'], shrinkMs)
 }
@@ -172,8 +176,9 @@ async function runMany(
   }
   console.log(summary(results, failed.length, performance.now() - startMs, jobs))
   console.log(faultSummary(results))
+  console.log(`ran seeds ${range.from}..${next - 1}`)
   if (failed.length > 0) console.log(`failed seeds: ${failed.map(({ seed }) => seed).join(' ')}`)
-  return failed.length === 0 ? 0 : 1
+  return failed.length === 0 && results.length > 0 ? 0 : 1
 }
 
 async function printSmallest(

@@ -1,22 +1,22 @@
 /**
- * `npm run sim:mutants -- [--only NAME,…] [--jobs N] [--effort F] [--judges NAME,…] [--quick | --directed] [--write]`
+ * `npm run sim:mutants -- [--quick | --slow | --directed] [--only NAME,…] [--shard K/N] [--jobs N] [--effort F] [--judges NAME,…]`
  * applies each mutant to a copy of the sources and runs the random simulations against it. The exit code is 1 if a
- * mutant survives, a simulation crashes without detecting it, or an edit no longer applies.
+ * mutant survives, a simulation crashes without detecting it, an edit no longer applies, or no mutant is selected.
  *
- *   --effort  multiplies each simulation's budget, after which a mutant counts as a survivor
- *   --judges  runs only these simulations: raft, log, rot (WAL corruption), scrub, moves, snapshots, replacements, commits, cuts, interference, availability, rows, fields, upserts, integrity, migrations, buckets, transactions, library, quorum-loss, cluster;
- *             with --quick, only the mutants that they last killed
- *   --quick   tries the mutant's directed test, then the seed in sim/mutants/kills.json, then a short search
- *   --directed  runs only the directed tests (sim/mutants/directed-tests.ts)
- *   --write   saves each killing seed to sim/mutants/kills.json at once; other entries stay
+ *   --quick     the gate of a release: each mutant's directed test, or else its component simulations from a fixed seed
+ *   --slow      only the mutants that --quick omits, because nothing cheaper than whole clusters kills them
+ *   --directed  only the directed tests (sim/mutants/directed-tests.ts)
+ *   --shard     only every Nth of the selected mutants, starting with the Kth
+ *   --effort    multiplies each simulation's budget, after which a mutant counts as a survivor
+ *   --judges    runs only these simulations (sim/simulations.ts)
  */
-import { readFileSync, writeFileSync } from 'node:fs'
-import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
+import { shardOf } from '../tools/shard-option.ts'
 import { DIRECTED_TESTS } from './mutants/directed-tests.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { MUTANTS } from './mutants/mutant-table.ts'
+import { readKills, saveKill } from './mutants/seed-cache.ts'
 import {
   type Attempt,
   type Budget,
@@ -30,7 +30,6 @@ import {
 import { withWorkspace } from './mutants/workspace.ts'
 import { SIMULATION_NAMES, type SimulationName } from './simulations.ts'
 
-const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
 /**
  * The search budget of each simulation. Killing a mutant has taken up to 1,251 seeds of `raft` and 347 of `cluster`; the
  * budgets allow for that on a slow host.
@@ -60,55 +59,46 @@ const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   'quorum-loss': { seedsMax: 40, cpuSeconds: 200 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
-/**
- * The CPU time budget of the short search that runs when a recorded seed no longer kills its mutant, because the random
- * draws have changed.
- */
-const QUICK_CPU_SECONDS = 180
-
-export type Kill = { readonly simulation: SimulationName; readonly seed: number; readonly reason: string }
-export type Kills = Readonly<Record<string, Kill>>
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
     options: {
       only: { type: 'string' },
+      shard: { type: 'string', default: '1/1' },
       jobs: { type: 'string', default: '2' },
       effort: { type: 'string', default: '1' },
       judges: { type: 'string', default: SIMULATION_NAMES.join(',') },
       quick: { type: 'boolean', default: false },
+      slow: { type: 'boolean', default: false },
       directed: { type: 'boolean', default: false },
-      write: { type: 'boolean', default: false },
     },
   })
   const names = values.only?.split(',') ?? null
   const unknown = names?.filter((name) => !MUTANTS.some((mutant) => mutant.name === name)) ?? []
   if (unknown.length > 0) throw new Error(`unknown mutant: ${unknown.join(', ')}`)
-  const kills = readKills()
+  const effort = numberOption('--effort', values.effort)
   const simulations = values.judges.split(',')
-  const isChosen = ({ name, isDirectedOnly }: Mutant): boolean => {
-    if (values.directed) return name in DIRECTED_TESTS
-    if (isDirectedOnly) return simulations.length === SIMULATION_NAMES.length
-    const kill = kills[name]
-    return !values.quick || kill === undefined || simulations.includes(kill.simulation)
-  }
-  const chosen = MUTANTS.filter((mutant) => names?.includes(mutant.name) ?? isChosen(mutant))
-  const attempts = (mutant: Mutant): readonly Attempt[] => {
+  const allAttempts = (mutant: Mutant): readonly Attempt[] => {
+    if (values.slow && quickAttempts(mutant, effort).length > 0) return []
     if (values.directed || mutant.isDirectedOnly) return directedAttempts(mutant)
-    if (values.quick) return quickAttempts(mutant, kills[mutant.name])
-    return attemptsOf(mutant, numberOption('--effort', values.effort)).filter(({ simulation }) =>
-      simulations.includes(simulation),
-    )
+    if (values.quick) return quickAttempts(mutant, effort)
+    return [...cachedAttempts(mutant), ...searchesOf(mutant, effort)]
   }
+  const attempts = (mutant: Mutant): readonly Attempt[] =>
+    allAttempts(mutant).filter(
+      ({ simulation }) => simulations.length === SIMULATION_NAMES.length || simulations.includes(simulation),
+    )
+  const selected = MUTANTS.filter((mutant) => names?.includes(mutant.name) ?? attempts(mutant).length > 0)
+  const chosen = shardOf(selected, values.shard)
   const startMs = performance.now()
   const trials = await tryAll(chosen, numberOption('--jobs', values.jobs), attempts, (trial) => {
     console.log(describe(trial))
-    if (values.write) saveKill(trial)
-    else if (values.quick && hasMoved(trial, kills[trial.mutant.name]))
-      console.log(`${trial.mutant.name}: the recorded seed is stale; refresh it with --quick --write`)
+    const { mutant, status, simulation, seed } = trial
+    if (status === 'killed' && simulation !== null && simulation !== 'directed')
+      saveKill(mutant.name, { simulation, seed })
   })
   printSummary(trials, performance.now() - startMs)
-  return trials.every(({ status }) => status === 'killed') ? 0 : 1
+  return trials.length > 0 && trials.every(({ status }) => status === 'killed') ? 0 : 1
 }
 
 function printSummary(trials: readonly Trial[], elapsedMs: number): void {
@@ -152,7 +142,7 @@ function directedAttempts(mutant: Mutant): readonly Attempt[] {
   return test === undefined ? [] : [{ simulation: 'directed', ...test }]
 }
 
-function attemptsOf(mutant: Mutant, effort: number): readonly Search[] {
+function searchesOf(mutant: Mutant, effort: number): readonly Search[] {
   return simulationsOf(mutant).map((simulation) => {
     const { seedsMax, cpuSeconds } = BUDGETS[simulation]
     const budget = { seedsMax: Math.ceil(seedsMax * effort), cpuSeconds: cpuSeconds * effort }
@@ -160,43 +150,18 @@ function attemptsOf(mutant: Mutant, effort: number): readonly Search[] {
   })
 }
 
-function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt[] {
-  const few = attemptsOf(mutant, 1).map((attempt) => ({
-    ...attempt,
-    budget: { ...attempt.budget, cpuSeconds: QUICK_CPU_SECONDS },
-  }))
-  // Without a recorded kill, skip the directed test. It only stands in for a recorded seed: random simulation must kill this mutant
-  // at least once.
-  if (kill === undefined) return few
-  return [
-    ...directedAttempts(mutant),
-    { simulation: kill.simulation, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
-    ...few,
-  ]
+/** Ignores the cache, so that the result depends only on the sources. */
+function quickAttempts(mutant: Mutant, effort: number): readonly Attempt[] {
+  const directed = directedAttempts(mutant)
+  if (directed.length > 0) return directed
+  return searchesOf(mutant, effort).filter(({ simulation }) => simulation !== 'cluster')
 }
 
-function hasMoved(trial: Trial, kill: Kill | undefined): boolean {
-  return (
-    trial.status === 'killed' &&
-    trial.simulation !== 'directed' &&
-    (trial.simulation !== kill?.simulation || trial.seed !== kill.seed)
-  )
-}
-
-function readKills(): Kills {
-  return JSON.parse(readFileSync(KILLS_FILE, 'utf8')) as Kills
-}
-
-/** Synchronous, so that two jobs cannot interleave their updates. */
-function saveKill({ mutant, status, simulation, seed, reason }: Trial): void {
-  if (status !== 'killed' || simulation === null || simulation === 'directed') return
-  const found = new Map(Object.entries(readKills()))
-  found.set(mutant.name, { simulation, seed, reason: reason.slice(0, 160) })
-  const known = MUTANTS.flatMap(({ name }) => {
-    const kill = found.get(name)
-    return kill === undefined ? [] : [[name, kill] as const]
-  })
-  writeFileSync(KILLS_FILE, `${JSON.stringify(Object.fromEntries(known), null, 2)}\n`)
+function cachedAttempts({ name }: Mutant): readonly Search[] {
+  const kill = readKills()[name]
+  if (kill === undefined) return []
+  const { simulation, seed } = kill
+  return [{ simulation, from: seed, budget: { ...BUDGETS[simulation], seedsMax: 1 } }]
 }
 
 /**

@@ -1,10 +1,11 @@
 /**
- * `node sim/simulation-main.ts --judge NAME --seeds A..B [--seconds S] [--with EXTRA]` runs the seeds of the named
+ * `node sim/simulation-main.ts --judge NAME --seeds A..B|random [--seconds S] [--with EXTRA]` runs the seeds of the named
  * simulation until one fails or the CPU time limit is reached. The last line is the outcome as JSON, for sim/mutants.ts.
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
 import { chainOf, type ErrorFacts, isUndecided } from './mutants/verdict.ts'
+import { parseSeedRange } from './seeds/seed-range.ts'
 import { EXTRAS, runSimulation, SIMULATION_NAMES } from './simulations.ts'
 
 export type SimulationOutcome = {
@@ -24,11 +25,11 @@ async function main(): Promise<number> {
     },
   })
   const name = SIMULATION_NAMES.find((known) => known === values.judge)
-  const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
+  const range = parseSeedRange(values.seeds)
   const extra = EXTRAS.find((known) => known === values.with)
   if (name === undefined || range === null || extra !== values.with) {
     console.error(
-      `node sim/simulation-main.ts --judge ${SIMULATION_NAMES.join('|')} --seeds A..B [--seconds S] [--with ${EXTRAS.join('|')}]`,
+      `node sim/simulation-main.ts --judge ${SIMULATION_NAMES.join('|')} --seeds A..B|random [--seconds S] [--with ${EXTRAS.join('|')}]`,
     )
     return 2
   }
@@ -37,7 +38,7 @@ async function main(): Promise<number> {
       ? Number.POSITIVE_INFINITY
       : numberOption('--seconds', values.seconds) * 1_000
   const runOne = (seed: number): Promise<void> => runSimulation(name, seed, extra)
-  const outcome = await run(runOne, Number(range[1]), Number(range[2]), limitMs)
+  const outcome = await run(runOne, range.from, range.to, limitMs)
   for (const { name: kind, message, stack } of outcome.failed?.chain ?? []) {
     console.log(stack === '' ? `${kind}: ${message}` : stack)
   }

@@ -83,11 +83,33 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
+const DAY_MS = 86_400_000
 const FETCH_TIMEOUT_MS = 120_000
 
 /** Includes `first`. */
 export function releasesSince(first: PreviousRelease): readonly PreviousRelease[] {
   return PREVIOUS_RELEASES.slice(PREVIOUS_RELEASES.indexOf(first))
+}
+
+/**
+ * The releases since `first` from which a test upgrades real nodes. `UPGRADE_FROM` selects them:
+ *
+ * - `gate`, the default: the oldest and the last two.
+ * - `rotation`: one of the others, and the next one on each day.
+ * - A name, such as `0.5.0`: that release.
+ */
+export function releasesToUpgrade(
+  first: PreviousRelease,
+  selection: string = process.env['UPGRADE_FROM'] ?? 'gate',
+  day: number = Math.floor(Date.now() / DAY_MS),
+): readonly PreviousRelease[] {
+  const all = releasesSince(first)
+  const others = all.slice(1, -2)
+  if (selection === 'gate') return all.filter((release) => !others.includes(release))
+  if (selection === 'rotation') return others.filter((_, at) => at === day % others.length)
+  if (PREVIOUS_RELEASES.some(({ name }) => name === selection))
+    return all.filter(({ name }) => name === selection)
+  throw new Error(`UPGRADE_FROM must be gate, rotation or the name of a release, not ${selection}`)
 }
 
 /** The entry point, to be run with Node. Installs the release on first use. */

@@ -20,6 +20,7 @@ import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'
 import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
 import { runJobs } from './job-scheduler.ts'
+import { shardOf } from './shard-option.ts'
 import { PROJECT_ROOT } from './source-files.ts'
 import { findTestSuites, isCore, usesVirtualTime } from './test-suites.ts'
 import { findEmptyTestFiles, findSkips, parseTestSummary } from './test-summary.ts'
@@ -61,8 +62,6 @@ const { values: flags } = parseArgs({
   },
 })
 assert([undefined, 'core', 'rest'].includes(flags.part), '--part must be core or rest')
-const [shard = 0, shards = 0] = flags.shard.split('/').map(Number)
-assert(shard >= 1 && shard <= shards, '--shard must be K/N, with K from 1 to N')
 const isSelected = (name: string): boolean =>
   new RegExp(flags.only ?? '').test(name) && flags.part !== (isCore(name) ? 'rest' : 'core')
 
@@ -179,7 +178,7 @@ function printStep(step: string, outcomes: readonly Outcome[]): void {
   console.log(`${step.padEnd(14)}${verdict} at ${secondsSince(0)}  ${outcomes[0]?.coverage ?? tests}`)
 }
 
-const jobs = planJobs().filter((_, at) => at % shards === shard - 1)
+const jobs = shardOf(planJobs(), flags.shard)
 const finished = new Map<Job, Outcome>()
 await runJobs(jobs, async (job) => {
   const startedMs = performance.now()

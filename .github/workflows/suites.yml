@@ -58,7 +58,19 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
       - run: bash tools/setup-debian.sh
       - run: npm ci
+      - if: matrix.suite == 'slow_mutants'
+        uses: actions/cache/restore@v4
+        with:
+          path: .ci/results/mutant-seeds.json
+          key: mutant-seeds-${{ github.run_id }}
+          restore-keys: mutant-seeds-
       # Root can mount small file systems and limit memory.
       - run: |
           sudo git config --system --add safe.directory "$PWD"
           sudo env "PATH=$PATH" .ci/run ${{ matrix.suite }}
+      # The seeds are worth keeping even if a mutant has survived.
+      - if: always() && matrix.suite == 'slow_mutants'
+        uses: actions/cache/save@v4
+        with:
+          path: .ci/results/mutant-seeds.json
+          key: mutant-seeds-${{ github.run_id }}

@@ -78,6 +78,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'rows-of-an-earlier-state-stay',
+    needsCluster: true,
     source:
       'a snapshot replaces the state, but the derived view is kept, so record batches are applied twice',
     edits: [
@@ -90,6 +91,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'rows-follow-the-group-that-had-the-slot',
+    needsCluster: true,
     source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
       edit(
@@ -101,6 +103,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'moved-shard-leaves-its-pieces',
+    needsCluster: true,
     source: 'slot migration: the source must delete the moved slots, as its last step',
     edits: [
       edit(
@@ -146,6 +149,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'rows-after-the-index-are-overlooked',
+    needsCluster: true,
     source: 'an index covers the first rows of a segment; later rows must be scanned',
     edits: [
       edit(

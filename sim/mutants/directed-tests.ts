@@ -1,6 +1,6 @@
 /**
- * Deterministic tests for the mutants that random simulation finds rarely. Any product change can make a
- * recorded seed stale; `--quick` therefore runs the mutant's test first. Check an entry with
+ * Deterministic tests for the mutants that random simulation finds rarely. `--quick` runs a mutant's test instead of
+ * a simulation. Check an entry with
  * `npm run sim:mutants -- --directed --only NAME`.
  */
 

@@ -49,6 +49,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'removal-goes-beyond-the-slots',
+    needsCluster: true,
     source: 'eRaft: moving shard 0 away deletes every later one',
     edits: [
       edit(

@@ -1,7 +1,6 @@
 /**
  * Bugs from real systems and from reviews of this one, each re-created with a minimal edit. The simulator can be
- * trusted only as long as its general checkers kill them all. kills.json records which mutants were killed, and by which
- * simulation and seed; the others count as alive.
+ * trusted only as long as its general checkers kill them all.
  *
  * These bugs affect features that do not exist yet. Add each with its feature:
  *

@@ -16,7 +16,9 @@ export type Mutant = {
   readonly edits: readonly Edit[]
   /** What the simulated clusters need in order to expose the bug. */
   readonly extra?: Extra
-  /** Only its directed test judges it, so it has no recorded seed. */
+  /** The simulation that its file or name selects cannot expose the bug, so only whole clusters judge it. */
+  readonly needsCluster?: boolean
+  /** Only its directed test judges it. */
   readonly isDirectedOnly?: boolean
 }
 

@@ -12,7 +12,6 @@ import { chainOf, verdictOf } from './verdict.ts'
 import { withMutant, withWorkspace } from './workspace.ts'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
-const KILLS = JSON.parse(readFileSync(path.join(import.meta.dirname, 'kills.json'), 'utf8')) as object
 
 function mutantNamed(name: string): Mutant {
   return MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(`unknown mutant: ${name}`)
@@ -35,11 +34,10 @@ test('every edit matches the sources exactly once, and the mutated files still p
   }
 })
 
-test('mutant names are unique, and kills.json has an entry for each simulated mutant and no others', () => {
+test('mutant names are unique, and a mutant that no simulation judges has a directed test', () => {
   const names = MUTANTS.map(({ name }) => name)
   assert.equal(new Set(names).size, names.length)
-  const simulated = names.filter((name) => !(mutantNamed(name).isDirectedOnly && name in DIRECTED_TESTS))
-  assert.deepEqual(Object.keys(KILLS), simulated)
+  for (const { name, isDirectedOnly } of MUTANTS) assert(!isDirectedOnly || name in DIRECTED_TESTS, name)
 })
 
 test('an edit that matches nowhere, or twice, is rejected', () => {
@@ -65,7 +63,6 @@ test('a checker failure kills a mutant, but an incidental error such as a TypeEr
 test('an undecided linearizability search does not kill a mutant', () => {
   const of = (verdict: string) => verdictOf(chainOf(new Error(`not linearizable: ${verdict}`))).kind
   assert.deepEqual([of('violated'), of('undecided')], ['killed', 'broken'])
-  assert.doesNotMatch(JSON.stringify(KILLS), /undecided/)
 })
 
 test('every directed test exists and belongs to a mutant', () => {

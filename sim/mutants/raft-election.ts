@@ -93,6 +93,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'campaigns-again-while-a-vote-is-written',
+    needsCluster: true,
     source: 'Raft 5.6: broadcast and sync times must be far below the election timeout',
     edits: [
       edit(

@@ -39,6 +39,7 @@ export type Trial = {
 
 /** The simulations for a mutant: those of the affected component, then whole clusters. */
 export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
+  if (mutant.needsCluster) return ['cluster']
   const files = mutant.edits.map(({ file }) => file)
   const simulations: SimulationName[] = []
   if (files.some((file) => file.startsWith('src/raft/'))) simulations.push('raft')
@@ -72,6 +73,7 @@ export async function tryMutant(
   controls: Controls = new Map(),
 ): Promise<Trial> {
   let trial: Trial = { mutant, status: 'survived', simulation: null, seed: 0, reason: '', cpuMs: 0 }
+  if (attempts.length === 0) return { ...trial, reason: 'the options select no test or simulation for it' }
   try {
     for (const attempt of attempts) {
       const next = await withMutant(folder, mutant, () => runAttempt(folder, mutant, attempt))

@@ -288,14 +288,6 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     parts: ["node --test 'test/compatibility/postgres/*.test.ts'"],
   },
   {
-    name: 'mutants',
-    summary: '[Mutants](docs/internals/verification.md#mutation-testing)',
-    stages: RELEASE_AND_NIGHTLY,
-    load: 'simulation',
-    timeoutMinutes: 170,
-    parts: ['nice npm run sim:mutants -- --quick --jobs 1'],
-  },
-  {
     name: 'retrieval',
     summary: 'BM25 against bm25s; tokens against Jieba and Snowball; LangChain and LlamaIndex',
     needs: 'Python 3.11',
@@ -357,6 +349,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     ],
   },
   {
+    name: 'mutants',
+    summary:
+      'The [mutants](docs/internals/verification.md#mutation-testing) with a directed test or a component simulation',
+    stages: RELEASE_AND_NIGHTLY,
+    load: 'simulation',
+    parts: shards(6, (shard) => `nice npm run sim:mutants -- --quick --jobs 1 --shard ${shard}`),
+  },
+  {
     name: 'more_seeds',
     summary: '45 more fixed seeds of the whole-cluster simulation',
     stages: RELEASE,
@@ -385,6 +385,38 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
 ]
 
 const ONLY_NIGHTLY: readonly Suite[] = [
+  {
+    name: 'random_seeds',
+    summary: 'Newly drawn seeds: an hour of whole clusters, and 30 s of each component simulation',
+    stages: NIGHTLY,
+    load: 'alone',
+    parts: [
+      ...['', ' --collections', ' --library', ' --upgrades'].map(
+        (flag) => `npm run sim -- --seeds random --minutes 15 --jobs 2 --keep-going${flag}`,
+      ),
+      // `xargs` continues after a failure.
+      `node --print 'require("./sim/simulations.ts").SIMULATION_NAMES.join("\\n")' | xargs --verbose -n 1 node sim/simulation-main.ts --seeds random --seconds 30 --judge`,
+    ],
+  },
+  {
+    name: 'slow_mutants',
+    summary: 'The mutants that only whole clusters kill',
+    stages: NIGHTLY,
+    load: 'alone',
+    // The search for one mutant may take 20 minutes.
+    timeoutMinutes: 90,
+    parts: shards(4, (shard) => `npm run sim:mutants -- --slow --shard ${shard}`),
+  },
+  {
+    name: 'other_releases',
+    summary: 'Upgrades from one of the releases that `old_releases` omits, and from the next on each day',
+    needs: 'Git history',
+    stages: NIGHTLY,
+    load: 'shared',
+    parts: [
+      `UPGRADE_FROM=rotation node --test --test-name-pattern='^(from|a standby of) ' '${UPGRADES}/{rolling-upgrade,released-library,shared-upgrade,standby-upgrade}.test.ts'`,
+    ],
+  },
   {
     name: 'bit_flips',
     summary: 'Corruption at random positions in the files of running and stopped nodes',

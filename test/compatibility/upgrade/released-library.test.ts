@@ -8,7 +8,7 @@ import {
   RELEASE_0_4,
   RELEASE_0_7,
   RELEASE_0_8,
-  releasesSince,
+  releasesToUpgrade,
 } from '../../../tools/previous-release.ts'
 import { SHARDED_CASES } from '../../integration/api/sharded-cases.ts'
 import type * as Suite from '../../integration/api/suite.ts'
@@ -30,7 +30,7 @@ registerHooks({
   },
 })
 
-for (const earlier of releasesSince(RELEASE_0_4)) {
+for (const earlier of releasesToUpgrade(RELEASE_0_4)) {
   const previous = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
   const { runSuite } = (await importFromRelease(earlier, 'test/integration/api/suite.ts')) as typeof Suite
 

@@ -5,9 +5,9 @@ import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions
 import { connect } from '../../../src/index.ts'
 import {
   importFromRelease,
-  PREVIOUS_RELEASES,
   type PreviousRelease,
   RELEASE_0_1,
+  releasesToUpgrade,
 } from '../../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
 import { LibraryLoad } from './library-load.ts'
@@ -157,7 +157,7 @@ async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Pr
   await cluster.finish()
 }
 
-for (const previous of PREVIOUS_RELEASES) {
+for (const previous of releasesToUpgrade(RELEASE_0_1)) {
   test(`from ${previous.name}: a rolling upgrade under load loses no write, and then raises the cluster version`, (t) =>
     upgradeInTurn(t, previous))
 

@@ -12,7 +12,7 @@ import {
   checkoutOf,
   type PreviousRelease,
   RELEASE_0_6,
-  releasesSince,
+  releasesToUpgrade,
 } from '../../../tools/previous-release.ts'
 import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { until } from './upgrade-cluster.ts'
@@ -46,7 +46,7 @@ async function versionOf(t: TestContext, dataDir: string): Promise<number> {
   return Number(/cluster version (\d+)/.exec(out)?.[1])
 }
 
-for (const release of releasesSince(RELEASE_0_6))
+for (const release of releasesToUpgrade(RELEASE_0_6))
   for (const first of ['newer', 'older'])
     test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
       const dataDir = await temporaryDirectory(t)
@@ -75,7 +75,7 @@ for (const release of releasesSince(RELEASE_0_6))
       assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
     })
 
-for (const release of releasesSince(RELEASE_0_6))
+for (const release of releasesToUpgrade(RELEASE_0_6))
   test(`from ${release.name}: an older owner serves concurrent reads`, async (t) => {
     const dataDir = await temporaryDirectory(t)
     const owner = await startReleased(t, release, dataDir)

@@ -4,7 +4,7 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { open } from '../../../src/index.ts'
-import { entryPointOf, RELEASE_0_4, releasesSince } from '../../../tools/previous-release.ts'
+import { entryPointOf, RELEASE_0_4, releasesToUpgrade } from '../../../tools/previous-release.ts'
 import {
   runHoldfast,
   startHoldfast,
@@ -13,7 +13,7 @@ import {
 } from '../../integration/holdfast-process.ts'
 import { untilArchived } from '../../support/until-archived.ts'
 
-for (const release of releasesSince(RELEASE_0_4))
+for (const release of releasesToUpgrade(RELEASE_0_4))
   test(`a standby of ${release.name} is promoted after its primary was upgraded`, {
     timeout: 180_000,
   }, async (t) => {
