@@ -1,87 +1,39 @@
-/** Starts real `holdfast` processes for tests, captures their output, and always stops them. */
+/** Starts real `holdfast` processes for a test, and stops them when it ends. */
 
 import assert from 'node:assert/strict'
-import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { createConnection, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import { MAIN } from '../support/cli-main.ts'
+import {
+  type ExitState,
+  type HoldfastProcess,
+  launchHoldfast,
+  SERVING,
+  type SpawnOptions,
+} from '../support/launch-holdfast.ts'
 
-/** The wait timeout. It is far longer than any step takes on a busy host, so only a hung test reaches it. */
-const WAIT_TIMEOUT_MS = 60_000
+export type { HoldfastProcess, SpawnOptions }
 
 export const ANY_PORTS: readonly string[] = ['redis-port', 'milvus-port', 'http-port', 'peer-port'].flatMap(
   (name) => [`--${name}`, '0'],
 )
-
-export type ExitState = { readonly code: number | null; readonly signal: string | null }
-
-export type HoldfastProcess = {
-  readonly pid: number
-  readonly out: () => string
-  readonly err: () => string
-  readonly exited: Promise<ExitState>
-  kill(signal: NodeJS.Signals): void
-  endStandardInput(): void
-  /** Resolves with the output so far once it matches. Rejects if the process exits first. */
-  waitForOutput(pattern: RegExp, from?: 'out' | 'err'): Promise<string>
-}
-
-export type SpawnOptions = {
-  readonly environment?: Readonly<Record<string, string>>
-  readonly cwd?: string
-  readonly userId?: number
-  /** The entry point of another release. */
-  readonly main?: string
-  /** A command prefix that runs the rest of the command line with exec, so the process id stays the same. */
-  readonly launcher?: readonly string[]
-}
 
 export function startHoldfast(
   t: TestContext,
   words: readonly string[],
   options: SpawnOptions = {},
 ): HoldfastProcess {
-  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('HOLDFAST_'))
-  const command = [...(options.launcher ?? []), process.execPath, options.main ?? MAIN, ...words]
-  const child = spawn(command[0] as string, command.slice(1), {
-    stdio: ['pipe', 'pipe', 'pipe'],
-    env: { ...Object.fromEntries(inherited), ...options.environment },
-    ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
-    ...(options.userId === undefined ? {} : { uid: options.userId, gid: options.userId }),
-  })
-  const text = { out: '', err: '' }
-  const listeners = new Set<() => void>()
-  const collect = (name: 'out' | 'err') => (chunk: Buffer) => {
-    text[name] += String(chunk)
-    for (const listener of listeners) listener()
-  }
-  child.stdout.on('data', collect('out'))
-  child.stderr.on('data', collect('err'))
-  child.stdin.on('error', () => undefined)
-  const exited = exitOf(child)
+  const started = launchHoldfast(words, options)
   const end = async (): Promise<void> => {
-    child.kill('SIGKILL')
-    await exited
+    started.kill('SIGKILL')
+    await started.exited
   }
   endsOf(t).push(end)
   t.after(end)
-  return {
-    // A getter, so that a spawn failure is reported later, to the caller that waits for the process.
-    get pid() {
-      return child.pid ?? assert.fail('no process was started')
-    },
-    out: () => text.out,
-    err: () => text.err,
-    exited,
-    kill: (signal) => void child.kill(signal),
-    endStandardInput: () => void child.stdin.end(),
-    waitForOutput: (pattern, from = 'out') =>
-      waitForOutput(pattern, () => text[from], text, listeners, exited),
-  }
+  return started
 }
 
 /** Runs the command to completion. */
@@ -103,7 +55,7 @@ export async function startNodeProcess(
   options: SpawnOptions = {},
 ): Promise<HoldfastProcess> {
   const started = startHoldfast(t, ['start', '--data-dir', directory, ...ANY_PORTS, ...words], options)
-  await started.waitForOutput(/ is serving: .*\n/)
+  await started.waitForOutput(SERVING)
   return started
 }
 
@@ -172,42 +124,4 @@ export function isRunning(pid: number): boolean {
   } catch {
     return false
   }
-}
-
-function exitOf(child: ChildProcess): Promise<ExitState> {
-  return new Promise((resolve, reject) => {
-    child.once('close', (code, signal) => resolve({ code, signal }))
-    child.once('error', reject)
-  })
-}
-
-function waitForOutput(
-  pattern: RegExp,
-  read: () => string,
-  all: { readonly out: string; readonly err: string },
-  listeners: Set<() => void>,
-  exited: Promise<ExitState>,
-): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const finish = (settle: () => void): void => {
-      clearTimeout(timer)
-      listeners.delete(check)
-      settle()
-    }
-    const fail = (why: string): void =>
-      finish(() => reject(new Error(`${why} before ${pattern}\n--- out\n${all.out}\n--- err\n${all.err}`)))
-    const check = (): void => {
-      if (pattern.test(read())) finish(() => resolve(read()))
-    }
-    const timer = setTimeout(() => fail(`timed out after ${WAIT_TIMEOUT_MS} ms`), WAIT_TIMEOUT_MS)
-    listeners.add(check)
-    check()
-    exited.then(
-      ({ code, signal }) => {
-        check()
-        fail(`the process exited (${code ?? signal})`)
-      },
-      (error: unknown) => fail(String(error)),
-    )
-  })
 }

@@ -116,6 +116,7 @@ test('a skip is reported, and fails a release unless it is allowed or the test i
   const { run } = createCheckout(t)
   for (const [command, note] of [
     ['node --test one.test.mjs skip.test.mjs', /skipped.*\n +group # no server/],
+    ['echo "   Tests  3 passed | 1 skipped (4)"', /skipped.*\n +Tests {2}3 passed/],
     ['exit 77', /skipped.*\n +this host cannot run/],
   ] as const) {
     const suites = [suite('some', command)]

@@ -96,7 +96,7 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
     stages: ALWAYS,
     load: 'alone',
     parts: [
-      `${NEMESIS}/kill-test.ts --kills 15 --power-cut`,
+      `${NEMESIS}/nemesis.ts --faults leader-cut --rounds 15 --verbose`,
       `${NEMESIS}/nemesis.ts --minutes 0.7 --verbose`,
       // A disk that ignores fsync must be detected. The script also exits with 1 if it crashes, so check its report.
       `report=$(${NEMESIS}/nemesis.ts --minutes 0.05 --faults cut-all --no-sync --json || true); grep '"findings": \\[$' <<<"$report"`,
@@ -308,13 +308,13 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   },
   {
     name: 'drills',
-    summary: 'Partitions, restarts, scaling, transactions, migrations and queues under faults',
+    summary: 'Restarts, wipes, scaling, transactions, migrations and queues under faults',
     needs: 'Root',
     stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
-      'node test/integration/operations/partition-drill.ts',
-      'node test/integration/operations/rolling-restart-drill.ts --megabytes 20',
+      'node src/cli/main.js drill recovery rolling-restart replacement --data=30MB --writes=50 --max-pause=10m',
+      'node test/faults/failover/graceful-restarts.ts --restarts 3 --wipe',
       'node test/faults/failover/graceful-restarts.ts --restarts 3',
       `${NEMESIS}/scale-under-faults.ts --minutes 0.1 --values 5000`,
       `${NEMESIS}/real-input.ts`,
@@ -342,10 +342,10 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
-      `${NEMESIS}/kill-test.ts --kills 3 --sync-delay 200`,
-      `${NEMESIS}/kill-test.ts --kills 5 --client ioredis`,
-      `${NEMESIS}/kill-test.ts --kills 10 --signal TERM`,
-      `${NEMESIS}/kill-test.ts --kills 5 --signal STOP`,
+      `${NEMESIS}/nemesis.ts --faults leader-kill --rounds 3 --sync-delay 200`,
+      `${NEMESIS}/nemesis.ts --faults leader-kill --rounds 5 --client ioredis`,
+      `${NEMESIS}/nemesis.ts --faults leader-term --rounds 10`,
+      `${NEMESIS}/nemesis.ts --faults leader-freeze --rounds 5`,
     ],
   },
   {
@@ -395,7 +395,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
         (flag) => `npm run sim -- --seeds random --minutes 15 --jobs 2 --keep-going${flag}`,
       ),
       // `xargs` continues after a failure.
-      `node --print 'require("./sim/simulations.ts").SIMULATION_NAMES.join("\\n")' | xargs --verbose -n 1 node sim/simulation-main.ts --seeds random --seconds 30 --judge`,
+      `node --eval 'import("./sim/simulations.ts").then((all) => console.log(...all.SIMULATION_NAMES))' | xargs --verbose -n 1 node sim/simulation-main.ts --seeds random --seconds 30 --judge`,
     ],
   },
   {

@@ -8,6 +8,8 @@ export type Verdict = Pick<Result, 'state' | 'notes'>
 
 /** The status with which a script says that this host cannot run it, as in Automake's test harness. */
 const EXIT_SKIPPED = 77
+/** The line of Vitest's summary that counts tests, if it has skipped any. Vitest itself fails if it finds no test. */
+const VITEST_SKIPS = /(?<=^ +)Tests .*\d+ (skipped|todo).*$/gm
 
 export function judge(command: string, exit: number | 'timeout', output: string, root: string): Verdict {
   const failed = (...notes: string[]): Verdict => ({ state: 'failed', notes })
@@ -19,7 +21,7 @@ export function judge(command: string, exit: number | 'timeout', output: string,
   if (unmatched.length > 0) return failed(...unmatched.map((glob) => `no file matches ${glob}`))
   const empty = findEmptyTestFiles(output)
   if (empty.length > 0) return failed(...empty.map((file) => `${file} ran no test`))
-  const skips = findSkips(output)
+  const skips = [...findSkips(output), ...(output.match(VITEST_SKIPS) ?? [])]
   if (skips.some((skip) => !isInapplicable(skip))) return { state: 'skipped', notes: skips }
   const summary = parseTestSummary(output)
   const ranNoTest = summary === null ? / --test /.test(command) : summary.passed === 0

@@ -104,7 +104,7 @@ async function partition(drill: Rehearsal, leader: DrillNode): Promise<void> {
   for (const peer of cluster.nodes) if (peer !== leader) cluster.cutLink(leader, peer)
   await drill.expectHandover(leader)
   await drill.expectProgress('during the partition')
-  await drill.askDoctor(drill.peerOf(leader), /not connected/)
+  await drill.askDoctor(drill.peerOf(leader), /not connected to .*, although both are running/)
   drill.note('repair', 'the links work again')
   cluster.restorePeerLinks()
   await drill.expectHealthy(leader)

@@ -18,8 +18,8 @@ const PIECE_BYTES = 4_096
 const CATCH_UP_MS = 20
 
 export type RelayOptions = {
-  /** The server's address, or a function that chooses it for each accepted connection. */
-  readonly target: Address | ((client: Socket) => Address)
+  /** The server's address, or a function that chooses it for each accepted connection. Null refuses the connection. */
+  readonly target: Address | ((client: Socket) => Address | null)
   /** Default: a free port on 127.0.0.1. */
   readonly listen?: Address
   /** The minimum delay in each direction, so a round trip takes twice as long. Timers add up to a millisecond. */
@@ -31,7 +31,10 @@ export type RelayOptions = {
 export class TcpRelay {
   readonly #server: Server
   readonly #directions = new Set<Direction>()
+  /** The directions from the server to a client. */
+  readonly #replies = new WeakSet<Direction>()
   #isCut = false
+  #replyDelayMs = 0
 
   static async start(options: RelayOptions): Promise<TcpRelay> {
     const relay = new TcpRelay(options)
@@ -45,9 +48,14 @@ export class TcpRelay {
     const [up, down] = [bottleneckOf(bytesPerSecond?.up), bottleneckOf(bytesPerSecond?.down)]
     const settings = { noDelay: true, allowHalfOpen: true }
     this.#server = createServer(settings, (client) => {
-      const server = connect({ ...(typeof target === 'function' ? target(client) : target), ...settings })
-      this.#forward(client, server, delayMs, up)
-      this.#forward(server, client, delayMs, down)
+      const address = typeof target === 'function' ? target(client) : target
+      if (address === null) {
+        client.destroy()
+        return
+      }
+      const server = connect({ ...address, ...settings })
+      this.#forward(client, server, () => delayMs, up)
+      this.#replies.add(this.#forward(server, client, () => delayMs + this.#replyDelayMs, down))
     })
   }
 
@@ -62,6 +70,16 @@ export class TcpRelay {
     for (const direction of this.#directions) direction.setSilent(true)
   }
 
+  /** Silences the server on the open connections. It still receives their requests. */
+  silenceReplies(): void {
+    for (const direction of this.#directions) if (this.#replies.has(direction)) direction.setSilent(true)
+  }
+
+  /** Adds a delay to the bytes that the server sends from now on, as if it were slow. */
+  delayReplies(delayMs: number): void {
+    this.#replyDelayMs = delayMs
+  }
+
   /** Silences the open connections and all new ones, as a partition does. */
   cut(): void {
     this.#isCut = true
@@ -74,12 +92,22 @@ export class TcpRelay {
     for (const direction of this.#directions) direction.setSilent(false)
   }
 
-  close(): void {
-    this.#server.close()
+  /** Closes the open connections, and drops their undelivered bytes. */
+  closeOpenConnections(): void {
     for (const direction of this.#directions) direction.destroy()
   }
 
-  #forward(sender: Socket, receiver: Socket, delayMs: number, bottleneck: Bottleneck | null): void {
+  close(): void {
+    this.#server.close()
+    this.closeOpenConnections()
+  }
+
+  #forward(
+    sender: Socket,
+    receiver: Socket,
+    delayMs: () => number,
+    bottleneck: Bottleneck | null,
+  ): Direction {
     const direction = new Direction(sender, receiver, delayMs, bottleneck)
     direction.setSilent(this.#isCut)
     this.#directions.add(direction)
@@ -87,6 +115,7 @@ export class TcpRelay {
       direction.destroy()
       this.#directions.delete(direction)
     })
+    return direction
   }
 }
 
@@ -124,13 +153,13 @@ class Direction {
   #isSilent = false
   #timer: NodeJS.Timeout | undefined
 
-  constructor(sender: Socket, receiver: Socket, delayMs: number, bottleneck: Bottleneck | null) {
+  constructor(sender: Socket, receiver: Socket, delayMs: () => number, bottleneck: Bottleneck | null) {
     this.#bottleneck = bottleneck
     this.#sender = sender
     this.#receiver = receiver
     const send = (payload: Segment['payload']): void => {
       if (receiver.destroyed) return
-      this.#segments.push({ dueMs: performance.now() + delayMs, payload })
+      this.#segments.push({ dueMs: performance.now() + delayMs(), payload })
       if (typeof payload !== 'string') this.#queuedBytes += payload.length
       this.#deliver()
     }

@@ -12,6 +12,7 @@ import {
   startHoldfast,
   temporaryDirectory,
 } from '../../integration/holdfast-process.ts'
+import { SERVING } from '../../support/launch-holdfast.ts'
 
 export type Release = 'previous' | 'current'
 type Ports = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', number>>
@@ -41,7 +42,7 @@ export class UpgradeNode {
   }
 
   async start(release: Release, ...flags: readonly string[]): Promise<void> {
-    await this.#spawn(release, flags).waitForOutput(/ is serving: .*\n/)
+    await this.#spawn(release, flags).waitForOutput(SERVING)
   }
 
   async assertStartFails(release: Release, flags: readonly string[], reason: RegExp): Promise<void> {

@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
 import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
+import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
 import {
   connectMilvus,
   connectRedis,
@@ -19,7 +20,6 @@ import { PROJECT_ROOT } from '../../../tools/source-files.ts'
 import { readEndpointsJson, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'
 import { createNumbers } from './counting-load.ts'
-import { startSlowProxy } from './slow-proxy.ts'
 
 const password = 'secret'
 
@@ -260,14 +260,16 @@ async function checkArgumentShapes(milvus: FailoverMilvus, sdk: MilvusClient): P
 
 test('the failover client replaces a silent connection, keeps a busy one, and reads health reports', async (t) => {
   const node = await startMilvusNode(t, [])
-  const proxy = await startSlowProxy(t, (await readEndpointsJson(node.directory)).redis.port)
+  const relay = await TcpRelay.start({ target: (await readEndpointsJson(node.directory)).redis })
+  t.after(() => relay.close())
+  const address = `${relay.address.host}:${relay.address.port}`
   const sends = t.mock.method(RedisHost.prototype, 'send').mock
-  const redis = await connectRedis({ hosts: [proxy.address], redis: { socketTimeout: 60_000 } })
+  const redis = await connectRedis({ hosts: [address], redis: { socketTimeout: 60_000 } })
   t.after(() => redis.disconnect())
-  const plain = new Redis(proxy.address)
+  const plain = new Redis(address)
   await plain.call('CLIENT', 'PAUSE', 2_000, 'WRITE').finally(() => plain.disconnect())
   assert.equal(await redis.flushall(), 'OK')
-  proxy.silence()
+  relay.silenceReplies()
   assert.equal(await redis.incr('n'), 1)
 
   const pings = t.mock.method(MilvusHost.prototype, 'ping').mock

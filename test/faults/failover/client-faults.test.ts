@@ -1,14 +1,14 @@
 /** `holdfast/client` on three real nodes, one of which is killed, frozen or slow. */
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
+import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
 import { connectMilvus, connectRedis, type HostState } from '../../../src/client/index.ts'
 import { milvusAddress } from '../../integration/milvus-client.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
 import { assertEachRowOnce, counterSteps, createNumbers, startLoad, vectorStep } from './counting-load.ts'
-import { type SlowProxy, startSlowProxy } from './slow-proxy.ts'
 
-type Victim = { readonly node: NodeProcess; readonly proxies: readonly SlowProxy[] }
+type Victim = { readonly node: NodeProcess; readonly relays: readonly TcpRelay[] }
 type Fault = { readonly inject: (victim: Victim) => unknown; readonly repair: (victim: Victim) => unknown }
 
 const TEST = { timeout: 120_000 }
@@ -37,24 +37,30 @@ test(
 // The slow host applies each write at once, so every retry on another host is a duplicate.
 test('a slow host causes no failed call or duplicate write, and is readmitted after it recovers', TEST, (t) =>
   rideThrough(t, 'slow', {
-    inject: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(3_000)),
-    repair: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(0)),
+    inject: ({ relays }) => relays.map((relay) => relay.delayReplies(3_000)),
+    repair: ({ relays }) => relays.map((relay) => relay.delayReplies(0)),
   }),
 )
+
+function addressOf({ address }: TcpRelay): string {
+  return `${address.host}:${address.port}`
+}
 
 /** Injects the fault into the data group's leader under load, so that the cluster fails over at the same time as the client. */
 async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<void> {
   await cluster.untilSettled()
   const node = await cluster.leader()
   const others = cluster.nodes.filter((other) => other !== node)
-  const redisProxy = await startSlowProxy(t, node.redis.port)
-  const milvusProxy = await startSlowProxy(t, Number((await milvusAddress(node.directory)).split(':')[1]))
+  const redisRelay = await TcpRelay.start({ target: node.redis })
+  const milvusPort = Number((await milvusAddress(node.directory)).split(':')[1])
+  const milvusRelay = await TcpRelay.start({ target: { ...node.redis, port: milvusPort } })
+  for (const relay of [redisRelay, milvusRelay]) t.after(() => relay.close())
   const policy = { ejectMaxMs: 2_000 }
-  const redisHosts = [redisProxy.address, ...others.map(({ redis }) => `${redis.host}:${redis.port}`)]
+  const redisHosts = [addressOf(redisRelay), ...others.map(({ redis }) => `${redis.host}:${redis.port}`)]
   const redis = await connectRedis({ hosts: redisHosts, ...policy })
   t.after(() => redis.disconnect())
   const milvusHosts = [
-    milvusProxy.address,
+    addressOf(milvusRelay),
     ...(await Promise.all(others.map((one) => milvusAddress(one.directory)))),
   ]
   const milvus = await connectMilvus({ hosts: milvusHosts, ...policy })
@@ -68,7 +74,7 @@ async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<
 
   const load = startLoad([vectorStep(milvus, name), ...counterSteps(redis, name)])
   const victimStates = (): (HostState | undefined)[] => [redis.hosts()[0], milvus.hosts()[0]]
-  const victim = { node, proxies: [redisProxy, milvusProxy] }
+  const victim = { node, relays: [redisRelay, milvusRelay] }
   await load.advance(10)
   await fault.inject(victim)
   while (!victimStates().every((state) => state?.isEjected)) await load.advance(1)
@@ -81,7 +87,7 @@ async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<
   await assertEachRowOnce(milvus, name, rows)
   assert.equal(await redis.get(`${name}:n`), String(increments))
   assert.equal(await redis.get(`{${name}}:left`), String(transactions))
-  for (const { address } of victim.proxies)
+  for (const address of victim.relays.map(addressOf))
     for (const event of ['eject', 'readmit'])
       assert(events.includes(`${event} ${address}`), `${event} ${address}`)
   const count = (event: string): number => events.filter((line) => line.startsWith(event)).length

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
 import { type Step, startLoad } from './counting-load.ts'
-import { type SlowProxy, startSlowProxy } from './slow-proxy.ts'
 
-type Victim = { readonly node: NodeProcess; readonly proxy: SlowProxy }
+type Victim = { readonly node: NodeProcess; readonly relay: TcpRelay }
 type Fault = { readonly inject: (victim: Victim) => unknown; readonly repair: (victim: Victim) => unknown }
 
 const TEST = { timeout: 180_000 }
@@ -19,18 +19,17 @@ before(async () => {
 })
 after(() => cluster?.destroy())
 
-// The node applies writes whose replies the proxy still holds, so their retries are duplicates.
+// The node applies writes whose replies the relay still holds, so their retries are duplicates.
 test('a killed node causes no failed call, duplicate write or lost element', TEST, (t) =>
   rideThrough(t, 'killed', {
-    inject: async ({ node, proxy }) => {
-      proxy.setDelay(60_000)
+    inject: async ({ node, relay }) => {
+      relay.delayReplies(60_000)
       await delay(300)
       await node.kill()
+      relay.delayReplies(0)
+      relay.closeOpenConnections()
     },
-    repair: ({ node, proxy }) => {
-      proxy.setDelay(0)
-      return node.start()
-    },
+    repair: ({ node }) => node.start(),
   }),
 )
 
@@ -48,13 +47,16 @@ test('a frozen node causes no failed call, duplicate write or lost element', TES
 async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<void> {
   await cluster.untilSettled()
   const node = await cluster.leader()
-  const proxies = await Promise.all(cluster.nodes.map(({ redis }) => startSlowProxy(t, redis.port)))
-  const proxy = proxies[cluster.nodes.indexOf(node)] as SlowProxy
-  const others = proxies.filter((other) => other !== proxy)
-  for (const other of others) other.setRefusing(true)
-  const db = await connect(`holdfast://${proxies.map(({ address }) => address).join()}`, {
-    deadlineMs: 60_000,
-  })
+  let areOthersRefusing = true
+  const relays = await Promise.all(
+    cluster.nodes.map((each) =>
+      TcpRelay.start({ target: () => (each !== node && areOthersRefusing ? null : each.redis) }),
+    ),
+  )
+  for (const each of relays) t.after(() => each.close())
+  const relay = relays[cluster.nodes.indexOf(node)] as TcpRelay
+  const hosts = relays.map(({ address }) => `${address.host}:${address.port}`)
+  const db = await connect(`holdfast://${hosts.join()}`, { deadlineMs: 60_000 })
   t.after(() => db.close())
   const resubscribed = Promise.withResolvers<void>()
   const subscription = await db.subscribe(name, { onResubscribe: resubscribed.resolve })
@@ -66,16 +68,16 @@ async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<
   }
   const load = startLoad([insert, ...keySteps(db, name)])
   await load.advance(3)
-  for (const other of others) other.setRefusing(false)
+  areOthersRefusing = false
 
-  await fault.inject({ node, proxy })
+  await fault.inject({ node, relay })
   await load.advance(5)
   await resubscribed.promise
   await db.keys.command('RPUSH', `${name}:idle`, 'job')
   assert.deepEqual(await idle, [`${name}:idle`, 'job'])
   await db.publish(name, 'after')
   assert.equal((await subscription[Symbol.asyncIterator]().next()).value?.text, 'after')
-  await fault.repair({ node, proxy })
+  await fault.repair({ node, relay })
   await load.advance(5)
   const [inserts = 0, batches = 0] = await load.stop()
   assert.equal(await rows.count(), inserts)

@@ -1,13 +1,15 @@
 /**
  * Three real nodes get SIGTERM in turn, under blocking consumers and gRPC writers. Every element must be received exactly once,
  * every row must be stored exactly once, and no call may fail. The unmodified clients have the settings of
- * docs/operations/failover.md, and always reconnect to the node that stops next.
+ * docs/operations/failover.md, and always reconnect to the node that stops next. A node stops as soon as the previous one
+ * answers `/readyz` with 200. With `--wipe`, it also loses its data directory, and rejoins under its name.
  *
- *   node test/faults/failover/graceful-restarts.ts [--restarts 50]
+ *   node test/faults/failover/graceful-restarts.ts [--restarts 50] [--wipe]
  */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
+import { rm } from 'node:fs/promises'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -30,8 +32,11 @@ const IDLE_PAUSE_MS = 400
 /** Below the recipe's socket timeout, with a margin for a busy host. */
 const BLOCK_MS = 2_000
 const END = 'end'
+const POLL_MS = 20
 
-const { values } = parseArgs({ options: { restarts: { type: 'string', default: '50' } } })
+const { values } = parseArgs({
+  options: { restarts: { type: 'string', default: '50' }, wipe: { type: 'boolean', default: false } },
+})
 const restarts = numberOption('--restarts', values.restarts)
 
 function connectConsumer(t: TestContext, port: number): Redis {
@@ -64,6 +69,15 @@ async function consume(redis: Redis, received: number[]): Promise<void> {
     if (element === END) return
     received.push(Number(element))
   }
+}
+
+/** Resolves when the node is ready. The test's timeout bounds the wait. */
+async function restartNode(node: NodeProcess, all: readonly NodeProcess[]): Promise<void> {
+  if (values.wipe) await rm(node.directory, { recursive: true })
+  const peers = all.filter((other) => other !== node).map(({ peer }) => `${peer.host}:${peer.port}`)
+  await node.start(values.wipe ? [`--join=${peers.join(',')}`] : [])
+  const url = `http://${node.http.host}:${node.http.port}/readyz`
+  while (!(await fetch(url, { headers: { connection: 'close' } })).ok) await sleep(POLL_MS)
 }
 
 test(`${restarts} graceful restarts lose nothing and fail no call`, {
@@ -114,8 +128,7 @@ test(`${restarts} graceful restarts lose nothing and fail no call`, {
     // A pop that outlasts drain-timeout loses its element.
     t.diagnostic(`${node.id} stopped in ${Math.round(performance.now() - stoppingMs)} ms`)
     isStarting = true
-    await node.start()
-    await cluster.untilSettled()
+    await restartNode(node, cluster.nodes)
     isStarting = false
   }
 

@@ -1,8 +1,7 @@
 /** A real node on a small filesystem of its own. Mounting needs root. */
 
 import assert from 'node:assert/strict'
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFileSync } from 'node:child_process'
 import {
   closeSync,
   mkdirSync,
@@ -20,7 +19,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { type EndpointsJson, hasEndpoints, readEndpointsJson } from '../../integration/holdfast-process.ts'
-import { MAIN } from '../../support/cli-main.ts'
+import { type HoldfastProcess, launchHoldfast } from '../../support/launch-holdfast.ts'
 
 export const MIB: number = 1024 * 1024
 /** The guarantee under test: writes resume within a minute. Also the timeout of every other wait. */
@@ -45,7 +44,8 @@ export class SmallNode {
   /** Receives standard output and standard error. */
   logPath: string = join(this.#root, 'log')
   flags: readonly string[] = []
-  #child: ChildProcess | null = null
+  /** Null once the process has exited. */
+  #process: HoldfastProcess | null = null
   #endpoints: EndpointsJson | null = null
 
   constructor(sizeMib: number, filesystem: Filesystem = 'tmpfs') {
@@ -75,37 +75,30 @@ export class SmallNode {
   }
 
   /** A restart keeps the peer port, so that nodes that restart together find each other. */
-  async start(main: string = MAIN): Promise<void> {
+  async start(): Promise<void> {
     rmSync(join(this.directory, 'endpoints.json'), { force: true })
     const ports = ['redis', 'milvus', 'http'].flatMap((name) => [`--${name}-port`, '0'])
     const peer = ['--peer-port', String(this.#endpoints?.peer.port ?? 0)]
-    const words = [
-      main,
-      'start',
-      '--stop-with-stdin',
-      '--data-dir',
-      this.directory,
-      ...ports,
-      ...peer,
-      ...this.flags,
-    ]
-    const log = openSync(this.logPath, 'a')
-    const child = spawn(process.execPath, words, { stdio: ['pipe', log, log] })
-    closeSync(log)
-    this.#child = child
+    const words = ['start', '--stop-with-stdin', '--data-dir', this.directory, ...ports, ...peer]
+    const outputFile = openSync(this.logPath, 'a')
+    this.#process = launchHoldfast([...words, ...this.flags], { outputFile })
+    closeSync(outputFile)
+    void this.#process.exited.then(() => {
+      this.#process = null
+    })
     await until('the node serves', () => {
-      if (hasExited(child)) assert.fail(`the node exited:\n${this.log.slice(-2_000)}`)
+      if (this.#process === null) assert.fail(`the node exited:\n${this.log.slice(-2_000)}`)
       return hasEndpoints(this.directory)
     })
     this.#endpoints = await readEndpointsJson(this.directory)
   }
 
   async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
-    const child = this.#child
-    if (child === null || hasExited(child)) return
-    child.kill(signal)
-    await once(child, 'exit', { signal: AbortSignal.timeout(TIMEOUT_MS) })
-    if (signal === 'SIGTERM') assert.equal(child.exitCode, 0, this.log.slice(-2_000))
+    const running = this.#process
+    if (running === null) return
+    running.kill(signal)
+    await until('the node exits', () => this.#process === null)
+    if (signal === 'SIGTERM') assert.equal((await running.exited).code, 0, this.log.slice(-2_000))
   }
 
   async get(path: string): Promise<{ readonly status: number; readonly text: string }> {
@@ -154,8 +147,4 @@ export async function startCluster(nodes: readonly SmallNode[]): Promise<void> {
       ({ replicas }) => replicas.filter(({ role }) => role !== 'learner').length === nodes.length,
     )
   })
-}
-
-function hasExited(child: ChildProcess): boolean {
-  return child.exitCode !== null || child.signalCode !== null
 }

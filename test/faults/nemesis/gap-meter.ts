@@ -3,13 +3,11 @@
 export class GapMeter {
   #lastMs: number | null = null
   #longestMs: number | null = null
-  #count = 0
 
   /** Records an acknowledged write. */
   record(nowMs: number): void {
     if (this.#longestMs !== null) {
       this.#longestMs = Math.max(this.#longestMs, nowMs - (this.#lastMs ?? nowMs))
-      this.#count += 1
     }
     this.#lastMs = nowMs
   }
@@ -18,12 +16,6 @@ export class GapMeter {
   start(nowMs: number): void {
     this.#lastMs ??= nowMs
     this.#longestMs = 0
-    this.#count = 0
-  }
-
-  /** Acknowledgements since the start. */
-  get count(): number {
-    return this.#count
   }
 
   /** Returns the longest gap between acknowledgements, including the one that is still open. */

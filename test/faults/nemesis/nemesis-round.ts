@@ -53,7 +53,7 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
     faults.map(async (fault, at) => {
       // Stagger the faults.
       await sleep((at * random.next() * durationMs) / 2)
-      return fault.run(world, random.fork(`${fault.name}-${at}`), durationMs)
+      return fault.run(world, random.fork(`${fault.name}-${at}`), durationMs, pauses)
     }),
   )
   const healedMs = await untilRecovered(world, findings)

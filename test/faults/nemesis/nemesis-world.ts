@@ -20,6 +20,10 @@ export type WorldOptions = {
   /** Whether to use namespaces and small disks. Requires `rerunInNamespaces`. */
   readonly usesNamespaces: boolean
   readonly ignoresFsync: boolean
+  /** The delay of every sync once the cluster has formed, also between faults. */
+  readonly syncDelayMs?: number
+  /** Further flags of every node. */
+  readonly flags?: readonly string[]
 }
 
 /** A startup failure caused by the host's disk, memory or file descriptors. */
@@ -34,6 +38,7 @@ export class NemesisWorld {
   readonly findings: string[] = []
   /** The number of power losses that undid unsynced changes. */
   powerLosses = 0
+  readonly #options: WorldOptions
   readonly #directory: string
   readonly #disks: ReadonlyMap<string, NodeDiskFaults>
   readonly #expectedExits = new Set<NodeProcess>()
@@ -41,16 +46,19 @@ export class NemesisWorld {
   readonly #starting = new Set<Promise<void>>()
 
   constructor(
+    options: WorldOptions,
     directory: string,
     cluster: RealCluster,
     network: PacketNetwork | null,
     disks: ReadonlyMap<string, NodeDiskFaults>,
   ) {
+    this.#options = options
     this.#directory = directory
     this.cluster = cluster
     this.network = network
     this.#disks = disks
     for (const node of cluster.nodes) this.#watch(node)
+    this.heal()
   }
 
   disk(node: NodeProcess): NodeDiskFaults {
@@ -95,7 +103,8 @@ export class NemesisWorld {
     await this.kill(node)
     // The node has not written anything yet.
     if (this.disk(node).journalBytes === 0) return
-    const chance = random.pick(KEEP_CHANCES)
+    // A negative control must lose something.
+    const chance = this.#options.ignoresFsync ? null : random.pick(KEEP_CHANCES)
     const report = this.disk(node).simulatePowerLoss(
       chance === null ? null : { chance, random: () => random.next() },
     )
@@ -128,7 +137,7 @@ export class NemesisWorld {
   heal(): void {
     this.network?.heal()
     for (const node of this.cluster.nodes) {
-      this.disk(node).fail({})
+      this.disk(node).fail({ syncDelayMs: this.#options.syncDelayMs ?? 0 })
       this.disk(node).free()
       if (!node.isRunning) this.start(node)
     }
@@ -195,6 +204,7 @@ export async function createWorld(options: WorldOptions): Promise<NemesisWorld> 
     : null
   const cluster = await startCluster({
     nodes: options.nodes,
+    flags: options.flags ?? [],
     prepareHome: async (id, networkIndex) => {
       const disk = await prepareNodeDisk(networkIndex, {
         isSmall: options.usesNamespaces,
@@ -211,7 +221,7 @@ export async function createWorld(options: WorldOptions): Promise<NemesisWorld> 
           launcher: (id) => network.launcher(Number(id.slice(1))),
         }),
   })
-  return new NemesisWorld(directory, cluster, network, disks)
+  return new NemesisWorld(options, directory, cluster, network, disks)
 }
 
 function describeExit({ code, signal }: Exit): string {

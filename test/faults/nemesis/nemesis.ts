@@ -2,15 +2,16 @@
  * Injects every fault that this host supports into real processes under client load, and verifies the results with the
  * simulator's checkers.
  *
- *   node test/faults/nemesis/nemesis.ts [--minutes 3] [--seed 1] [--nodes 3] [--faults kill,disk,...]
- *        [--together 0.3] [--no-sync] [--json] [--verbose]
+ *   node test/faults/nemesis/nemesis.ts [--minutes 3 | --rounds N] [--seed 1] [--nodes 3] [--faults kill,disk,...]
+ *        [--together 0.3] [--no-sync] [--sync-delay MS] [--client plain|ioredis] [--json] [--verbose]
  *
- * `--faults` takes names of faults and of families (process, network, disk); the default is all that this host
+ * `--faults` takes names of faults and of families (process, network, disk, leader); the default is all of the first three that this host
  * supports. Network faults and full disks need root (namespaces), and all faults need Linux and gcc.
  *
  * Exits with 1 if a reply was wrong, an acknowledged write was lost or applied twice, or a node exited unexpectedly or
  * did not recover. The run then keeps the evidence and prints its path.
  */
+import assert from 'node:assert/strict'
 import { existsSync, readdirSync, rmdirSync } from 'node:fs'
 import { mkdtemp, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -22,8 +23,10 @@ import { numberOption } from '../../../tools/number-option.ts'
 import { compareStopped } from './compare-stopped.ts'
 import { DISK_FAULTS } from './faults/disk-faults.ts'
 import type { Fault } from './faults/fault.ts'
+import { LEADER_FAULTS, writerOptionsFor } from './faults/leader-faults.ts'
 import { NETWORK_FAULTS } from './faults/network-faults.ts'
 import { PROCESS_FAULTS } from './faults/process-faults.ts'
+import { connectIoredis } from './ioredis-connection.ts'
 import { LibraryWriter } from './library-writer.ts'
 import { NemesisReport } from './nemesis-report.ts'
 import { runRound } from './nemesis-round.ts'
@@ -31,15 +34,19 @@ import { createWorld, type NemesisWorld } from './nemesis-world.ts'
 import { namespacesMissing, rerunInNamespaces } from './network/private-namespaces.ts'
 import { PauseMeter } from './pause-meter.ts'
 import { powerLossUnavailable } from './power-loss/build-shim.ts'
+import { connectResp } from './resp-connection.ts'
 
 const { values } = parseArgs({
   options: {
     minutes: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
     seed: { type: 'string', default: '1' },
     nodes: { type: 'string', default: '3' },
     faults: { type: 'string', default: '' },
     together: { type: 'string', default: '0.3' },
     'no-sync': { type: 'boolean', default: false },
+    'sync-delay': { type: 'string', default: '0' },
+    client: { type: 'string', default: 'plain' },
     json: { type: 'boolean', default: false },
     verbose: { type: 'boolean', default: false },
     /** Set when the run is already in its own namespaces. */
@@ -47,11 +54,16 @@ const { values } = parseArgs({
   },
 })
 const minutes = numberOption('--minutes', values.minutes)
+const rounds = values.rounds === undefined ? null : numberOption('--rounds', values.rounds)
+const syncDelayMs = numberOption('--sync-delay', values['sync-delay'])
+const connect =
+  { plain: connectResp, ioredis: connectIoredis }[values.client] ??
+  assert.fail('--client is plain or ioredis')
 const seed = numberOption('--seed', values.seed)
 const nodes = numberOption('--nodes', values.nodes)
 const together = numberOption('--together', values.together)
 
-const ALL_FAULTS = [...PROCESS_FAULTS, ...NETWORK_FAULTS, ...DISK_FAULTS]
+const ALL_FAULTS = [...PROCESS_FAULTS, ...NETWORK_FAULTS, ...DISK_FAULTS, ...LEADER_FAULTS]
 const FAULT_MS_MIN = 300
 const FAULT_MS_MAX = 5_000
 
@@ -64,7 +76,7 @@ function chooseFaults(usesNamespaces: boolean): readonly Fault[] {
       )
   }
   const isSelected = ({ name, family }: Fault): boolean =>
-    names.length === 0 || names.includes(name) || names.includes(family)
+    (names.length === 0 && family !== 'leader') || names.includes(name) || names.includes(family)
   return ALL_FAULTS.filter((fault) => isSelected(fault) && (usesNamespaces || !fault.needsNamespaces))
 }
 
@@ -72,8 +84,8 @@ function chooseFaults(usesNamespaces: boolean): readonly Fault[] {
 function* schedule(faults: readonly Fault[], random: SimRandom): Generator<readonly Fault[]> {
   for (;;) {
     for (const fault of random.shuffle([...faults])) {
-      const others = faults.filter(({ family }) => family !== fault.family)
-      const isSingleFault = others.length === 0 || !random.chance(together)
+      const others = faults.filter(({ family }) => family !== fault.family && family !== 'leader')
+      const isSingleFault = fault.family === 'leader' || others.length === 0 || !random.chance(together)
       yield isSingleFault ? [fault] : [fault, random.pick(others)]
     }
   }
@@ -86,7 +98,7 @@ async function injectFaults(
 ): Promise<void> {
   const random = createSimRandom(seed)
   const library = await LibraryWriter.start(world.cluster.endpoints)
-  const pauses = new PauseMeter(world.cluster.endpoints, seed)
+  const pauses = new PauseMeter(world.cluster.endpoints, seed, { ...writerOptionsFor(faults), connect })
   const endMs = performance.now() + minutes * 60_000
   report.memory(world.memory())
   let round = 0
@@ -100,7 +112,7 @@ async function injectFaults(
       report.memory(world.memory())
       if (values.verbose) console.error(report.line(result))
       if (result.findings.length > 0) await report.saveEvidence(result, world)
-      if (performance.now() > endMs) break
+      if (rounds === null ? performance.now() > endMs : round >= rounds) break
     }
   } finally {
     await pauses.stopClients()
@@ -133,6 +145,7 @@ async function main(): Promise<number> {
     seed,
     usesNamespaces: values.inside,
     ignoresFsync: values['no-sync'],
+    syncDelayMs,
   }).catch((error: unknown) => {
     console.error(error)
     process.exit(1)
@@ -155,15 +168,17 @@ async function main(): Promise<number> {
 }
 
 if (import.meta.main) {
-  const reason = values.inside ? null : await namespacesMissing()
   try {
-    if (!values.inside && reason === null) {
+    const needsNamespaces = !values.inside && chooseFaults(true).some((fault) => fault.needsNamespaces)
+    const reason = needsNamespaces ? await namespacesMissing() : null
+    if (needsNamespaces && reason === null) {
       process.exitCode = await rerunInNamespaces(fileURLToPath(import.meta.url), [
         ...process.argv.slice(2),
         '--inside',
       ])
     } else {
-      if (reason !== null) console.error(`skipping network and full-disk faults: ${reason}`)
+      // In the format of a skipped test, which .ci/run reports.
+      if (reason !== null) console.error(`﹣ network and full-disk faults # ${reason}`)
       process.exitCode = await main()
     }
   } catch (error) {

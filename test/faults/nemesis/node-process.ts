@@ -6,13 +6,17 @@
  */
 
 import assert from 'node:assert/strict'
-import { type ChildProcess, spawn } from 'node:child_process'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { MAIN } from '../../support/cli-main.ts'
+import {
+  type ExitState,
+  type HoldfastProcess,
+  launchHoldfast,
+  SERVING,
+} from '../../support/launch-holdfast.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
-export type Exit = { readonly code: number | null; readonly signal: string | null }
+export type Exit = ExitState
 
 export type NodeProcessOptions = {
   readonly id: string
@@ -33,23 +37,19 @@ type EndpointsJson = {
   readonly peer: Endpoint
 }
 
-/** The startup timeout. It is far longer than a startup on a busy host, so only a hung node reaches it. */
-const START_MS_MAX = 60_000
-const LOG_LINES_KEPT = 400
+const LOG_CHARS_KEPT = 100_000
 
-const alive = new Set<ChildProcess>()
-process.on('exit', () => {
-  for (const child of alive) child.kill('SIGKILL')
-})
+// Exiting runs the handlers that kill the nodes and remove their files.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
 
 export class NodeProcess {
   readonly id: string
   readonly directory: string
   readonly #options: NodeProcessOptions
-  #child: ChildProcess | null = null
+  /** The current or most recent process. */
+  #process: HoldfastProcess | null = null
+  #isRunning = false
   #exited: Promise<Exit> = Promise.resolve({ code: 0, signal: null })
-  #lines: string[] = []
   #endpoints: EndpointsJson | null = null
   /** The duration of the last startup, for the run's report. */
   lastStartMs = 0
@@ -61,11 +61,11 @@ export class NodeProcess {
   }
 
   get isRunning(): boolean {
-    return this.#child !== null
+    return this.#isRunning
   }
 
   get pid(): number {
-    return this.#child?.pid ?? assert.fail(`node ${this.id} is not running`)
+    return this.#running().pid
   }
 
   /** The endpoint of the last start. Clients of a killed node may still try it. */
@@ -87,19 +87,22 @@ export class NodeProcess {
   }
 
   get log(): string {
-    return this.#lines.map((line) => `${this.id} | ${line}\n`).join('')
+    const text = this.#process === null ? '' : this.#process.out() + this.#process.err()
+    return text.replace(/.+\n?/g, (line) => `${this.id} | ${line.trimEnd()}\n`)
   }
 
   /** Resolves when the node serves. */
   async start(moreFlags: readonly string[] = []): Promise<void> {
-    assert(this.#child === null, `node ${this.id} is already running`)
+    assert(!this.#isRunning, `node ${this.id} is already running`)
     const startedMs = performance.now()
-    const child = this.#spawn(moreFlags)
-    await this.#untilReady(child)
+    const started = this.#launch(moreFlags)
+    await started.waitForOutput(SERVING).catch((error: unknown) => {
+      throw new Error(`node ${this.id}: ${(error as Error).message}`)
+    })
     this.#endpoints = JSON.parse(
       await readFile(join(this.directory, 'endpoints.json'), 'utf8'),
     ) as EndpointsJson
-    assert.equal(this.#endpoints.pid, child.pid)
+    assert.equal(this.#endpoints.pid, started.pid)
     this.lastStartMs = performance.now() - startedMs
   }
 
@@ -115,12 +118,11 @@ export class NodeProcess {
   }
 
   signal(signal: NodeJS.Signals): void {
-    assert(this.#child !== null, `node ${this.id} is not running`)
-    assert(this.#child.kill(signal), `node ${this.id} could not be sent ${signal}`)
+    this.#running().kill(signal)
   }
 
-  #spawn(moreFlags: readonly string[]): ChildProcess {
-    const { id, directory, flags, environment, launcher = [], program: main = MAIN } = this.#options
+  #launch(moreFlags: readonly string[]): HoldfastProcess {
+    const { id, directory, flags, environment, launcher = [], program } = this.#options
     const words = [
       'start',
       '--node-id',
@@ -131,52 +133,18 @@ export class NodeProcess {
       ...flags,
       ...moreFlags,
     ]
-    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('HOLDFAST_'))
-    const [program, ...before] = [...launcher, process.execPath]
-    const child = spawn(program, [...before, main, ...words], {
-      stdio: ['pipe', 'pipe', 'pipe'],
-      env: { ...Object.fromEntries(inherited), ...environment },
+    const options = { environment, launcher, outputCharsMax: LOG_CHARS_KEPT }
+    this.#process = launchHoldfast(words, program === undefined ? options : { ...options, main: program })
+    this.#isRunning = true
+    this.#exited = this.#process.exited.then((exit) => {
+      this.#isRunning = false
+      return exit
     })
-    alive.add(child)
-    this.#child = child
-    this.#lines = []
-    child.stdin?.on('error', () => undefined)
-    for (const stream of [child.stdout, child.stderr])
-      stream?.on('data', (chunk: Buffer) => this.#keep(chunk))
-    this.#exited = new Promise((resolve, reject) => {
-      child.once('error', reject)
-      child.once('close', (code, signal) => {
-        alive.delete(child)
-        this.#child = null
-        resolve({ code, signal })
-      })
-    })
-    return child
+    return this.#process
   }
 
-  async #untilReady(child: ChildProcess): Promise<void> {
-    const ready = new Promise<'ready'>((resolve) => {
-      let text = ''
-      child.stdout?.on('data', (chunk: Buffer) => {
-        text += String(chunk)
-        if (/ is serving: .*\n/.test(text)) resolve('ready')
-      })
-    })
-    let timer: NodeJS.Timeout | undefined
-    const late = new Promise<'late'>((resolve) => {
-      timer = setTimeout(() => resolve('late'), START_MS_MAX)
-    })
-    const outcome = await Promise.race([ready, late, this.#exited])
-    clearTimeout(timer)
-    if (outcome === 'ready') return
-    const how =
-      outcome === 'late' ? `was not ready within ${START_MS_MAX} ms` : `exited (${JSON.stringify(outcome)})`
-    throw new Error(`node ${this.id} ${how}\n${this.log}`)
-  }
-
-  #keep(chunk: Buffer): void {
-    this.#lines.push(...String(chunk).trimEnd().split('\n'))
-    if (this.#lines.length > LOG_LINES_KEPT) this.#lines = this.#lines.slice(-LOG_LINES_KEPT)
+  #running(): HoldfastProcess {
+    return (this.#isRunning ? this.#process : null) ?? assert.fail(`node ${this.id} is not running`)
   }
 
   #known(): EndpointsJson {

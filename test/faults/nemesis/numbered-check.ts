@@ -9,7 +9,6 @@ const KEYS_PER_READ = 500
 const FINDINGS_MAX = 50
 
 export type Findings = {
-  readonly keysRead: number
   readonly lost: readonly string[]
   readonly doubled: readonly string[]
 }
@@ -21,23 +20,18 @@ export async function checkAll(
 ): Promise<Findings> {
   const lost: string[] = []
   const doubled: string[] = []
-  let keysRead = 0
   for (const endpoint of endpoints) {
     const connection = await connect(endpoint)
     for (const client of clients) {
-      keysRead += await checkSets(connection, client, lost)
+      await checkSets(connection, client, lost)
       checkCounter(client, await connection.call('GET', client.counterKey), lost, doubled)
     }
     connection.close()
   }
-  return { keysRead, lost: lost.slice(0, FINDINGS_MAX), doubled: doubled.slice(0, FINDINGS_MAX) }
+  return { lost: lost.slice(0, FINDINGS_MAX), doubled: doubled.slice(0, FINDINGS_MAX) }
 }
 
-async function checkSets(
-  connection: TestConnection,
-  client: NumberedClient,
-  lost: string[],
-): Promise<number> {
+async function checkSets(connection: TestConnection, client: NumberedClient, lost: string[]): Promise<void> {
   const keys = [...client.expected.keys()]
   for (let from = 0; from < keys.length; from += KEYS_PER_READ) {
     const some = keys.slice(from, from + KEYS_PER_READ)
@@ -53,7 +47,6 @@ async function checkSets(
       )
     })
   }
-  return keys.length
 }
 
 function checkCounter(client: NumberedClient, reply: ReplyValue, lost: string[], doubled: string[]): void {

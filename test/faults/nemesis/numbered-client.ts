@@ -8,7 +8,6 @@
  * expected values of the old ones.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { GapMeter } from './gap-meter.ts'
 import type { Endpoint } from './node-process.ts'
 import { type Connect, ConnectionLost, ReplyError, type TestConnection } from './resp-connection.ts'
 
@@ -37,7 +36,6 @@ const PADDING = 'x'.repeat(64)
 
 export class NumberedClient {
   readonly name: string
-  readonly gap = new GapMeter()
   readonly expected = new Map<string, Expected>()
   readonly errors = new Map<string, number>()
   /** One message per consistency violation. */
@@ -210,7 +208,6 @@ export class NumberedClient {
   #recordAcknowledged(): void {
     const nowMs = performance.now()
     this.acknowledged += 1
-    this.gap.record(nowMs)
     this.#options.onAcknowledged(nowMs)
   }
 }

@@ -61,7 +61,7 @@ const LAG_MAX = 200
  */
 const APPLY_LAG_MAX = 50
 
-/** The cluster directories to remove at exit, even if the run is interrupted. The nodes are killed first (node-process.ts). */
+/** The cluster directories to remove at exit, even if the run is interrupted. The nodes are killed first (launch-holdfast.ts). */
 const directories = new Set<string>()
 process.on('exit', () => {
   for (const directory of directories) rmSync(directory, { recursive: true, force: true })

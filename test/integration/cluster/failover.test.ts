@@ -1,60 +1,39 @@
 /**
- * Three real processes under continuous writes, with a leader that is killed, stopped or frozen. Safety is asserted for
- * every write, and `runKills` rejects unless every client resumes writing while the old leader is down.
- * test/faults/nemesis/kill-test.ts measures failover times.
+ * Three real processes under continuous writes, with a leader that is killed, stopped or frozen. Every write is verified,
+ * and each fault rejects unless every client resumes writing while the old leader is down.
  */
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
-import { type KillResult, runKills } from '../../faults/nemesis/kill-run.ts'
+import { LEADER_CUT, LEADER_FREEZE, LEADER_TERM } from '../../faults/nemesis/faults/leader-faults.ts'
+import { createWorld, type NemesisWorld } from '../../faults/nemesis/nemesis-world.ts'
 import { powerLossUnavailable } from '../../faults/nemesis/power-loss/build-shim.ts'
-import {
-  type PowerLossCluster,
-  startPowerLossCluster,
-} from '../../faults/nemesis/power-loss/power-loss-cluster.ts'
-import { type RealCluster, startCluster } from '../../faults/nemesis/real-cluster.ts'
+import { repeatFault } from '../../faults/nemesis/repeat-fault.ts'
 
 /** The maximum allowed drain timeout, so that a node that waits for it cannot be mistaken for a slow one. */
 const DRAIN_TIMEOUT_MS = 60_000
-const CLUSTER = { nodes: 3, flags: [`--drain-timeout=${DRAIN_TIMEOUT_MS}ms`] }
 
-const noPowerLoss = await powerLossUnavailable()
-
-function assertDurable(result: KillResult): void {
-  assert.deepEqual([result.lost, result.doubled, result.stale], [[], [], []])
-  assert.ok(result.acknowledged > 100, `only ${result.acknowledged} writes were acknowledged`)
-  assert.ok(result.keysRead > 0)
-}
-
-describe('failover', () => {
-  let cluster: RealCluster
-  let powerLoss: PowerLossCluster | null = null
+describe('failover', { skip: (await powerLossUnavailable()) ?? false }, () => {
+  let world: NemesisWorld
   before(async () => {
-    powerLoss = noPowerLoss === null ? await startPowerLossCluster({ ...CLUSTER, seed: 1 }) : null
-    cluster = powerLoss?.cluster ?? (await startCluster(CLUSTER))
+    const flags = [`--drain-timeout=${DRAIN_TIMEOUT_MS}ms`]
+    world = await createWorld({ nodes: 3, seed: 1, usesNamespaces: false, ignoresFsync: false, flags })
   })
-  after(() => cluster?.destroy())
+  after(() => world?.destroy())
 
-  const name =
-    noPowerLoss === null ? 'kill -9 and power loss of the leader' : `kill -9 of the leader (${noPowerLoss})`
-  test(`${name}: no acknowledged write is lost or applied twice`, async () => {
-    const afterKill = powerLoss?.losePower
-    const kill = { kills: 3, signal: 'SIGKILL', clients: 8, seed: 1 } as const
-    const result = await runKills(cluster, afterKill === undefined ? kill : { ...kill, afterKill })
-    assertDurable(result)
-    assert.deepEqual(result.exits, { SIGKILL: 3 })
+  test('kill -9 and power loss of the leader: no acknowledged write is lost or applied twice', async () => {
+    assert.deepEqual(await repeatFault(world, LEADER_CUT, 3, 1), [])
   })
 
   test('on SIGTERM the leader exits with 0 before the drain timeout, and clients of other nodes see no error', async () => {
-    const result = await runKills(cluster, { kills: 1, signal: 'SIGTERM', clients: 8, seed: 2 })
-    assertDurable(result)
-    assert.deepEqual(result.exits, { 'code 0': 1 })
-    assert.ok(result.stopMs.max < DRAIN_TIMEOUT_MS, 'the leader waited for the drain timeout')
-    assert.equal(result.survivorErrors, 0)
+    const startMs = performance.now()
+    const stopMs = Promise.race(world.cluster.nodes.map((node) => node.exited)).then(
+      () => performance.now() - startMs,
+    )
+    assert.deepEqual(await repeatFault(world, LEADER_TERM, 1, 2), [])
+    assert.ok((await stopMs) < DRAIN_TIMEOUT_MS, 'the leader waited for the drain timeout')
   })
 
   test('a frozen leader is replaced, and serves no stale read after it resumes', async () => {
-    const result = await runKills(cluster, { kills: 1, signal: 'SIGSTOP', clients: 8, seed: 3 })
-    assertDurable(result)
-    assert.deepEqual(result.exits, { SIGSTOP: 1 })
+    assert.deepEqual(await repeatFault(world, LEADER_FREEZE, 1, 3), [])
   })
 })

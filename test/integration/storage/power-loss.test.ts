@@ -8,7 +8,8 @@ import { existsSync, mkdirSync, readFileSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { createRocksEngineStore } from '../../../src/env-node/engine/rocksdb-store.ts'
-import { runKills } from '../../faults/nemesis/kill-run.ts'
+import { LEADER_CUT } from '../../faults/nemesis/faults/leader-faults.ts'
+import { createWorld } from '../../faults/nemesis/nemesis-world.ts'
 import { buildShim, powerLossUnavailable } from '../../faults/nemesis/power-loss/build-shim.ts'
 import {
   type PowerLoss,
@@ -16,8 +17,8 @@ import {
   shimEnvironment,
   simulatePowerLoss,
 } from '../../faults/nemesis/power-loss/power-loss.ts'
-import { startPowerLossCluster } from '../../faults/nemesis/power-loss/power-loss-cluster.ts'
 import { pseudoRandom } from '../../faults/nemesis/pseudo-random.ts'
+import { repeatFault } from '../../faults/nemesis/repeat-fault.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
 const skip = (await powerLossUnavailable()) ?? false
@@ -225,21 +226,14 @@ test('acknowledged writes survive power loss if the disk honours fsync, and are 
   skip,
 }, async () => {
   for (const ignoresFsync of [false, true]) {
-    const powerLoss = await startPowerLossCluster({ nodes: 1, seed: 1, ignoresFsync })
+    const world = await createWorld({ nodes: 1, seed: 1, usesNamespaces: false, ignoresFsync })
     try {
-      const result = await runKills(powerLoss.cluster, {
-        kills: ignoresFsync ? 1 : 2,
-        signal: 'SIGKILL',
-        clients: 4,
-        seed: 1,
-        afterKill: powerLoss.losePower,
-      })
-      assert.ok(result.acknowledged > 0)
-      assert.deepEqual(result.doubled, [])
-      if (ignoresFsync) assert.ok(result.lost.length > 0, 'nothing was lost although nothing was synced')
-      else assert.deepEqual([result.lost, result.stale], [[], []])
+      const findings = await repeatFault(world, LEADER_CUT, ignoresFsync ? 1 : 2, 1)
+      if (!ignoresFsync) assert.deepEqual(findings, [])
+      else assert.match(findings.join('\n'), /^lost: /m, 'nothing was lost although nothing was synced')
+      assert.doesNotMatch(findings.join('\n'), /^doubled: /m)
     } finally {
-      await powerLoss.destroy()
+      await world.destroy()
     }
   }
 })

@@ -2,8 +2,9 @@
 import type { SimRandom } from '../../../../sim/world/random.ts'
 import type { NemesisWorld } from '../nemesis-world.ts'
 import type { NodeProcess } from '../node-process.ts'
+import type { PauseMeter } from '../pause-meter.ts'
 
-export type Family = 'process' | 'network' | 'disk'
+export type Family = 'process' | 'network' | 'disk' | 'leader'
 
 export type Fault = {
   readonly name: string
@@ -14,7 +15,12 @@ export type Fault = {
    * Takes about `durationMs`. Resolves with a description of the targets once the fault has undone what it can; nodes
    * may still be starting.
    */
-  readonly run: (world: NemesisWorld, random: SimRandom, durationMs: number) => Promise<string>
+  readonly run: (
+    world: NemesisWorld,
+    random: SimRandom,
+    durationMs: number,
+    writers: PauseMeter,
+  ) => Promise<string>
 }
 
 /** Claims one node, runs `action` on it, and returns its ID. */
