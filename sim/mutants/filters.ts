@@ -131,7 +131,7 @@ const BUGS: readonly Bug[] = [
     'filter-survives-a-snapshot',
     'keys that a snapshot staged without passing through memory',
     edit(MEMORY, '    this.filters.clear()\n', ''),
-    'installed after its scan',
+    'a snapshot that is installed',
   ],
   [
     'filter-scan-continues-into-a-snapshot',
@@ -141,19 +141,19 @@ const BUGS: readonly Bug[] = [
       '    this.filters.clear()\n',
       "    if (!this.filters.isScanning('s')) this.filters.clear()\n",
     ),
-    'installed during its scan',
+    'a snapshot that is installed',
   ],
   [
     'filter-answer-survives-a-write',
     'a key that a command writes after the filter reported it absent',
     edit(MEMORY, '    this.#lastAbsent = null\n    // Cache', '    // Cache'),
-    'old value after a write',
+    'reported absent has an old value',
   ],
   [
     'filter-answer-survives-a-snapshot',
     'a key that a snapshot brings after the filter reported it absent',
     edit(MEMORY, '    this.#lastAbsent = null\n    this.#overlay', '    this.#overlay'),
-    'old value after a snapshot',
+    'reported absent has an old value',
   ],
   [
     'filter-scan-ends-in-an-install',
