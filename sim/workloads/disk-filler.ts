@@ -13,6 +13,8 @@ const VALUE_BYTES_MAX = 24_000
 const REFUSAL_MS_MAX = 5_000
 const RETRY_MS = 100
 const ATTEMPTS_MAX = 10
+/** The most by which the nodes' clocks differ. A node whose clock is behind the leader's sees a key expire that much later. */
+const SKEW_MS_MAX = 200
 
 export class DiskFiller {
   readonly #scenario: Scenario
@@ -21,6 +23,8 @@ export class DiskFiller {
   readonly #foreignKeys: readonly string[]
   #client: RedisClient | null = null
   #next = 0
+  /** When the last key that was deleted by an expiry is gone on every node. */
+  #expiredMs = 0
 
   /** `foreignKeys` belong to another workload, and are never deleted. */
   constructor(scenario: Scenario, random: SimRandom, foreignKeys: readonly string[] = []) {
@@ -51,6 +55,8 @@ export class DiskFiller {
     for (const key of this.#values.keys()) {
       if (share < 1 && !this.#random.chance(share)) continue
       if (!isFlush) await this.#mustSucceed(command, key, ...rest)
+      if (!isFlush && command === 'PEXPIRE')
+        this.#expiredMs = this.#scenario.cluster.scheduler.nowMs + SKEW_MS_MAX
       this.#values.delete(key)
     }
   }
@@ -66,6 +72,9 @@ export class DiskFiller {
   }
 
   async verify(): Promise<void> {
+    const { cluster } = this.#scenario
+    if (cluster.scheduler.nowMs < this.#expiredMs)
+      await cluster.run(this.#expiredMs - cluster.scheduler.nowMs)
     const reply = await this.#mustSucceed('KEYS', '*')
     assert(reply.kind === 'array')
     const keys = reply.items.map((item) => (item.kind === 'bulk' ? item.text : item.kind))

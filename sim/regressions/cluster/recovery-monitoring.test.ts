@@ -225,6 +225,8 @@ test('a replica with uncommitted entries does not report stalled commits during 
   void client.call('SET', 'uncommitted', 'entry')
   await world.cluster.run(100)
   follower.crash('nothing', false)
+  // Otherwise the blocked acknowledgement can arrive when the link heals.
+  world.cluster.network.reset(follower.host, leader.host)
   for (const { host } of world.othersThan(leader, follower)) world.cluster.network.unblock(host, leader.host)
   await load(2 * DATA_BYTES)
   world.cluster.network.heal()
