@@ -15,6 +15,8 @@ export interface FileSpace {
   reserveForFiles(bytes: number): (() => void) | null
   /** The disk is full, or is about to be. */
   readonly isSpaceLow: boolean
+  /** A copy of the group's records fits on the disk. */
+  acceptsSnapshot(group: GroupId): boolean
 }
 
 /** Without `space`, the disk has no limit. */
@@ -36,7 +38,6 @@ export interface SpaceGate extends FileSpace {
   isQuorumFull(group: GroupId): boolean
   /** The local replica has no space for more entries, and the group can commit without it. */
   isPaused(group: GroupId): boolean
-  acceptsSnapshot(group: GroupId): boolean
   isPeerPaused(group: GroupId, peer: ReplicaId): boolean
   peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean
   isPeerFull(peer: ReplicaId): boolean

@@ -60,7 +60,9 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
   route(RequestKind.filesPoll, ({ receiver: { files } }, from, body, respond) =>
     files === undefined ? respond(writeDeclined) : files.poll(from, body, respond),
   )
-  route(RequestKind.snapshotStatus, ({ raft, receiver: { incoming } }, from, _body, respond) => {
+  route(RequestKind.snapshotStatus, ({ raft, receiver: { incoming, files } }, from, _body, respond) => {
+    // Without an answer, a leader keeps waiting for the other sender.
+    if (files?.isRecovering === true) return respond(null)
     const other = incoming === null || incoming.isIdle || incoming.from === from ? null : incoming
     respond((writer) => writeStatus(writer, { commit: raft.commit, other }))
   })

@@ -126,6 +126,11 @@ export class FileReceiver {
     return { from, index: applied.position.index, ...progress, isIdle: this.#idleMs >= 0, isFileCopy: true }
   }
 
+  /** It is not known yet whether a copy from before a restart continues. */
+  get isRecovering(): boolean {
+    return this.#phase.is('recovering')
+  }
+
   /** For how long neither the sender nor a reader of the base has been active; negative while one is. */
   get #idleMs(): number {
     return this.#dependencies.clock.monotonicMs() - this.#idleFromMs
@@ -246,11 +251,13 @@ export class FileReceiver {
     this.#idleFromMs = Math.min(this.#idleFromMs, this.#dependencies.clock.monotonicMs() + RECONNECT_MS)
   }
 
-  /** Call periodically. Deletes files that will not be used, or whose space the disk needs. */
+  /** Call periodically. Deletes files that will not be used, or whose space the disk or a copy of records needs. */
   tick(): void {
     if (!this.#hasFiles) return
-    const { isEmpty, space } = this.#dependencies
-    if (!isEmpty() || this.#idleMs >= ABANDONED_MS || space?.isSpaceLow === true) this.#discard()
+    const { group, isEmpty, space } = this.#dependencies
+    const blocksRecords = this.#idleMs >= 0 && space?.acceptsSnapshot(group) === false
+    if (!isEmpty() || this.#idleMs >= ABANDONED_MS || space?.isSpaceLow === true || blocksRecords)
+      this.#discard()
   }
 
   /** Keeps the files, so that the next replica of the group continues with them. */
