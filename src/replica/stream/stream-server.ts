@@ -16,7 +16,7 @@ import { type ChunkRange, writeChunk, writeError } from './stream-codec.ts'
 /** Further requests are rejected, and their reader retries. A reader's window holds far fewer. */
 const QUEUED_REQUESTS_MAX = 256
 
-/** Bytes that a peer can read, in numbered parts such as the files of a directory. */
+/** Bytes that a peer can read, in numbered parts such as the passes over a frozen state. */
 export type StreamSource = {
   /**
    * Returns `bytes` bytes, or fewer at the end of the part. Calls do not overlap, and the result need only stay valid until the next
