@@ -71,7 +71,7 @@ export type OpenedGroup<Command, Reply> = {
   readonly makesStateGrow: (command: Command) => boolean
   readonly preparer?: Preparer<Command> | undefined
   readonly engine: Engine
-  /** Absent if the replica has no usable engine. */
+  /** Absent if the replica has no usable engine, or the node no byte streams. */
   readonly fileCopy?: {
     /** An earlier replica of the group has left the files of a copy. */
     readonly hasLeftovers: boolean

@@ -105,6 +105,7 @@ export class GroupFactory {
       if (state.logRepair.length > 0) await this.#append(state)
       // The engine now has every entry that the log lacks.
       await this.#world.logHistory?.unpin(id)
+      if (this.#world.byteStreams === undefined) return this.#make(id, engine, state, {})
       const hasLeftovers = (await engines.list()).includes(incomingEngineName(id))
       const replaceEngine = (successor: string): Promise<void> => engine.replaceWith(successor)
       return this.#make(id, engine, state, { fileCopy: { hasLeftovers, replaceEngine } })
