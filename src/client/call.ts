@@ -214,11 +214,13 @@ export class Call<Host extends Endpoint, Result> {
 
   /** A host that has as many such calls in progress would be just as slow, and a second attempt would only add to its load. */
   #takeSpareHost(slow: Host): Host | undefined {
-    const { pool, repeats } = this.#context
+    const { clock, pool, repeats } = this.#context
     const { operation } = this.#request
     const loadOf = (host: Host): number => pool.attemptsOn(host, operation)
     const spare = this.#alternativesTo(slow).find((host) => loadOf(host) < SPARE_LOAD_RATIO * loadOf(slow))
-    if (spare === undefined || !repeats.take(operation)) return undefined
+    const nowMs = clock.monotonicMs()
+    const ageMs = nowMs - (this.#running.get(slow) ?? nowMs)
+    if (spare === undefined || !repeats.take(operation, ageMs, nowMs)) return undefined
     this.#repeats += 1
     return spare
   }
@@ -279,10 +281,10 @@ export class Call<Host extends Endpoint, Result> {
 
   /** Credits the budget for an answered call, and reports the hosts that it has overtaken. */
   #account(winnerStartedMs: number): void {
-    const { clock, policy, pool, repeats } = this.#context
+    const { clock, pool, repeats } = this.#context
     const { operation } = this.#request
     const winnerMs = clock.monotonicMs() - winnerStartedMs
-    if (winnerMs < policy.attemptTimeoutMs) repeats.earn(operation)
+    repeats.earn(operation, winnerMs)
     for (const [host, startedMs] of this.#running)
       if (pool.overtaken(host, startedMs, winnerMs) && this.#repeats-- > 0) repeats.refund(operation)
   }

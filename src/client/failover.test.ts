@@ -117,8 +117,8 @@ test('a host that stops answering delays a read by the hedge delay, and a write 
   ] as const
   for (const [kind, policy, expected] of cases) {
     const rig = makeRig({ deadlineMs: 2_000, ...policy })
-    rig.failover.pool.health.probeAll()
-    await rig.advance(1_000)
+    // `holdfast/client` sends no probe while its calls are fast, so only these calls show how near the hosts are.
+    for (let call = 0; call < 3; call++) await rig.call('once')
     rig.set('a', { latencyMs: NEVER })
     assert.deepEqual(await rig.call(kind), expected)
   }
@@ -265,5 +265,20 @@ test('new calls avoid an unhealthy host at once, and it is ejected if the fault 
       assert.notEqual((await rig.call('once')).value, 'a')
     }
     assert.equal(rig.named('eject').length, ejections)
+  }
+})
+
+test('no call waits until its deadline on a host that answers only probes, although the budget is spent', async () => {
+  const report = { unserved: [], leads: [], dataGroupCount: 1, keyGroup: 1 }
+  for (const [kind, latencyMs] of [
+    ['read', 1],
+    ['once', 200],
+    ['once', 1_500],
+  ] as const) {
+    const rig = makeRig()
+    rig.set('abc', { latencyMs, probe: async () => report })
+    rig.set('a', { latencyMs: NEVER })
+    for (let call = 0; call < 30; call++)
+      assert.equal((await rig.call(kind)).code, undefined, `${kind} ${call}, ${latencyMs} ms`)
   }
 })

@@ -18,7 +18,7 @@ export class Failover<Host extends Endpoint> {
       pool: new HostPool(options),
       timers: new DeferredTimers(options.clock),
       calls: this.#calls,
-      repeats: new RepeatBudget(),
+      repeats: new RepeatBudget(options.policy.attemptTimeoutMs),
     }
   }
 

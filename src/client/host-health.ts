@@ -47,6 +47,8 @@ type HostRecord<Host> = {
   last: Result
   /** The median duration of the probes in `results` that found no fault. Null if there has been none. */
   usualMs: number | null
+  /** The shortest call that the host has answered, up to `UNKNOWN_PROBE_MS`. It replaces `usualMs` while that is null. */
+  fastestCallMs: number
   /** The start of the probe in progress, and since when the host has shown no sign that it is only queued. */
   pending: { readonly startedMs: number; missedSinceMs: number; backlogSignals: number | undefined } | null
   /** There is a witness against the probe in progress. */
@@ -61,7 +63,7 @@ type HostRecord<Host> = {
 /** A witness has done better in this many consecutive probes, which span as many of the other host's usual probe times. */
 const WITNESS_PROBES = 3
 const RESULTS_KEPT = 7
-/** The usual probe time of a host that has not passed a probe yet. It may be far away, and needs a connection first. */
+/** The usual probe time of a host that has answered neither a probe nor a call yet. It may be far away, and needs a connection first. */
 const UNKNOWN_PROBE_MS = 250
 /** A long call costs more to repeat, so the evidence must also span half of its age, up to this time. */
 const LONG_CALL_WAIT_MS_MAX = 1_000
@@ -98,6 +100,7 @@ export class HostHealth<Host extends Endpoint> {
         results: [],
         last: { report: null, startedMs: NEVER, endedMs: NEVER },
         usualMs: null,
+        fastestCallMs: UNKNOWN_PROBE_MS,
         pending: null,
         isOverdue: false,
         worsenedMs: NEVER,
@@ -166,6 +169,8 @@ export class HostHealth<Host extends Endpoint> {
   /** Reports a reply. While a host answers the calls that were sent before a probe, that probe may only be queued. */
   answered(host: Host, sentMs: number): void {
     const record = this.#recordOf(host)
+    if (record.usualMs === null)
+      record.fastestCallMs = Math.min(record.fastestCallMs, this.#clock.monotonicMs() - sentMs)
     if (record.pending === null || sentMs > record.pending.startedMs) return
     record.pending.missedSinceMs = this.#clock.monotonicMs()
     record.isOverdue = false
@@ -252,9 +257,9 @@ export class HostHealth<Host extends Endpoint> {
   /** The hosts whose latest probes have all found fewer than `faults`, for long enough after `sinceMs`. One probe of a new leader suffices. */
   #witnesses(host: Host, group: NeededGroup, faults: number, sinceMs: number, sentMs: number | null): Host[] {
     if (faults === 0) return []
-    const usualMs = this.#recordOf(host).usualMs ?? UNKNOWN_PROBE_MS
+    const { usualMs, fastestCallMs } = this.#recordOf(host)
     const spanMs = Math.max(
-      WITNESS_PROBES * Math.max(usualMs, TIMER_TOLERANCE * this.#checkMs),
+      WITNESS_PROBES * Math.max(usualMs ?? fastestCallMs, TIMER_TOLERANCE * this.#checkMs),
       Math.min(LONG_CALL_WAIT_MS_MAX, (sinceMs - (sentMs ?? sinceMs)) / 2),
     )
     const witnesses: Host[] = []
