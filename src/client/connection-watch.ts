@@ -27,6 +27,8 @@ export type WatchedConnection = {
   readonly expects: () => 'reply' | 'message' | null
   /** Whether a working node may leave a ping unanswered, because it sends no heartbeats on this connection. */
   readonly mayBeBusy: () => boolean
+  /** Whether closing would fail a call that is not safe to repeat. The connection then gets a whole attempt timeout. */
+  readonly hasUnsafeCall?: () => boolean
   readonly ping: () => void
   /** Called at every check, whether or not the connection is silent. */
   readonly onCheck?: () => void
@@ -49,6 +51,8 @@ type Silence = {
 export const SILENT_ATTEMPTS_MAX = 5
 /** The ping has had a whole interval by this check. */
 const SUSPECT_CHECKS = 2
+/** TCP resends a lost packet after 200 ms at the earliest, so a shorter silence does not show a broken connection. */
+const RETRANSMISSION_MS = 300
 /** The longest recent silence is forgotten at this rate per check. */
 const DECAY = 0.98
 
@@ -151,14 +155,23 @@ export class ConnectionWatch {
     if (checks < silence.testAt) return
     const owesReply = !connection.mayBeBusy()
     // A node that resumes after a stall may answer the new connection first, so wait one whole interval more.
-    const isBroken = silence.hostAnsweredAt !== null && checks > silence.hostAnsweredAt + 1
+    const isBroken =
+      silence.hostAnsweredAt !== null &&
+      checks > silence.hostAnsweredAt + 1 &&
+      checks * intervalMs >= this.#silenceMsMin(connection)
     const isUnresponsive =
       checks * intervalMs >= SILENT_ATTEMPTS_MAX * attemptTimeoutMs &&
       ((owesReply && this.#hostCount > 1) || checks * intervalMs >= deadlineMs)
-    // A retransmission looks the same, so the next connection gets more time. Otherwise a large request might never pass a lossy link.
+    // Repeated retransmissions look the same, so the next connection gets more time. Otherwise a large request might never pass a lossy link.
     if (isBroken) this.#usualChecks.set(connection.host, checks)
     if (isBroken || isUnresponsive) connection.close(new Error(`${connection.host.name} does not reply`))
     else if (owesReply && !silence.isTesting) this.#test(connection.host, silence)
+  }
+
+  #silenceMsMin(connection: WatchedConnection): number {
+    const { attemptTimeoutMs } = this.#policy
+    if (connection.hasUnsafeCall?.() === true) return attemptTimeoutMs
+    return Math.min(RETRANSMISSION_MS, attemptTimeoutMs)
   }
 
   #test(host: WatchedHost, silence: Silence): void {

@@ -29,6 +29,8 @@ export class RedisHost implements Endpoint {
   /** Whether the node of the current connection makes health reports. */
   #hasReports = false
   #isClosed = false
+  /** The calls in progress that are not safe to repeat. */
+  #unsafeCalls = 0
   #connection: Ioredis.Redis | null = null
   #ready: Promise<Ioredis.Redis> | null = null
 
@@ -57,11 +59,12 @@ export class RedisHost implements Endpoint {
   }
 
   /** Writes the commands back to back and returns the raw reply to the last one. */
-  async send(commands: readonly Words[]): Promise<unknown> {
+  async send(commands: readonly Words[], isUnsafe: boolean = false): Promise<unknown> {
     const connection = await this.#connect()
     if (connection.status !== 'ready' || !connection.stream.writable)
       throw new NotSentError(`the connection to ${this.name} is closed`)
     this.#watch.wake()
+    if (isUnsafe) this.#unsafeCalls += 1
     const results = await Promise.allSettled(
       commands.map(([name, ...args]) => {
         // Use an upper-case name to bypass the argument and reply transformers of ioredis, because the caller's Command already
@@ -70,6 +73,7 @@ export class RedisHost implements Endpoint {
         return connection.sendCommand(command)
       }),
     )
+    if (isUnsafe) this.#unsafeCalls -= 1
     const last = results.pop() as PromiseSettledResult<unknown>
     if (last.status === 'fulfilled') return last.value
     const previousErrors = results.flatMap((one): unknown[] =>
@@ -141,6 +145,7 @@ export class RedisHost implements Endpoint {
       received: () => connection.stream.bytesRead,
       expects: () => (connection.commandQueue.length > 0 ? 'reply' : null),
       mayBeBusy: () => false,
+      hasUnsafeCall: () => this.#unsafeCalls > 0,
       ping: () => void ping(),
       close: (cause) => connection.stream.destroy(cause),
     })

@@ -110,6 +110,25 @@ test('a sole node keeps its connections while it is slow, and loses them when th
     assert.ok(cluster.scheduler.nowMs - startedMs < 2_000)
   }))
 
+test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
+  runConnected({ seed: 'retransmissions', nodes: 1 }, async ({ cluster: { network }, connect, wait }) => {
+    const db = await connect()
+    await db.collections.create('rows', TABLE)
+    await db.keys.set('k', 0)
+    // The delayed request holds up its own connection, while a new connection works at once.
+    const delayed = async (delayMs: number, call: () => Promise<unknown>): Promise<unknown> => {
+      await wait(20_000)
+      network.setLink('application', 'n1', { minLatencyMs: delayMs, maxLatencyMs: delayMs })
+      const result = call()
+      await wait(5)
+      network.restoreLink('application', 'n1')
+      return result
+    }
+    assert.equal(await delayed(220, () => db.publish('news', 'm')), 0)
+    await delayed(650, () => db.collections.drop('rows'))
+    assert.deepEqual(await db.collections.list(), [])
+  }))
+
 test("writes continue when the node's clock jumps by days", (t) =>
   runConnected({ seed: 'node clock', nodes: 1 }, async ({ cluster, connect, wait }) => {
     const [db, other, third] = [await connect(), await connect(), await connect()]

@@ -24,6 +24,8 @@ export type EncodedCall = {
   readonly database: ByteString
   readonly chunks: readonly ByteString[]
   readonly bytes: number
+  /** The call fails if its connection closes, because it is not safe to repeat. */
+  readonly isUnsafe?: boolean
 }
 
 export function encodeCall(operation: string, database: ByteString, args: readonly unknown[]): EncodedCall {
