@@ -34,8 +34,10 @@ export class Broadcast {
   readonly #delivered = new Map<number, readonly [incarnation: number, sequence: number]>()
   /** By member, the unacknowledged batches that have not been relayed, oldest first. Calling one relays it. */
   readonly #unrelayed = new Map<ReplicaId, Set<() => void>>()
-  /** By member, when it counts as silent unless a direct request to it ends first. */
+  /** By member, when the latest batch is due, until a direct request to it ends. Later batches do not restart the wait. */
   readonly #dueMs = new Map<ReplicaId, number>()
+  /** By member, when it last acknowledged a batch directly. */
+  readonly #acknowledgedMs = new Map<ReplicaId, number>()
   #lastSequence = 0
 
   /** `deliver` passes an encoded message to the local subscribers, and returns their number. */
@@ -72,10 +74,11 @@ export class Broadcast {
     )
   }
 
-  /** A member gets an election timeout to acknowledge a batch, and longer while its keepalives show that it is busy. */
+  /** A member gets an election timeout to acknowledge a batch, and longer while keepalives or earlier batches show that it is busy. */
   #isSilent(member: ReplicaId, dueMs: number): boolean {
     const { clock, peers, electionTimeoutMs } = this.#options
-    const isOverdue = clock.monotonicMs() >= dueMs
+    const acknowledgedMs = this.#acknowledgedMs.get(member) ?? Number.NEGATIVE_INFINITY
+    const isOverdue = clock.monotonicMs() >= Math.max(dueMs, acknowledgedMs + electionTimeoutMs)
     return !peers.isResponsive(member) || (isOverdue && peers.sinceKeepaliveMs(member) >= electionTimeoutMs)
   }
 
@@ -102,7 +105,10 @@ export class Broadcast {
     this.#unrelayed.set(member, unrelayed.add(relay))
     void peers.call(member, 'publish', batch).then((counts) => {
       this.#dueMs.delete(member)
-      if (Array.isArray(counts)) return resolve(counts)
+      if (Array.isArray(counts)) {
+        this.#acknowledgedMs.set(member, clock.monotonicMs())
+        return resolve(counts)
+      }
       hasDirectFailed = true
       if (unrelayed.has(relay)) relay()
     })
