@@ -129,6 +129,20 @@ test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
     assert.deepEqual(await db.collections.list(), [])
   }))
 
+test('a large key write passes slow links, although it delays the probes of whichever node receives it', () =>
+  runConnected({ seed: 'slow', nodes: 3 }, async ({ cluster, connect, wait }) => {
+    const db = await connect()
+    for (const { host } of cluster.nodes) cluster.network.setLink('application', host, { bandwidthBytesPerMs: 70 })
+    for (let step = 0; step < 3; step++) {
+      await db.keys.set('k', '')
+      await wait(1_000)
+    }
+    // The transfer takes 860 ms.
+    const startedMs = cluster.scheduler.nowMs
+    await db.keys.set('k', 'x'.repeat(60_000))
+    assert.ok(cluster.scheduler.nowMs - startedMs < 1_500, `${cluster.scheduler.nowMs - startedMs} ms`)
+  }))
+
 test("writes continue when the node's clock jumps by days", (t) =>
   runConnected({ seed: 'node clock', nodes: 1 }, async ({ cluster, connect, wait }) => {
     const [db, other, third] = [await connect(), await connect(), await connect()]

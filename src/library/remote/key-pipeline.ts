@@ -86,6 +86,8 @@ type Entry = {
   mayHaveExecuted: boolean
   /** The call has replaced a request ID that the node refused as expired. */
   isRedated: boolean
+  /** How long the call stays on a node whatever the probes show. It grows each time that the call leaves one. */
+  stayMs: number
   failure: Error | undefined
 }
 
@@ -163,6 +165,7 @@ export class KeyPipeline {
         id: null,
         mayHaveExecuted: false,
         isRedated: false,
+        stayMs: 0,
         failure: undefined,
       })
       const { env, policy } = this.#options
@@ -501,14 +504,20 @@ export class KeyPipeline {
 
   /** Watches the node while the oldest call in flight stays the same, and closes the connection if another node is healthier. */
   #checkStall(): void {
-    const { env, watchHealth } = this.#options
+    const { env, policy, watchHealth } = this.#options
     const [link, entry] = [this.#link, this.#sent.first]
     if (link === null || entry === undefined) return
-    if (this.#head === null) this.#head = { entry, sinceMs: env.clock.monotonicMs(), watch: null }
-    else
-      this.#head.watch ??= watchHealth(link.host, this.#head.sinceMs, () =>
-        link.connection.close(new Error(`${link.host.name} does not reply`)),
-      )
+    if (this.#head === null) {
+      this.#head = { entry, sinceMs: env.clock.monotonicMs(), watch: null }
+      return
+    }
+    const { sinceMs } = this.#head
+    this.#head.watch ??= watchHealth(link.host, sinceMs, () => {
+      // On a slow link, a large call delays the probes of whichever node receives it, and would keep leaving until its deadline.
+      if (env.clock.monotonicMs() - sinceMs < entry.stayMs) return
+      entry.stayMs = Math.max(policy.attemptTimeoutMs, 2 * entry.stayMs)
+      link.connection.close(new Error(`${link.host.name} does not reply`))
+    })
   }
 
   #forgetHead(): void {
