@@ -5,9 +5,9 @@ import { ManualClock } from '../../test/support/replica-helpers.ts'
 import { ConnectionWatch } from './connection-watch.ts'
 import { resolvePolicy } from './policy.ts'
 
-async function closesAfterMs(hasUnsafeCall: boolean, attemptTimeoutMs?: number): Promise<number> {
+async function closesAfterMs(hasUnsafeCall: boolean, options: { attemptTimeoutMs?: number } = {}): Promise<number> {
   const clock = new ManualClock()
-  const watch = new ConnectionWatch(clock, resolvePolicy({ hosts: [], attemptTimeoutMs }, []), 1)
+  const watch = new ConnectionWatch(clock, resolvePolicy({ hosts: [], ...options }, []), 1)
   const causes: Error[] = []
   watch.add({
     host: { name: 'a', testNewConnection: async () => {} },
@@ -27,8 +27,8 @@ async function closesAfterMs(hasUnsafeCall: boolean, attemptTimeoutMs?: number):
 
 test('a silent connection outlasts one TCP retransmission, or an explicit attempt timeout', async () => {
   assert.equal(await closesAfterMs(false), 300)
-  assert.equal(await closesAfterMs(false, 100), 100)
-  assert.equal(await closesAfterMs(false, 2_000), 2_000)
+  assert.equal(await closesAfterMs(false, { attemptTimeoutMs: 100 }), 100)
+  assert.equal(await closesAfterMs(false, { attemptTimeoutMs: 2_000 }), 2_000)
 })
 
 test('a silent connection lasts for the attempt timeout if closing it would fail a call', async () => {

@@ -190,7 +190,8 @@ class Dispatcher {
         operation,
         kind,
         after: turn?.after,
-        send: (host) => host.send([...before, id === null ? words : [...id.words(), ...words]], kind === 'unsafe'),
+        send: (host) =>
+          host.send([...before, id === null ? words : [...id.words(), ...words]], kind === 'unsafe'),
         classify: classifyRedis,
       })
     } finally {

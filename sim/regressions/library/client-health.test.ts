@@ -132,7 +132,8 @@ test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
 test('a large key write passes slow links, although it delays the probes of whichever node receives it', () =>
   runConnected({ seed: 'slow', nodes: 3 }, async ({ cluster, connect, wait }) => {
     const db = await connect()
-    for (const { host } of cluster.nodes) cluster.network.setLink('application', host, { bandwidthBytesPerMs: 70 })
+    for (const { host } of cluster.nodes)
+      cluster.network.setLink('application', host, { bandwidthBytesPerMs: 70 })
     for (let step = 0; step < 3; step++) {
       await db.keys.set('k', '')
       await wait(1_000)
