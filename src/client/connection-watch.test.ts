@@ -5,7 +5,10 @@ import { ManualClock } from '../../test/support/replica-helpers.ts'
 import { ConnectionWatch } from './connection-watch.ts'
 import { resolvePolicy } from './policy.ts'
 
-async function closesAfterMs(hasUnsafeCall: boolean, options: { attemptTimeoutMs?: number } = {}): Promise<number> {
+async function closesAfterMs(
+  hasUnsafeCall: boolean,
+  options: { attemptTimeoutMs?: number } = {},
+): Promise<number> {
   const clock = new ManualClock()
   const watch = new ConnectionWatch(clock, resolvePolicy({ hosts: [], ...options }, []), 1)
   const causes: Error[] = []

@@ -24,11 +24,9 @@ export class RespConnection {
   onClose: (cause: Error) => void = () => {}
   /** Increases whenever bytes arrive. */
   chunksReceived = 0
-  /** Increases whenever bytes arrive that complete no reply: a heartbeat, or a part of a large reply. */
-  partialChunks = 0
   /** Called before each socket write. */
   onWrite: () => void = () => {}
-  #repliesReceived = 0
+  readonly #parser = new ReplyParser((reply) => this.#receive(reply))
   readonly #socket: Socket
   readonly #waiters = new Queue<Waiter>()
   #output: ByteString = ''
@@ -37,20 +35,22 @@ export class RespConnection {
   /** The socket may still be connecting. */
   constructor(socket: Socket) {
     this.#socket = socket
-    const parser = new ReplyParser((reply) => this.#receive(reply))
     socket.setNoDelay(true)
     socket.on('data', (chunk: Buffer) => {
       this.chunksReceived += 1
-      const repliesBefore = this.#repliesReceived
       try {
-        parser.receive(chunk)
-        if (this.#repliesReceived === repliesBefore) this.partialChunks += 1
+        this.#parser.receive(chunk)
       } catch (error) {
         this.close(error as Error)
       }
     })
     socket.on('error', (error) => this.close(error))
     socket.on('close', () => this.close())
+  }
+
+  /** Increases while the node sends heartbeats or a large reply, behind which other replies may wait. */
+  get backlogSignals(): number {
+    return this.#parser.backlogSignals
   }
 
   /** Null while the connection is usable. */
@@ -102,7 +102,6 @@ export class RespConnection {
 
   #receive(reply: RespReply): void {
     if (this.#failure !== null) return
-    this.#repliesReceived += 1
     const waiter = this.#waiters.shift()
     if (waiter === undefined) this.onReply(reply)
     else if (isRespError(reply)) waiter.reject(new ReplyError(reply.text))

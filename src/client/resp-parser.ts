@@ -19,6 +19,8 @@ export class NotRespError extends Error {
 
 const LINE_BYTES_MAX = 64 * 1024
 const BULK_BYTES_MAX = 512 * 1024 * 1024
+/** The network may split a reply of any size, but a shorter string does not hold up the replies behind it. */
+const LARGE_BULK_BYTES = 1024
 const [CR, STATUS, ERROR, INTEGER, BULK, ARRAY, PUSH] = Buffer.from('\r+-:$*>')
 
 export function isRespError(reply: unknown): reply is RespError {
@@ -26,6 +28,8 @@ export function isRespError(reply: unknown): reply is RespError {
 }
 
 export class ReplyParser {
+  /** Increases with each heartbeat, and with each chunk that continues a large string without completing it. */
+  backlogSignals = 0
   readonly #onReply: (reply: RespReply) => void
   #chunks: Buffer[] = []
   #bufferedBytes = 0
@@ -44,7 +48,10 @@ export class ReplyParser {
     if (this.#bufferedBytes > 0) {
       this.#chunks.push(chunk)
       this.#bufferedBytes += chunk.length
-      if (this.#bufferedBytes < this.#neededBytes) return
+      if (this.#bufferedBytes < this.#neededBytes) {
+        if (this.#neededBytes >= LARGE_BULK_BYTES) this.backlogSignals += 1
+        return
+      }
       bytes = Buffer.concat(this.#chunks.splice(0))
     }
     let at = 0
@@ -84,6 +91,7 @@ export class ReplyParser {
     if (type === PUSH) {
       // An empty push message is a heartbeat (redis/heartbeats.ts). RESP2 has no other.
       if (number !== 0) throw invalidAt(bytes, at)
+      this.backlogSignals += 1
     } else if (type === INTEGER) this.#complete(number)
     else if (typeof number === 'bigint' || number > BULK_BYTES_MAX) throw invalidAt(bytes, at)
     else if (number < 0) this.#complete(null)

@@ -79,7 +79,7 @@ export class RemoteHost implements Endpoint {
   }
 
   get backlogSignals(): number {
-    return this.#shared?.partialChunks ?? 0
+    return this.#shared?.backlogSignals ?? 0
   }
 
   /** Opens a connection and logs in. A new connection can be silent too, so a second one races it after the attempt timeout. */
