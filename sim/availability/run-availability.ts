@@ -18,11 +18,13 @@ import { createSimClock } from '../world/clock.ts'
 import { createSimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { CONTROLS, FAULTS, type FaultName, type FaultSite, SLOW_SYNC_MS } from './partial-faults.ts'
-import { type Experience, TimedApplication } from './timed-application.ts'
+import { type Experience, STALLED_PUBLISH, TimedApplication } from './timed-application.ts'
 
 const CALL_MS_MAX = 500
-/** The start of a job, and the gap between two messages, each span a call of the sender and one of the receiver. */
-const DELIVERY_MS_MAX = 2 * CALL_MS_MAX
+/** The start of a job spans a call of the sender and one of the worker. */
+const JOB_START_MS_MAX = 2 * CALL_MS_MAX
+/** A subscription and a publish in flight wait out the client's grace period, and the key calls behind that publish wait too. */
+const GRACE_MS_MAX = 2_000
 /** For a busy cluster, and for a client whose only node is itself cut off from the leader, and retries after its `retry-timeout`. */
 const NO_CHOICE_MS_MAX = 2_000
 /** If all disks are slow, a call waits for several syncs in turn, and for the earlier calls of its handle. */
@@ -87,7 +89,8 @@ function limitOf({ fault, hasGateway }: AvailabilityPlan, call: string): number 
   if (fault === 'allDisksSlow') return SLOW_DISKS_WAIT_MS_MAX
   const hasNoChoice = call.includes('oneAddress') && (hasGateway || fault === 'silentPeerConnections')
   if (fault === 'busyCluster' || hasNoChoice) return NO_CHOICE_MS_MAX
-  return /job start|subscription/.test(call) ? DELIVERY_MS_MAX : CALL_MS_MAX
+  if (call.includes('subscription') || call.endsWith(STALLED_PUBLISH)) return GRACE_MS_MAX
+  return call.endsWith('job start') ? JOB_START_MS_MAX : CALL_MS_MAX
 }
 
 /** The longest wait of the calls that `CALL_MS_MAX` bounds, or else of all. */

@@ -15,6 +15,10 @@ const PAUSE_MS_MAX = 300
 const PUBLISH_PAUSE_MS_MAX = 100
 const POLL_MS = 50
 const COUNTERS = ['key write', 'row update', 'row insert', 'transaction', 'job add'] as const
+/** The waits that include a call of the key pipeline. */
+const PIPELINED = /^(key|job|publish)/
+/** Marks the wait of a publish that stalled on a faulty node or connection, or of a call that was queued behind it. */
+export const STALLED_PUBLISH = ' during a stalled publish'
 const ROW = { updated: 0, transacted: 1 }
 
 /** What all applications of a run have experienced. */
@@ -35,6 +39,8 @@ export class TimedApplication {
   /** When the last message arrived, by publisher. */
   readonly #heardMs = new Map<string, number>()
   readonly #loops: Promise<void>[] = []
+  /** When the client last gave up a publish in flight. */
+  #publishLostMs = Number.NEGATIVE_INFINITY
   #isStopped = false
 
   constructor(world: World, name: string, db: Database) {
@@ -86,7 +92,7 @@ export class TimedApplication {
       this.#repeat('transaction', transact),
       this.#repeat(
         'publish',
-        () => db.publish('news', name).catch(allowUnknownOutcome),
+        () => db.publish('news', name).catch((error: unknown) => this.#allowUnknownOutcome(error)),
         PUBLISH_PAUSE_MS_MAX,
       ),
     )
@@ -149,7 +155,8 @@ export class TimedApplication {
 
   #record(kind: string, sinceMs: number): void {
     const { clock, experience } = this.#world
-    const key = `${this.#name} ${kind}`
+    const wasHeld = PIPELINED.test(kind) && sinceMs <= this.#publishLostMs
+    const key = `${this.#name} ${kind}${wasHeld ? STALLED_PUBLISH : ''}`
     const waitMs = Math.round(clock.monotonicMs() - sinceMs)
     experience.waitsMs.set(key, Math.max(waitMs, experience.waitsMs.get(key) ?? 0))
   }
@@ -157,9 +164,10 @@ export class TimedApplication {
   #fail(kind: string, error: unknown): void {
     this.#world.experience.failures.push(`${this.#name} ${kind}: ${String(error)}`)
   }
-}
 
-/** A message is delivered at most once, so the client cannot repeat a publish that was in flight on a lost connection. */
-function allowUnknownOutcome(error: unknown): void {
-  if (!(error instanceof HoldfastError && error.code === 'outcomeUnknown')) throw error
+  /** A message is delivered at most once, so the client cannot repeat a publish that was in flight on a lost connection. */
+  #allowUnknownOutcome(error: unknown): void {
+    if (!(error instanceof HoldfastError && error.code === 'outcomeUnknown')) throw error
+    this.#publishLostMs = this.#world.clock.monotonicMs()
+  }
 }

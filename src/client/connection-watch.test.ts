@@ -6,7 +6,7 @@ import { ConnectionWatch } from './connection-watch.ts'
 import { resolvePolicy } from './policy.ts'
 
 async function closesAfterMs(
-  hasUnsafeCall: boolean,
+  needsGrace: boolean,
   options: { attemptTimeoutMs?: number } = {},
 ): Promise<number> {
   const clock = new ManualClock()
@@ -17,7 +17,7 @@ async function closesAfterMs(
     received: () => 0,
     expects: () => 'reply',
     mayBeBusy: () => false,
-    hasUnsafeCall: () => hasUnsafeCall,
+    needsGrace: () => needsGrace,
     ping: () => {},
     close: (cause) => causes.push(cause),
   })
@@ -34,6 +34,7 @@ test('a silent connection outlasts one TCP retransmission, or an explicit attemp
   assert.equal(await closesAfterMs(false, { attemptTimeoutMs: 2_000 }), 2_000)
 })
 
-test('a silent connection lasts for the attempt timeout if closing it would fail a call', async () => {
-  assert.equal(await closesAfterMs(true), 1_000)
+test('a silent connection lasts for the grace period if closing it would fail a call', async () => {
+  assert.equal(await closesAfterMs(true), 1_250)
+  assert.equal(await closesAfterMs(true, { attemptTimeoutMs: 2_000 }), 2_000)
 })

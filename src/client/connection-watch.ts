@@ -11,7 +11,7 @@
  */
 import type { Clock, Timer } from '../env/clock.ts'
 import { startPeriodicTask } from '../env/periodic-task.ts'
-import { checkIntervalMs, listenIntervalMs, type ResolvedPolicy } from './policy.ts'
+import { checkIntervalMs, graceMs, listenIntervalMs, type ResolvedPolicy } from './policy.ts'
 
 export type WatchedHost = {
   readonly name: string
@@ -27,8 +27,8 @@ export type WatchedConnection = {
   readonly expects: () => 'reply' | 'message' | null
   /** Whether a working node may leave a ping unanswered, because it sends no heartbeats on this connection. */
   readonly mayBeBusy: () => boolean
-  /** Whether closing would fail a call that is not safe to repeat. The connection then gets a whole attempt timeout. */
-  readonly hasUnsafeCall?: () => boolean
+  /** Whether closing would lose messages, or fail a call that is not safe to repeat. The silence must then last `graceMs`. */
+  readonly needsGrace?: () => boolean
   readonly ping: () => void
   /** Called at every check, whether or not the connection is silent. */
   readonly onCheck?: () => void
@@ -169,9 +169,8 @@ export class ConnectionWatch {
   }
 
   #silenceMsMin(connection: WatchedConnection): number {
-    const { attemptTimeoutMs } = this.#policy
-    if (connection.hasUnsafeCall?.() === true) return attemptTimeoutMs
-    return Math.min(RETRANSMISSION_MS, attemptTimeoutMs)
+    if (connection.needsGrace?.() === true) return graceMs(this.#policy)
+    return Math.min(RETRANSMISSION_MS, this.#policy.attemptTimeoutMs)
   }
 
   #test(host: WatchedHost, silence: Silence): void {

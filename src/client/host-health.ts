@@ -31,9 +31,13 @@ export type Waiter<Host> = {
   readonly group: NeededGroup
   /** When the call was sent. Null for a listener, whose wait is normal. */
   readonly sentMs: number | null
+  /** The shortest time that the evidence against the host must span. */
+  readonly spanMsMin?: number
   /** Called after each probe while there are witnesses against the host, until the watch is cancelled. */
   readonly leave: (witnesses: readonly Host[]) => void
 }
+
+type Work = Omit<Waiter<never>, 'leave'>
 
 type Result = {
   readonly report: HealthReport | null | 'failed'
@@ -238,16 +242,17 @@ export class HostHealth<Host extends Endpoint> {
     }
     if (pending === null && faultsIn(last, null) === 0) return
     // A probe without an answer counts as one fault more than the last report had.
-    const missed = (group: NeededGroup, sentMs: number | null): Host[] =>
+    const missed = (work: Work): Host[] =>
       pending === null
         ? []
-        : this.#witnesses(host, group, faultsIn(last, group) + 1, pending.missedSinceMs, sentMs)
-    record.isOverdue ||= missed(null, null).length > 0
+        : this.#witnesses(host, work, faultsIn(last, work.group) + 1, pending.missedSinceMs)
+    record.isOverdue ||= missed({ group: null, sentMs: null }).length > 0
     const nowMs = this.#clock.monotonicMs()
-    for (const { group, sentMs, leave } of waiters) {
+    for (const waiter of waiters) {
+      const { group, sentMs, leave } = waiter
       if (sentMs !== null && nowMs - sentMs < this.#policy.stayMs) continue
-      const reported = this.#witnesses(host, group, faultsIn(last, group), worsenedMs, sentMs)
-      const witnesses = reported.length > 0 ? reported : missed(group, sentMs)
+      const reported = this.#witnesses(host, waiter, faultsIn(last, group), worsenedMs)
+      const witnesses = reported.length > 0 ? reported : missed(waiter)
       if (witnesses.length === 0) continue
       record.isOverdue ||= reported.length === 0
       leave(witnesses)
@@ -255,10 +260,11 @@ export class HostHealth<Host extends Endpoint> {
   }
 
   /** The hosts whose latest probes have all found fewer than `faults`, for long enough after `sinceMs`. One probe of a new leader suffices. */
-  #witnesses(host: Host, group: NeededGroup, faults: number, sinceMs: number, sentMs: number | null): Host[] {
+  #witnesses(host: Host, { group, sentMs, spanMsMin = 0 }: Work, faults: number, sinceMs: number): Host[] {
     if (faults === 0) return []
     const { usualMs, fastestCallMs } = this.#recordOf(host)
     const spanMs = Math.max(
+      spanMsMin,
       WITNESS_PROBES * Math.max(usualMs ?? fastestCallMs, TIMER_TOLERANCE * this.#checkMs),
       Math.min(LONG_CALL_WAIT_MS_MAX, (sinceMs - (sentMs ?? sinceMs)) / 2),
     )

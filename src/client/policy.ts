@@ -83,6 +83,7 @@ export const DEFAULT_POLICY: ResolvedPolicy = { ...DEFAULTS, stayMs: 0 }
 /** The evidence against a host or connection takes about this many checks. */
 export const CHECKS_PER_TIMEOUT = 4
 const DEFAULT_CHECK_MS = 50
+const DEFAULT_GRACE_MS = 1_250
 const REPORT_LIMIT_MS_MIN = 500
 
 /** How often a client checks a host or connection that keeps it waiting. */
@@ -93,6 +94,14 @@ export function checkIntervalMs({ stayMs }: ResolvedPolicy): number {
 /** How often a client tests the host and the connection of a subscription or blocking command. */
 export function listenIntervalMs({ stayMs }: ResolvedPolicy): number {
   return stayMs === 0 ? CHECKS_PER_TIMEOUT * DEFAULT_CHECK_MS : stayMs / 2
+}
+
+/**
+ * How long a client stays with a host or connection if leaving loses something: the outcome of a call that is not safe to
+ * repeat, or the messages of a subscription. Applications rely on surviving a shorter pause.
+ */
+export function graceMs({ stayMs }: ResolvedPolicy): number {
+  return stayMs === 0 ? DEFAULT_GRACE_MS : stayMs
 }
 
 /** The node's time limit for a health report. A shorter one would make a busy node report faults. */

@@ -145,7 +145,7 @@ export class RedisHost implements Endpoint {
       received: () => connection.stream.bytesRead,
       expects: () => (connection.commandQueue.length > 0 ? 'reply' : null),
       mayBeBusy: () => false,
-      hasUnsafeCall: () => this.#unsafeCalls > 0,
+      needsGrace: () => this.#unsafeCalls > 0,
       ping: () => void ping(),
       close: (cause) => connection.stream.destroy(cause),
     })

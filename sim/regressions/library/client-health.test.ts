@@ -124,10 +124,57 @@ test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
       network.restoreLink('application', 'n1')
       return result
     }
-    assert.equal(await delayed(220, () => db.publish('news', 'm')), 0)
-    await delayed(650, () => db.collections.drop('rows'))
+    assert.equal(await delayed(950, () => db.publish('news', 'm')), 0)
+    await delayed(950, () => db.collections.drop('rows'))
     assert.deepEqual(await db.collections.list(), [])
   }))
+
+for (const paused of ['node', 'connection'] as const)
+  test(`a ${paused} that pauses for a second fails no publish, and its subscription loses no message`, (t) =>
+    runConnected({ seed: 'pause', nodes: 3 }, async ({ cluster, connect, wait }) => {
+      await wait(3_000)
+      const db = await connect()
+      await db.keys.set('k', 0)
+      await wait(1_000)
+      const watches = t.mock.method(RemoteHost.prototype, 'watch').mock
+      const messages = await db.subscribe('news', { onResubscribe: () => received.push('resubscribed') })
+      const host = hostOf(watches.calls.at(-1))
+      const other = await connect(cluster.nodes.find((node) => node.host !== host)?.host)
+      const received: string[] = []
+      const listening = (async () => {
+        for await (const { text } of messages) if (received.push(text) > 0 && text === 'end') return
+      })()
+      const pause = async (node: SimNode): Promise<void> => {
+        if (paused === 'node') {
+          node.clock?.freeze()
+          return wait(1_000).then(() => node.clock?.thaw())
+        }
+        // This delays only the connections that carry a reply meanwhile.
+        cluster.network.setLink(node.host, 'application', { minLatencyMs: 1_000, maxLatencyMs: 1_000 })
+        await wait(40)
+        cluster.network.restoreLink(node.host, 'application')
+      }
+      await other.publish('news', 'start')
+      await wait(1_000)
+      const sent = Array.from({ length: 12 }, (_, at) => String(at))
+      await Promise.all([
+        pause(cluster.nodes.find((node) => node.host === host) ?? assert.fail()),
+        ...sent.map((text, at) => wait(100 * at).then(() => other.publish('news', text))),
+      ])
+      await wait(1_000)
+      await other.publish('news', 'end')
+      await listening
+      assert.deepEqual(received, ['start', ...sent, 'end'])
+
+      await wait(5_000)
+      for (let step = 0; step < 3; step++) await db.keys.set('k', 0).then(() => wait(600))
+      const [, ...results] = await Promise.all([
+        pause(leaderOf(cluster)),
+        db.publish('other', 'm'),
+        db.keys.increment('k'),
+      ])
+      assert.deepEqual(results, [0, 1])
+    }))
 
 test('a large key write passes slow links, although it delays the probes of whichever node receives it', () =>
   runConnected({ seed: 'slow', nodes: 3 }, async ({ cluster, connect, wait }) => {

@@ -9,7 +9,8 @@
  * follows a failed call is resent with it. A failed call outside the session rejects once a later write has been applied.
  *
  * The pipeline prefers the leader. It moves to a better node between calls, so that nothing is resent, and abandons calls
- * in flight only if they have stalled on an unhealthy node or a silent connection.
+ * in flight only if they have stalled on an unhealthy node or a silent connection. A call that is not safe to repeat first
+ * gets `graceMs`, and the later calls wait for it.
  *
  * The deadline counts from the later of a call's start and the last result, so a burst of calls does not time out while
  * results keep arriving.
@@ -24,7 +25,7 @@ import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { Emit } from '../../client/host-pool.ts'
-import { CHECKS_PER_TIMEOUT, checkIntervalMs, type ResolvedPolicy } from '../../client/policy.ts'
+import { CHECKS_PER_TIMEOUT, checkIntervalMs, graceMs, type ResolvedPolicy } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
@@ -165,7 +166,7 @@ export class KeyPipeline {
         id: null,
         mayHaveExecuted: false,
         isRedated: false,
-        stayMs: 0,
+        stayMs: request.retry === 'unsafe' ? graceMs(this.#options.policy) : 0,
         failure: undefined,
       })
       const { env, policy } = this.#options
@@ -416,6 +417,8 @@ export class KeyPipeline {
       host.watch(connection, {
         expects: () => (this.#sent.length > 0 ? 'reply' : null),
         mayBeBusy: () => this.#sent.length > 0,
+        // A call that is not safe to repeat is only ever sent behind others of its kind, so the oldest call decides.
+        needsGrace: () => this.#sent.first?.request.retry === 'unsafe',
         // Replies arrive in order, so a ping behind a call would show nothing. `onClose` handles a failure.
         ping: () => void (this.#sent.length === 0 && Promise.allSettled([connection.call(PING)])),
       })

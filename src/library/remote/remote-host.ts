@@ -116,7 +116,7 @@ export class RemoteHost implements Endpoint {
   /** Closes a connection from `open` if it goes silent. `mayBeBusy` matters only for a node that sends no heartbeats. */
   watch(
     connection: RespConnection,
-    use: Pick<WatchedConnection, 'expects' | 'mayBeBusy' | 'hasUnsafeCall' | 'ping' | 'onCheck'>,
+    use: Pick<WatchedConnection, 'expects' | 'mayBeBusy' | 'needsGrace' | 'ping' | 'onCheck'>,
   ): void {
     const state = this.#connections.get(connection)
     if (state === undefined) return
@@ -247,7 +247,7 @@ export class RemoteHost implements Endpoint {
         return this.#pending.values().every(({ call }) => call.operation === 'wait') ? 'message' : 'reply'
       },
       mayBeBusy: () => this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES,
-      hasUnsafeCall: () => this.#pending.values().some(({ call }) => call.isUnsafe === true),
+      needsGrace: () => this.#pending.values().some(({ call }) => call.isUnsafe === true),
       ping: () => connection.send(PING),
       onCheck: () =>
         this.loadWatch.check(

@@ -42,9 +42,9 @@ export class RemoteNodes {
     }
   }
 
-  /** Probes the node of a listener until the result is cancelled, and calls `leave` if another node is healthier. */
-  whenUnhealthy(host: RemoteHost, group: NeededGroup, leave: () => void): Timer {
-    return this.#failover.pool.health.watch(host, { group, sentMs: null, leave })
+  /** Probes the node of a listener until the result is cancelled, and calls `leave` if another node has been healthier for `spanMsMin`. */
+  whenUnhealthy(host: RemoteHost, group: NeededGroup, leave: () => void, spanMsMin: number = 0): Timer {
+    return this.#failover.pool.health.watch(host, { group, sentMs: null, spanMsMin, leave })
   }
 }
 

@@ -4,10 +4,14 @@
  *
  * A node that is cut off from its peers answers pings, but misses their messages, so the subscription also leaves an
  * unhealthy node. It stays if no node is healthier, because delivery itself needs no quorum.
+ *
+ * A node that has only paused delivers its messages afterwards, so the subscription leaves only after `graceMs`. It cannot
+ * listen on two nodes meanwhile, because messages have no IDs by which it could drop duplicates.
  */
 
 import { once } from 'node:events'
 import { delay } from '../../client/client-env.ts'
+import { graceMs } from '../../client/policy.ts'
 import { messageOf, type SubscriptionRequest } from '../transport.ts'
 import { toHoldfastError } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
@@ -23,7 +27,7 @@ export async function subscribeRemotely(
   const subscribe = async (mayRetry: () => boolean): Promise<Subscribed> => {
     for (let pauseMs = policy.backoffMs; ; pauseMs = policy.backoffMaxMs) {
       try {
-        return await subscribeOn(await nodes.connect('subscribe'), request, nodes)
+        return await subscribeOn(await nodes.connect('subscribe'), request, nodes, graceMs(policy))
       } catch (error) {
         if (classifyError(error) === 'rejected' || signal.aborted || !mayRetry()) throw error
       }
@@ -54,13 +58,15 @@ async function subscribeOn(
   { host, connection }: Link,
   { isPattern, names, onMessage }: SubscriptionRequest,
   nodes: RemoteNodes,
+  stayMs: number,
 ): Promise<Subscribed> {
   if (connection.failure !== null) throw connection.failure
   const closed = new AbortController()
-  const health = nodes.whenUnhealthy(host, null, () => connection.close())
+  const health = nodes.whenUnhealthy(host, null, () => connection.close(), stayMs)
   host.watch(connection, {
     expects: () => 'message',
     mayBeBusy: () => false,
+    needsGrace: () => true,
     ping: () => connection.send(['ping']),
   })
   connection.onClose = () => {
