@@ -325,6 +325,8 @@ export class SimConnection implements Connection {
       this.#dueCount--
       const packet = this.#inTransit.shift()
       assert(packet !== undefined)
+      this.#isSilenced ||= packet.kind === 'data' && packet.bytes.length > out.conditions.dropsAboveBytes
+      if (this.#isSilenced) return
       this.#deliverPacket(packet)
     }
   }

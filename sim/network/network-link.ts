@@ -20,6 +20,8 @@ export type LinkConditions = {
   readonly bandwidthBytesPerMs: number
   /** The probability that a packet arrives with one bit flipped. */
   readonly corruptProbability: number
+  /** A larger packet never arrives, nor does the rest of its connection's data, as on a path with a wrong MTU. */
+  readonly dropsAboveBytes: number
   /** New connections over this link are refused. */
   readonly refusesConnections: boolean
 }
@@ -32,6 +34,7 @@ export const DEFAULT_CONDITIONS: LinkConditions = {
   bytesPerMs: 1_000_000,
   bandwidthBytesPerMs: Number.POSITIVE_INFINITY,
   corruptProbability: 0,
+  dropsAboveBytes: Number.POSITIVE_INFINITY,
   refusesConnections: false,
 }
 

@@ -35,6 +35,9 @@ export type WatchedConnection = {
   readonly close: (cause: Error) => void
 }
 
+/** The cause with which the watch closes a connection whose host answers on another. */
+export class BrokenConnectionError extends Error {}
+
 type Silence = {
   readonly received: number
   /** The checks without a ping while the owner expects a message. */
@@ -164,7 +167,8 @@ export class ConnectionWatch {
       ((owesReply && this.#hostCount > 1) || checks * intervalMs >= deadlineMs)
     // Repeated retransmissions look the same, so the next connection gets more time. Otherwise a large request might never pass a lossy link.
     if (isBroken) this.#usualChecks.set(connection.host, checks)
-    if (isBroken || isUnresponsive) connection.close(new Error(`${connection.host.name} does not reply`))
+    const message = `${connection.host.name} does not reply`
+    if (isBroken || isUnresponsive) connection.close(new (isBroken ? BrokenConnectionError : Error)(message))
     else if (owesReply && !silence.isTesting) this.#test(connection.host, silence)
   }
 

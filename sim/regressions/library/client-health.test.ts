@@ -191,6 +191,39 @@ test('a large key write passes slow links, although it delays the probes of whic
     assert.ok(cluster.scheduler.nowMs - startedMs < 1_500, `${cluster.scheduler.nowMs - startedMs} ms`)
   }))
 
+for (const lost of ['requests', 'replies'] as const)
+  test(`calls leave a path that drops large ${lost}, although its probes pass`, (t) =>
+    runConnected({ seed: 'large packets', nodes: 3 }, async ({ cluster, connect, wait }) => {
+      await wait(3_000)
+      const db = await connect()
+      const rows = await db.collections.create('rows', { schema: { text: 'string' } })
+      const text = 'x'.repeat(20_000)
+      const calls = {
+        'key write': () => db.keys.set('k', text),
+        'key read': async () => assert.equal(await db.keys.get('k'), text),
+        'row write': () => rows.upsert([{ id: 1, text }]),
+        'row read': async () => assert.equal((await rows.get([1]))[0]?.['text'], text),
+      }
+      const longestMs: Record<string, number> = {}
+      const runRounds = async (count: number): Promise<void> => {
+        for (let round = 0; round < count; round++)
+          for (const [kind, call] of Object.entries(calls)) {
+            const startedMs = cluster.scheduler.nowMs
+            await call()
+            longestMs[kind] = Math.max(longestMs[kind] ?? 0, Math.round(cluster.scheduler.nowMs - startedMs))
+            await wait(200)
+          }
+      }
+      await runRounds(2)
+      const { host } = leaderOf(cluster)
+      const [from, to] = lost === 'requests' ? ['application', host] : [host, 'application']
+      cluster.network.setLink(from, to, { dropsAboveBytes: 1_400 })
+      // The rounds outlast the key pipeline's return to the leader.
+      await runRounds(10)
+      t.diagnostic(JSON.stringify(longestMs))
+      assert.ok(Math.max(...Object.values(longestMs)) <= 500, JSON.stringify(longestMs))
+    }))
+
 test("writes continue when the node's clock jumps by days", (t) =>
   runConnected({ seed: 'node clock', nodes: 1 }, async ({ cluster, connect, wait }) => {
     const [db, other, third] = [await connect(), await connect(), await connect()]

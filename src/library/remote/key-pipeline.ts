@@ -23,6 +23,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
+import { BrokenConnectionError } from '../../client/connection-watch.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { Emit } from '../../client/host-pool.ts'
 import { CHECKS_PER_TIMEOUT, checkIntervalMs, graceMs, type ResolvedPolicy } from '../../client/policy.ts'
@@ -64,8 +65,8 @@ export type KeyPipelineOptions = {
   readonly ids: RequestIds
   /** Whether the cluster version has ordered sessions. */
   readonly isOrderEnforced: () => boolean
-  /** Connects to a node that has just reached a quorum: the best one, or with `rotates` the next in turn. */
-  readonly connect: (rotates: boolean) => Promise<Link>
+  /** Connects to a node that has just reached a quorum: the best one, or with `rotates` the next in turn. It tries another node before `avoided`. */
+  readonly connect: (rotates: boolean, avoided?: RemoteHost) => Promise<Link>
   /** See `HostPool.hasBetter`. */
   readonly hasBetter: (host: RemoteHost) => boolean
   readonly isUnhealthy: (host: RemoteHost) => boolean
@@ -127,6 +128,8 @@ export class KeyPipeline {
   /** The connection to move to, if it is already open. */
   #nextLink: Link | null = null
   #staysUntilMs = Number.NEGATIVE_INFINITY
+  /** The node of a connection that broke with calls in flight. Its path may drop large packets, which no probe shows. */
+  #avoided: RemoteHost | undefined
   #isClockStale = false
   #lastFailure: Error | undefined
   #rounds = 0
@@ -392,6 +395,8 @@ export class KeyPipeline {
   }
 
   #disconnected(cause: Error): void {
+    const isPathSuspect = cause instanceof BrokenConnectionError && this.#sent.length > 0
+    this.#avoided = isPathSuspect ? this.#link?.host : undefined
     this.#link = null
     this.#lastFailure = cause
     while (this.#sent.length > 0) this.#fail(this.#takeSent(), 'unknown', cause)
@@ -409,7 +414,7 @@ export class KeyPipeline {
       if (this.#isClockStale) await syncClock()
       this.#isClockStale = false
       // The best node may refuse calls for a reason that its probes do not show, so later rounds try each node.
-      const { host, connection } = this.#nextLink ?? (await connect(this.#rounds > 2))
+      const { host, connection } = this.#nextLink ?? (await connect(this.#rounds > 2, this.#avoided))
       this.#nextLink = null
       if (connection.failure !== null) throw new NotSentError(connection.failure.message)
       connection.onReply = (reply) => this.#receive(reply)
@@ -422,7 +427,7 @@ export class KeyPipeline {
         // Replies arrive in order, so a ping behind a call would show nothing. `onClose` handles a failure.
         ping: () => void (this.#sent.length === 0 && Promise.allSettled([connection.call(PING)])),
       })
-      if (this.#isMoving && hasBetter(host)) this.#stay()
+      if ((this.#isMoving || this.#avoided !== undefined) && hasBetter(host)) this.#stay()
       this.#isMoving = false
       this.#link = { host, connection }
       this.#lastHostName = host.name

@@ -21,10 +21,18 @@ export class RemoteNodes {
     this.#failover = failover
   }
 
-  /** Opens a connection to the best node that reaches a quorum. Rejects at the deadline, or if the login is refused. */
-  async connect(operation: string, route?: Route): Promise<Link> {
+  /**
+   * Opens a connection to the best node that reaches a quorum. The first attempt on `avoided` fails, so that another node
+   * gets its turn. Rejects at the deadline, or if the login is refused.
+   */
+  async connect(operation: string, route?: Route, avoided: RemoteHost | null = null): Promise<Link> {
     let isDone = false
+    let skipped = avoided
     const send = async (host: RemoteHost): Promise<Link> => {
+      if (host === skipped) {
+        skipped = null
+        throw new NotSentError(`the last connection to ${host.name} was broken`)
+      }
       await host.reachQuorum()
       const connection = isDone ? null : await host.open()
       // Several attempts may run at once, and only the first to finish keeps its connection.
