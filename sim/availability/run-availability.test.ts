@@ -9,3 +9,6 @@ for (let seed = 1; seed <= FAULT_NAMES.length; seed++) {
 
 test('a leader stays if all disks are slow and a follower is one sync ahead', () =>
   runAvailability(89, { fault: 'allDisksSlow', role: 'control', hasArchive: true, hasGateway: true }))
+
+test("a gateway without replicas learns of a dead leader's successor before its retry timeout", () =>
+  runAvailability(111, { fault: 'deadHost', role: 'leader', hasArchive: false, hasGateway: true }))

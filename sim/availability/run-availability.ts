@@ -25,8 +25,12 @@ const CALL_MS_MAX = 500
 const JOB_START_MS_MAX = 2 * CALL_MS_MAX
 /** A subscription and a publish in flight wait out the client's grace period, and the key calls behind that publish wait too. */
 const GRACE_MS_MAX = 2_000
-/** For a busy cluster, and for a client whose only node is itself cut off from the leader, and retries after its `retry-timeout`. */
+/**
+ * For a busy cluster, and for a client whose only node must wait. A node notices silent peer connections only by its pings.
+ * A gateway without replicas abandons a row read in the same way, and waits for a leader with a slow disk to step down.
+ */
 const NO_CHOICE_MS_MAX = 2_000
+const SLOW_DISK_FAULTS: ReadonlySet<FaultName> = new Set(['slowSyncs', 'hungSyncs', 'hungDisk'])
 /** If all disks are slow, a call waits for several syncs in turn, and for the earlier calls of its handle. */
 const SLOW_DISKS_WAIT_MS_MAX = 20 * SLOW_SYNC_MS
 /** Long enough for the peers to close their connections to a silent node, and for the leadership balancer to run twice. */
@@ -87,7 +91,8 @@ export async function runAvailability(seed: number, changes: Partial<Availabilit
 
 function limitOf({ fault, hasGateway }: AvailabilityPlan, call: string): number {
   if (fault === 'allDisksSlow') return SLOW_DISKS_WAIT_MS_MAX
-  const hasNoChoice = call.includes('oneAddress') && (hasGateway || fault === 'silentPeerConnections')
+  const gatewayWaits = hasGateway && (SLOW_DISK_FAULTS.has(fault) || /row|search|transaction/.test(call))
+  const hasNoChoice = call.includes('oneAddress') && (gatewayWaits || fault === 'silentPeerConnections')
   if (fault === 'busyCluster' || hasNoChoice) return NO_CHOICE_MS_MAX
   if (call.includes('subscription') || call.endsWith(STALLED_PUBLISH)) return GRACE_MS_MAX
   return call.endsWith('job start') ? JOB_START_MS_MAX : CALL_MS_MAX

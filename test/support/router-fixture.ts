@@ -113,6 +113,7 @@ export class RouterFixture {
       },
       localGroup: () => (this.hasReplica ? (this.group as unknown as Group<string, string>) : null),
       candidates: () => [A, B],
+      askLeader: () => {},
       logFailure: () => this.logFailure,
       gate: { clusterVersion: () => 1, refusal: () => null },
       tagForRetry: (command) => (command.includes('#') ? command : `${command}#${++this.#tags}`),

@@ -33,6 +33,7 @@ export const RequestKind = {
   discover: 20,
   processes: 21,
   gateway: 40,
+  leader: 41,
   report: 47,
   activity: 48,
   recovery: 50,

@@ -51,6 +51,8 @@ export type RouterOptions<Command, Reply> = {
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
   /** Nodes that may host the group, for use when this node has no replica. */
   readonly candidates: (group: GroupId) => readonly ReplicaId[]
+  /** Asks those nodes who leads the group. Their answers arrive through `hear`. */
+  readonly askLeader: (group: GroupId) => void
   /** Why this node's WAL rejects writes, or null if it accepts them. */
   readonly logFailure: () => Error | null
   /** Adds a session tag, which makes a write safe to retry. Null: no tag is available now, so the write waits. */
@@ -99,6 +101,7 @@ type LeaderHint = { readonly term: number; readonly leader: ReplicaId }
 type Sent<Command, Reply> = {
   readonly operation: Operation<Command, Reply>
   readonly attempt: number
+  readonly sentMs: number
   readonly untilMs: number
 }
 
@@ -407,7 +410,7 @@ export class GroupRouter<Command, Reply> {
     const ageMs = nowMs - (operation.deadlineMs - operationTimeoutMs)
     const untilMs =
       nowMs + attemptTimeoutMs + ageMs + transferAllowanceMs(operation.bytes) + operation.extraTimeMs
-    this.#sent.push({ operation, attempt: operation.attempt, untilMs })
+    this.#sent.push({ operation, attempt: operation.attempt, sentMs: nowMs, untilMs })
   }
 
   #knownLeader(id: GroupId): LeaderHint | null {
@@ -540,6 +543,10 @@ export class GroupRouter<Command, Reply> {
       this.#silentPeer = entry.operation.sentTo ?? this.#silentPeer
       this.#onUnknown(entry.operation)
     }
+    // Only a replica sees an election, so a node without one asks for the leader while an attempt is unanswered.
+    const late = sent.filter(({ sentMs }) => nowMs - sentMs >= SWEEP_MS)
+    for (const group of new Set(late.map(({ operation }) => operation.group)))
+      if (this.#options.localGroup(group) === null) this.#options.askLeader(group)
     const due = this.#openUntil(({ deadlineMs }) => deadlineMs <= nowMs)
     extendCompactionWaits(due, nowMs, this.#options.operationTimeoutMs)
     this.#expire(

@@ -17,6 +17,7 @@ import { versionGate } from '../upgrade/version-gate.ts'
 import { Forwarder } from './forwarder.ts'
 import { GatewaySession } from './gateway-session.ts'
 import { GroupRouter, type RouterOptions } from './group-router.ts'
+import { LeaderQueries } from './leader-queries.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { ProposalSender } from './proposal-sender.ts'
 import type { RetryPolicy } from './retry-policy.ts'
@@ -62,6 +63,7 @@ export class Routers {
       self,
       localGroup: usableReplicas(options),
       candidates: replicasOf,
+      askLeader: this.#serveLeaderQueries(options),
       logFailure,
       operationTimeoutMs: options.retryPolicy.requestTimeoutMs,
       ...options.retryPolicy,
@@ -117,6 +119,15 @@ export class Routers {
       // slots would report their keys as missing.
       mayBeStale: ({ store }) => store.scope !== '' || !haveSlotsMoved(),
     })
+  }
+
+  /** Returns the function that sends such queries. */
+  #serveLeaderQueries({ transport, localGroup, replicasOf }: RoutersOptions): (group: GroupId) => void {
+    const onAnswer = (group: GroupId, term: number, leader: ReplicaId): void =>
+      (group === CONTROL_GROUP ? this.cluster : this.keys).hear(group, term, leader)
+    const queries = new LeaderQueries({ transport, localGroup, replicasOf, onAnswer })
+    transport.handle(RequestKind.leader, (_from, body, respond) => queries.serve(body, respond))
+    return (group) => queries.ask(group)
   }
 
   leaderChanged(group: GroupId): void {
