@@ -166,7 +166,7 @@ test('pipelined reads never go back in time, on a leader, a follower or a node w
     // Teach the connection that LLEN has short replies, so that the pipeline spans several forwarded requests.
     const short = Array.from({ length: 70 }, () => 'LLEN list')
     await reader.call(...short)
-    const stop = repeat(scenario, 2, () => writer.send('RPUSH list element'))
+    const stop = repeat(scenario, 1, () => writer.send('RPUSH list element'))
     const lines = ['LRANGE list 0 -1', ...short, 'LRANGE list 0 -1', 'LLEN list']
     const replies = await scenario.settle('the reads', Promise.all(lines.map(reader.send)))
     stop()
