@@ -78,7 +78,7 @@ export class ReceivedTables {
     const doneBytes = (): number =>
       this.#complete.reduce((sum, { length }) => sum + length, this.#partial.length)
     const totalBytes = this.#listed.reduce((sum, { bytes }) => sum + bytes, 0)
-    let failure: unknown = null
+    let failure: Error | null = null
     return {
       label: this.#label,
       totalBytes,
@@ -92,7 +92,7 @@ export class ReceivedTables {
           mayFail('write')
           this.#append(bytes)
         } catch (error) {
-          failure = error
+          failure = error as Error
           throw error
         }
       },

@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
+import { FILTER_SCAN_LIMITS } from '../../replica/state/store-limits.ts'
 
 test('every replica reaches the same state after a large command, also after a restart', async () => {
   const scenario = await startScenario({ seed: 'parts', nodes: 3 })
@@ -33,7 +35,14 @@ test('a transaction of more than 16,384 commands is refused until the cluster ve
 
 test('a command that runs longer than the request timeout causes no client errors', async () => {
   let engineMs = 0
-  const scenario = await startScenario({ seed: 'slow', nodes: 1, engineLatencyMs: () => engineMs })
+  // Without a filter of the keys, the command looks up each of its absent keys in the slow engine.
+  const filterScan = { ...FILTER_SCAN_LIMITS, missesBeforeScan: Number.POSITIVE_INFINITY }
+  const scenario = await startScenario({
+    seed: 'slow',
+    nodes: 1,
+    node: { groupOptions: { store: { ...DEFAULT_GROUP_OPTIONS.store, filterScan } } },
+    engineLatencyMs: () => engineMs,
+  })
   const { scheduler } = scenario.cluster
   const [bulk, other] = [
     await connectScenarioClient(scenario, leaderOf(scenario)),
