@@ -133,9 +133,10 @@ test('transactions count their conflicts, and sharded tables their buckets', () 
 test('shapes beyond the limit share an entry', () =>
   runConnected({ seed: 'shapes', nodes: 1 }, async ({ cluster, connect }) => {
     const notes = await (await connect()).collections.create('notes', { schema: { meta: 'json' } })
-    await Promise.all(Array.from({ length: 400 }, (_, at) => notes.count({ filter: `meta["k${at}"] == 1` })))
+    // One at a time: the report keeps the costliest entries, and concurrent calls could all wait for the same engine read.
+    for (let at = 0; at < 400; at++) await notes.count({ filter: `meta["k${at}"] == 1` })
     const { queries } = await nodeOf(cluster).activity.collect()
-    assert.partialDeepStrictEqual(queries[0], { shape: '(other shapes)', calls: 400 - 256 })
+    assert.equal(queries.find(({ shape }) => shape === '(other shapes)')?.calls, 400 - 256)
     assert.equal(queries.length, 200)
   }))
 
