@@ -203,6 +203,8 @@ class SteadyWrites {
 
   async stop(): Promise<void> {
     clearInterval(this.#timer)
-    await this.#client.quit()
+    // The reply follows those of all writes in flight, which a disconnect would reject.
+    await this.#client.ping()
+    this.#client.disconnect()
   }
 }
