@@ -17,6 +17,8 @@ import { createUsearchIndexes } from './usearch-index.ts'
 
 const SEED = Number(process.env['SEED'] ?? 1)
 const COUNT = 150
+/** The first test fails if the pass is missing on a host that should have it. */
+const ONE_BIT_PASS = { skip: nativeKernels() === null && 'not applicable: needs Linux with AVX2 or NEON' }
 /** Around the widths of a register and of a cache line. */
 const DIMENSIONS = [1, 3, 7, 15, 16, 17, 31, 33, 63, 64, 65, 100, 257]
 const KINDS = [
@@ -250,7 +252,7 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
     assert.equal(search(16, 2, 4, 4), undefined)
   })
 
-  it('refuse a one-bit pass outside its memory', { skip: nativeKernels() === null }, () => {
+  it('refuse a one-bit pass outside its memory', ONE_BIT_PASS, () => {
     const [memory, valid] = [new Uint8Array(1_024), [0, 1, 32, 0, 0, 0, 0, 1, 1, 1, 1, 1]]
     assert.equal(kernels.estimate(memory, ...valid), Status.ok)
     for (let at = 0; at < 7; at++)
@@ -259,7 +261,7 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
   })
 })
 
-describe(`the one-bit pass (seed ${SEED})`, { skip: nativeKernels() === null }, () => {
+describe(`the one-bit pass (seed ${SEED})`, ONE_BIT_PASS, () => {
   it('writes the same bytes as WebAssembly', () => {
     const { bytes, kernel } = new Region(Number.POSITIVE_INFINITY)
     const [groups, masks, minima, bounds, tables, first] = [6, 0, 64, 128, 1_024, 32_768]
