@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the peers of `npm run bench`, embeds its texts and builds the indexes that it searches. All but redis-server and etcd goes
+# Installs the peers of `npm run bench`, embeds its texts and builds the indexes that it searches. All but etcd goes
 # into .programs. Needs Debian 12, micromamba and access to Hugging Face.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

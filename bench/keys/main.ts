@@ -1,5 +1,5 @@
 /**
- * Compares Holdfast's keys with Redis, Kvrocks and etcd. Needs `bash tools/setup-debian.sh bench`, `bash tools/setup-conda.sh kvrocks`
+ * Compares Holdfast's keys with Redis, Kvrocks and etcd. Needs `bash tools/setup-debian.sh bench`, `bash tools/setup-conda.sh kvrocks redis-7.2`
  * and about 20 minutes.
  *
  *   node bench/keys/main.ts [--only STORES] [--tests set,get,incr,hset] [--pipelines 1,16] [--keys 100000] [--rounds 5] [--seconds 2]
@@ -11,6 +11,7 @@ import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import { programOf } from '../../test/compatibility/differential/redis-server.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { choose } from '../choose.ts'
 import { LoadClient } from '../load/load-client.ts'
@@ -76,7 +77,7 @@ function peerVersions(): readonly string[] {
   const versionOf = (program: string): string =>
     /\d+\.\d+\.\d+/.exec(execFileSync(program, ['--version'], { encoding: 'utf8' }))?.[0] ?? ''
   return [
-    ...(uses('redis') ? [`Redis ${versionOf('redis-server')}`] : []),
+    ...(uses('redis') ? [`Redis ${versionOf(programOf('7.2'))}`] : []),
     ...(uses('kvrocks') ? [`Kvrocks ${versionOf(KVROCKS)}`] : []),
     ...(uses('etcd') ? [`etcd ${etcdVersion() ?? ''}`] : []),
   ]

@@ -23,7 +23,7 @@ const START_ATTEMPTS = 3
 const CONNECT_ATTEMPTS = 600
 const CONNECT_PAUSE_MS = 25
 
-function programOf(release: Release): string {
+export function programOf(release: Release): string {
   return join(import.meta.dirname, `../../../.programs/redis-${release}/bin/redis-server`)
 }
 
