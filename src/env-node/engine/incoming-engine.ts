@@ -222,6 +222,7 @@ class IncomingFiles implements IncomingEngine {
     } finally {
       await handle.close()
     }
-    return { bytes: bytes + edit.length, crc: crc32(edit, crc) }
+    // For an empty buffer, the `crc32` of Node.js 22 can return 0 instead of the seed.
+    return { bytes: bytes + edit.length, crc: edit.length === 0 ? crc : crc32(edit, crc) }
   }
 }
