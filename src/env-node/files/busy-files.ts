@@ -32,6 +32,18 @@ export function rename(from: string, to: string): Promise<void> {
 }
 
 /**
+ * Removes a directory and its files. Windows can keep a deleted hard link until the file's last handle is closed. The directory then
+ * stays without an error, so the caller must remove it again later.
+ */
+export async function removeLinkFolder(folder: string): Promise<void> {
+  try {
+    await fs.rm(folder, { recursive: true, force: true })
+  } catch (error) {
+    if (process.platform !== 'win32' || (error as NodeJS.ErrnoException).code !== 'ENOTEMPTY') throw error
+  }
+}
+
+/**
  * Waits until this thread has no asynchronous file call in flight. If a worker exits during an `open`, Node.js leaks the
  * descriptor, and Windows then cannot remove or rename the file's directory. The wait is bounded, because a disk can hang.
  */

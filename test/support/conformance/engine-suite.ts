@@ -43,8 +43,7 @@ export function engineSuite(name: string, options: EngineSuiteOptions): void {
   const withEngine = (run: (engine: Engine, store: EngineStore) => Promise<void>): Promise<void> =>
     withStore(async (store) => {
       const engine = await store.open('group-1')
-      await run(engine, store)
-      await engine.close()
+      await run(engine, store).finally(() => engine.close())
     })
 
   describe(`engine conformance: ${name}`, () => {
