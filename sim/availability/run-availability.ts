@@ -21,15 +21,15 @@ import { CONTROLS, FAULTS, type FaultName, type FaultSite, SLOW_SYNC_MS } from '
 import { type Experience, STALLED_PUBLISH, TimedApplication } from './timed-application.ts'
 
 const CALL_MS_MAX = 500
-/** The start of a job spans a call of the sender and one of the worker. */
-const JOB_START_MS_MAX = 2 * CALL_MS_MAX
 /** A subscription and a publish in flight wait out the client's grace period, and the key calls behind that publish wait too. */
 const GRACE_MS_MAX = 2_000
-/**
- * For a busy cluster, and for a client whose only node must wait. A node notices silent peer connections only by its pings.
- * A gateway without replicas abandons a row read in the same way, and waits for a leader with a slow disk to step down.
- */
+/** For a busy cluster, and for a client whose only node has silent peer connections, which that node notices by its pings. */
 const NO_CHOICE_MS_MAX = 2_000
+/**
+ * A gateway without replicas gets its replies from the leader, which applies only what it has synced. It therefore waits until a
+ * leader with a slow disk has told that from a latency spike (src/replica/health/disk-watch.ts), and has stepped down.
+ */
+const STEP_DOWN_MS_MAX = 1_000
 const SLOW_DISK_FAULTS: ReadonlySet<FaultName> = new Set(['slowSyncs', 'hungSyncs', 'hungDisk'])
 /** If all disks are slow, a call waits for several syncs in turn, and for the earlier calls of its handle. */
 const SLOW_DISKS_WAIT_MS_MAX = 20 * SLOW_SYNC_MS
@@ -91,11 +91,13 @@ export async function runAvailability(seed: number, changes: Partial<Availabilit
 
 function limitOf({ fault, hasGateway }: AvailabilityPlan, call: string): number {
   if (fault === 'allDisksSlow') return SLOW_DISKS_WAIT_MS_MAX
-  const gatewayWaits = hasGateway && (SLOW_DISK_FAULTS.has(fault) || /row|search|transaction/.test(call))
-  const hasNoChoice = call.includes('oneAddress') && (gatewayWaits || fault === 'silentPeerConnections')
-  if (fault === 'busyCluster' || hasNoChoice) return NO_CHOICE_MS_MAX
+  const hasOneAddress = call.includes('oneAddress')
+  if (fault === 'busyCluster' || (hasOneAddress && fault === 'silentPeerConnections')) return NO_CHOICE_MS_MAX
   if (call.includes('subscription') || call.endsWith(STALLED_PUBLISH)) return GRACE_MS_MAX
-  return call.endsWith('job start') ? JOB_START_MS_MAX : CALL_MS_MAX
+  const callMsMax =
+    hasOneAddress && hasGateway && SLOW_DISK_FAULTS.has(fault) ? STEP_DOWN_MS_MAX : CALL_MS_MAX
+  // The start of a job spans a call of the sender and one of the worker.
+  return call.endsWith('job start') ? 2 * callMsMax : callMsMax
 }
 
 /** The longest wait of the calls that `CALL_MS_MAX` bounds, or else of all. */

@@ -5,7 +5,7 @@ import { FAULTS } from '../../availability/partial-faults.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { runConnected } from '../library/connect-scenario.ts'
 
-test('a gateway without replicas leaves a frozen replica within two seconds', () =>
+test('a gateway without replicas leaves a frozen replica within half a second', () =>
   runConnected({ seed: 'silent replica', nodes: 4 }, async ({ cluster, connect, wait }) => {
     const holders = cluster.nodes.filter(({ replicas }) => replicas.some(({ group }) => group === 1))
     const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
@@ -17,7 +17,7 @@ test('a gateway without replicas leaves a frozen replica within two seconds', ()
       const thaw = FAULTS.frozenProcess({ cluster, victim, peer: gateway, forMs: 0 })
       const startedMs = cluster.scheduler.nowMs
       assert.equal((await table.search([1, 0])).length, 1)
-      assert(cluster.scheduler.nowMs - startedMs < 2_000, `a search waited for ${victim.host}`)
+      assert(cluster.scheduler.nowMs - startedMs < 500, `a search waited for ${victim.host}`)
       thaw()
       await wait(1_000)
     }

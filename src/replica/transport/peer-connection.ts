@@ -81,6 +81,8 @@ export class PeerConnection {
   /** When this end last answered a ping, or sent a substitute for that answer. */
   #answeredMs = 0
   #receivedMs = 0
+  /** When this end sent its first request or ping after the last input. */
+  #askedMs: number | null = null
   #neverUp: (() => void) | null = null
 
   constructor(
@@ -128,6 +130,11 @@ export class PeerConnection {
     return this.#localEnd.clock.monotonicMs() - this.#receivedMs
   }
 
+  /** How long a request or ping has waited without any input. 0 if none was sent since the last input. */
+  get unansweredMs(): number {
+    return this.#askedMs === null ? 0 : this.#localEnd.clock.monotonicMs() - this.#askedMs
+  }
+
   get bufferedBytes(): number {
     return this.#connection.bufferedBytes
   }
@@ -147,6 +154,7 @@ export class PeerConnection {
     this.#lastRequestId += 1
     const id = this.#lastRequestId
     this.#requests.set(id, onResponse)
+    this.#askedMs ??= this.#localEnd.clock.monotonicMs()
     this.send(
       makeFrame(FrameType.request, (writer) => {
         writer.varint(id)
@@ -158,6 +166,7 @@ export class PeerConnection {
 
   /** Requests a pong, which proves liveness (see `receivedChunks`) and carries the peer's clock. */
   ping(): void {
+    this.#askedMs ??= this.#localEnd.clock.monotonicMs()
     const ageMs = Math.floor(this.#localEnd.clock.monotonicMs()) - this.#beganMs
     this.send(makeFrame(FrameType.ping, (writer) => writer.varint(ageMs)))
   }
@@ -191,6 +200,7 @@ export class PeerConnection {
   #onData(chunk: Buffer): void {
     if (this.#isClosed || this.#isRefused) return
     this.#receivedChunks += 1
+    this.#askedMs = null
     this.#receivedMs = this.#localEnd.clock.monotonicMs()
     try {
       this.#splitter.feed(chunk, (frame) => this.#onFrame(frame.type, frame.body))

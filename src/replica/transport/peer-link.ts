@@ -30,6 +30,11 @@ const RECONNECT_MS_MAX = 500
 /** The ping interval. */
 const PING_MS = 500
 const ROUND_TRIP_SAMPLES = 16
+/** The shortest interval between the extra pings of `probe`. */
+const PROBE_MS = 50
+/** An answer is overdue after this time plus `OVERDUE_ROUND_TRIPS` median round trips. */
+const OVERDUE_MS = 150
+const OVERDUE_ROUND_TRIPS = 3
 /**
  * A connection is closed after this many pings without any input, including the hello. A host that lost power sends
  * nothing, and TCP alone would retry for 15 minutes.
@@ -105,6 +110,23 @@ export class PeerLink {
   /** The peer has sent something within the last two ping intervals. */
   get isResponsive(): boolean {
     return this.isUp && this.#silentPings < 2
+  }
+
+  /**
+   * The peer owes an answer, and has sent neither data nor a keepalive for much longer than a round trip. This is a weaker
+   * suspicion than `!isResponsive`: a long request causes it too, unless its sender calls `probe`.
+   */
+  get isOverdue(): boolean {
+    const silentMs = Math.min(this.#connection?.unansweredMs ?? 0, this.sinceKeepaliveMs)
+    return (
+      silentMs >= OVERDUE_MS && silentMs >= OVERDUE_MS + OVERDUE_ROUND_TRIPS * (this.roundTrip?.medianMs ?? 0)
+    )
+  }
+
+  /** Sends an extra ping. A healthy peer answers it even while it works on a long request. */
+  probe(): void {
+    const isDue = this.#pingedMs === null || this.#world.clock.monotonicMs() - this.#pingedMs >= PROBE_MS
+    if (isDue && this.#connection?.isUp === true) this.#sendPing(this.#connection)
   }
 
   get status(): LinkStatus {
@@ -233,10 +255,14 @@ export class PeerLink {
     this.#cancelCheck?.()
     if (connection.isUp) {
       if (this.#silentPings > 0 && this.#pingedMs !== null) this.#closeIfLost(connection)
-      this.#pingedMs = this.#world.clock.monotonicMs()
-      connection.ping()
+      this.#sendPing(connection)
     }
     this.#schedulePing()
+  }
+
+  #sendPing(connection: PeerConnection): void {
+    this.#pingedMs = this.#world.clock.monotonicMs()
+    connection.ping()
   }
 
   /**

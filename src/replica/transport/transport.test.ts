@@ -235,6 +235,28 @@ test('a connection stays open while its peer is paused', () => {
   })
 })
 
+test('a paused peer is overdue, but one that works on a long request and answers probes is not', () => {
+  const wire = createTestNetwork(6)
+  return wire.run(async () => {
+    const [one, two] = await pair(wire)
+    const peer = makeReplicaId(2)
+    const isOverdueAfter = async (probes: number) => {
+      for (let probe = 0; probe < probes; probe++) {
+        one.transport.probe(peer)
+        await wire.wait(100)
+      }
+      return one.transport.isOverdue(peer)
+    }
+    echo(two)
+    void ask(one, 2, 'say nothing')
+    for (let check = 0; check < 10; check++) assert.equal(await isOverdueAfter(1), false)
+    two.ownClock.freeze()
+    assert.equal(await isOverdueAfter(2), true)
+    two.ownClock.thaw()
+    assert.equal(await isOverdueAfter(1), false)
+  })
+})
+
 test('a node of another cluster is rejected in both directions', () => {
   const wire = createTestNetwork(7)
   return wire.run(async () => {

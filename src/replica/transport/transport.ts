@@ -163,6 +163,15 @@ export class Transport {
     return this.#links.get(peer)?.isResponsive ?? false
   }
 
+  /** See `PeerLink.isOverdue`. */
+  isOverdue(peer: ReplicaId): boolean {
+    return this.#links.get(peer)?.isOverdue ?? false
+  }
+
+  probe(peer: ReplicaId): void {
+    this.#links.get(peer)?.probe()
+  }
+
   sinceKeepaliveMs(peer: ReplicaId): number {
     return this.#links.get(peer)?.sinceKeepaliveMs ?? Number.POSITIVE_INFINITY
   }

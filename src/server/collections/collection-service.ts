@@ -30,6 +30,7 @@ import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
 import { RebuildTurns } from './rebuild-turns.ts'
+import { ShardHolders } from './shard-holders.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
 import { StoredCounts } from './stored-counts.ts'
@@ -159,12 +160,10 @@ export class CollectionService {
 
   #createReader(sources: CollectionServiceSources, supportsCancellation: () => boolean): ShardReader {
     const { clock, logger, transport, views } = sources
-    const isResponsive = (holder: ReplicaId): boolean => transport.isResponsive(holder)
-    const holdersOf = (shard: ByteString): readonly ReplicaId[] => {
+    const holders = new ShardHolders(transport, (shard) => {
       const group = this.router.groupOf(shard)
-      const holders = group === null ? [] : sources.othersWith(group)
-      return holders.toSorted((left, right) => Number(isResponsive(right)) - Number(isResponsive(left)))
-    }
+      return group === null ? [] : sources.othersWith(group)
+    })
     return new ShardReader({
       clock,
       logger,
@@ -183,8 +182,8 @@ export class CollectionService {
       },
       collectionNameOf: (shard) =>
         collectionWithId(this.catalog.known, parseShardId(shard).collection)?.name ?? '',
-      holdersOf,
-      shouldAbandon: (holder, shard) => !isResponsive(holder) && holdersOf(shard).some(isResponsive),
+      holdersOf: (shard) => holders.of(shard),
+      watchHolder: (holder, shard, request) => holders.watch(holder, shard, request),
     })
   }
 

@@ -15,6 +15,7 @@ import type { Logger } from '../../env/logger.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import { readLeased } from './leased-reads.ts'
+import type { ShardHolders } from './shard-holders.ts'
 import { readReply, readRequest, writeReply, writeRequest } from './view-codec.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -29,8 +30,7 @@ export type RemoteReadSources = {
   /** Whether the cluster version allows read ids and cancellations. */
   readonly supportsCancellation: () => boolean
   readonly supportsWarmReads?: () => boolean
-  /** Whether the holder has stopped answering pings, while another replica of the shard still does. */
-  readonly shouldAbandon?: (holder: ReplicaId, shard: ByteString) => boolean
+  readonly watchHolder?: ShardHolders['watch']
 }
 
 export type ShardRead = {
@@ -64,7 +64,7 @@ export class RemoteReads {
 
   async ask(holder: ReplicaId, read: ShardRead): Promise<ViewReply | null> {
     const { shard, request, next, signal, needsWarmView } = read
-    const { clock, transport, supportsCancellation, shouldAbandon } = this.#sources
+    const { clock, transport, supportsCancellation, watchHolder } = this.#sources
     signal?.throwIfAborted()
     const id = supportsCancellation() ? ++this.#lastId : null
     const { promise, resolve } = Promise.withResolvers<ViewReply | null>()
@@ -91,9 +91,10 @@ export class RemoteReads {
       },
       (body) => resolve(body === null ? null : readReply(body)),
     )
-    // A read has no timeout, because it may be long. A read of a snapshot stays with the only node that holds it.
+    // A read of a snapshot stays with the only node that holds it.
+    const shouldAbandon = request.snapshot?.step === 'read' ? null : watchHolder?.(holder, shard, request)
     const check = (): void => {
-      if (request.snapshot?.step !== 'read' && shouldAbandon?.(holder, shard) === true) cancel()
+      if (shouldAbandon?.() === true) cancel()
       else timer = clock.setTimer(HOLDER_CHECK_MS, check)
     }
     let timer = clock.setTimer(HOLDER_CHECK_MS, check)
