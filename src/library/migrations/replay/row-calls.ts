@@ -358,7 +358,8 @@ function tableOf(key: string): string {
 
 /** The callers add these checksums up, so the order of the rows does not matter. Vectors and bytes are too large for JSON. */
 function checksumOf(value: unknown, seed = 0): number {
-  if (ArrayBuffer.isView(value)) return crc32(value as Uint8Array, seed)
+  // For an empty view, the `crc32` of Node.js 22 returns either the seed or 0, depending on how the view was allocated.
+  if (ArrayBuffer.isView(value)) return value.byteLength === 0 ? seed : crc32(value as Uint8Array, seed)
   if (!isPlainObject(value) && !(Array.isArray(value) && value.some((item) => typeof item === 'object')))
     return crc32(toWideJson([value]), seed)
   return Object.entries(value).reduce((sum, [key, one]) => checksumOf(one, crc32(key, sum)), seed)
