@@ -9,6 +9,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { INSTANCES } from '../../src/cli/drill/application-load.ts'
 import { Callers, CheckedCounter, sumAudits } from '../../src/cli/drill/callers.ts'
 import type { Audit } from '../../src/cli/drill/drill-plan.ts'
@@ -98,9 +99,26 @@ function startLoad(callers: Callers, connect: () => Call): () => Promise<Audit> 
   }
   return async () => {
     const call = connect()
+    await untilServing(call)
     return sumAudits(
       await Promise.all([...counters].map(async ([key, counter]) => counter.audit(await call('get', key)))),
     )
+  }
+}
+
+/** A member that was cut off rejects calls with `no leader` until it hears from one, which can outlast the load. */
+async function untilServing(call: Call): Promise<void> {
+  const endMs = performance.now() + DEFAULT_POLICY.deadlineMs
+  // The client sends its calls to the members in turn.
+  for (let successes = 0; successes < MEMBERS; ) {
+    try {
+      await call('get', '0/0')
+      successes += 1
+    } catch (error) {
+      if (performance.now() > endMs) throw error
+      successes = 0
+      await sleep(100)
+    }
   }
 }
 
