@@ -201,6 +201,43 @@ test('calls leave a host that answers only probes, although they exceed the retr
   assert.equal(answered, 60)
 })
 
+test('a host keeps a burst of writes that it answers late, although an idle host answers each one much sooner', async () => {
+  const [calls, costMs] = [60, 30]
+  const rig = makeRig()
+  rig.set('abc', { probe: async () => null })
+  let [attempts, answered] = [0, 0]
+  // All writes go to a, which shares its CPU between them.
+  const send = ({ name }: Host): Promise<unknown> => {
+    attempts += 1
+    return new Promise((resolve) =>
+      rig.clock.setTimer(name === 'a' ? calls * costMs : costMs, () => resolve(null)),
+    )
+  }
+  for (let call = 0; call < calls; call++)
+    void rig.failover
+      .run({ operation: 'op', kind: 'once', route: { group: 1 }, send, classify: () => 'answered' })
+      .then(() => answered++)
+  await rig.advance(calls * costMs)
+  assert.deepEqual([answered, rig.named('eject')], [calls, []])
+  assert(attempts <= 1.2 * calls, `${attempts} attempts`)
+})
+
+test('calls leave a host that answers only probes before their deadline, although a busy host could need as long', async () => {
+  const rig = makeRig({ hedgeAfterMs: NEVER })
+  rig.set('abc', { latencyMs: 50, probe: async () => null })
+  rig.set('a', { latencyMs: NEVER })
+  const results: string[] = []
+  const send = (host: Host): Promise<unknown> =>
+    new Promise((resolve) => rig.clock.setTimer(host.latencyMs, () => resolve(null)))
+  for (let call = 0; call < 600; call++)
+    rig.failover.run({ operation: 'op', kind: 'once', send, classify: () => 'answered' }).then(
+      () => results.push('answered'),
+      (error: Error) => results.push(error.message),
+    )
+  await rig.advance(12_000)
+  assert.deepEqual([results.length, new Set(results)], [600, new Set(['answered'])])
+})
+
 test('a host that reports good health is ejected if it stays slow, but not for a pause', async () => {
   const rig = makeRig()
   const report = { unserved: [], leads: [], dataGroupCount: 1, keyGroup: 1 }

@@ -53,8 +53,12 @@ type HostRecord = {
 const LASTING_FAULT_TIMEOUTS = 3
 /** A hedge has overtaken an attempt if it took less than this share of its time. */
 const HEDGE_RATIO = 0.5
-/** The same for an attempt that has timed out. A busy host shares its CPU between several calls, so each takes several times as long. */
+/** The same for an attempt that has timed out. Its host may be busy with the calls of other clients. */
 const TIMEOUT_RATIO = 0.1
+/** A margin on the time that a busy host needs for this client's calls. */
+const BACKLOG_FACTOR = 2
+/** That time is limited to this share of the deadline, so that the calls of a stuck host can still end on another. */
+const BACKLOG_DEADLINE_SHARE = 1 / 3
 
 export class HostPool<Host extends Endpoint> {
   readonly health: HostHealth<Host>
@@ -143,8 +147,8 @@ export class HostPool<Host extends Endpoint> {
    * relative, so an election, which delays all hosts equally, ejects none.
    *
    * A short pause of a healthy host loses many hedges at once, so those count only if its probes are slow too or, for a host
-   * without reports, as one. An attempt that has timed out counts unless its host has answered other calls meanwhile, and so
-   * is only busy.
+   * without reports, as one. An attempt that has timed out counts unless its host may be only busy: it has answered other calls
+   * meanwhile, or has not had the time for its backlog.
    */
   overtaken(host: Host, startedMs: number, winnerMs: number): boolean {
     const { clock, policy } = this.#options
@@ -153,6 +157,7 @@ export class HostPool<Host extends Endpoint> {
     const isNews = record.judgedMs <= startedMs
     const hasTimedOut = nowMs - startedMs >= policy.attemptTimeoutMs
     if (winnerMs >= (nowMs - startedMs) * (hasTimedOut ? TIMEOUT_RATIO : HEDGE_RATIO)) return false
+    if (hasTimedOut && nowMs - startedMs < this.#backlogMs(record, winnerMs)) return false
     this.health.probeAll()
     const counts = hasTimedOut ? isNews || record.failures > 0 : (this.health.isSlow(host) ?? isNews)
     if (!counts) return false
@@ -177,6 +182,15 @@ export class HostPool<Host extends Endpoint> {
   close(): void {
     this.#isClosed = true
     for (const { timer } of this.#records.values()) timer?.cancel()
+  }
+
+  /**
+   * How long a healthy host may need for its attempts in progress, if each costs `callMs`. A node gives its calls time slices in
+   * turn, so it may answer none of a burst for a long time.
+   */
+  #backlogMs({ attempts }: HostRecord, callMs: number): number {
+    const count = [...attempts.values()].reduce((sum, one) => sum + one, 0)
+    return Math.min(BACKLOG_FACTOR * count * callMs, BACKLOG_DEADLINE_SHARE * this.#options.policy.deadlineMs)
   }
 
   /**
