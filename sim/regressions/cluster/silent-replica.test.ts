@@ -13,7 +13,8 @@ test('a gateway without replicas leaves a frozen replica within half a second', 
     const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
     const table = await db.collections.create('notes', { dimension: 2 })
     await table.insert([{ id: 1, vector: [1, 0] }])
-    for (const victim of holders) {
+    // The gateway avoids a frozen leader before it sends the read, so the replica that it prefers must also freeze as a follower.
+    for (const victim of holders.flatMap((holder) => [holder, holder])) {
       const thaw = FAULTS.frozenProcess({ cluster, victim, peer: gateway, forMs: 0 })
       const startedMs = cluster.scheduler.nowMs
       assert.equal((await table.search([1, 0])).length, 1)

@@ -9,7 +9,7 @@ import { editOnLoad } from '../../support/edit-on-load.ts'
 /** `failure` matches the reason that the drill must give. */
 type DisabledRecovery = { readonly edits: readonly Edit[]; readonly failure: RegExp }
 
-const GROUP = 'src/replica/group/group.ts'
+const HANDOVER = 'src/replica/group/handover.ts'
 const KEEPS_LEADING = /to see leaders other than/
 
 export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecovery>> = {
@@ -28,13 +28,13 @@ export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecove
     failure: /to become healthy/,
   },
   'slow-disk': {
-    edits: [edit(GROUP, 'handOver(): boolean {', 'handOver(): boolean { return false')],
+    edits: [edit(HANDOVER, 'offer(): boolean {', 'offer(): boolean { return false')],
     failure: KEEPS_LEADING,
   },
   'hung-disk': {
     edits: [
-      edit(GROUP, 'handOver(): boolean {', 'handOver(): boolean { return false'),
-      edit(GROUP, 'resign(): boolean {', 'resign(): boolean { return false'),
+      edit(HANDOVER, 'offer(): boolean {', 'offer(): boolean { return false'),
+      edit(HANDOVER, 'resign(): boolean {', 'resign(): boolean { return false'),
     ],
     failure: KEEPS_LEADING,
   },
