@@ -14,7 +14,7 @@ files = pathlib.Path(directory)
 scope = json.loads(variables)
 exec(recipe, scope)
 app = scope["app"]
-app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1)
+app.conf.update(task_acks_late=True)
 
 
 @app.task(name="record")

@@ -68,7 +68,11 @@ async function silenceEachNode(t, cluster, { clients, onSilent }) {
   for (const [index, node] of cluster.nodes.entries()) {
     await makeMaster(cluster, node)
     await Promise.all(loads.map((load) => load.untilProgress()))
+    // At the last fault, Celery's worker is inside a task, and then sends its acknowledgement to the silent node.
+    const held = index === 2 ? loads.filter(({ client }) => client.hold) : []
+    for (const { client } of held) await client.hold()
     const resume = silence(node, index === 1)
+    for (const { client } of held) client.release()
     const silentMs = performance.now()
     onSilent?.()
     const measure = async (load, at) => {
@@ -81,8 +85,8 @@ async function silenceEachNode(t, cluster, { clients, onSilent }) {
   for (const [at, { label }] of loads.entries())
     t.diagnostic(`${label}: paused for ${pauses[at].join(', ')} s`)
   await Promise.all(loads.map((load) => load.untilProgress()))
-  // The manual states that Celery loses a task whose BRPOP is in flight, and its worker has one at each fault.
-  await Promise.all(loads.map((load) => load.verify(load.label === 'Celery' ? cluster.nodes.length : 0)))
+  // The manual states that Celery loses a task whose BRPOP is in flight, and its worker has one at the first two faults.
+  await Promise.all(loads.map((load) => load.verify(load.label === 'Celery' ? 2 : 0)))
 }
 
 for (const [name, startRoute] of Object.entries(ROUTES))
