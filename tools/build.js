@@ -69,6 +69,16 @@ async function bundle(entryPoints, outdir, unbundled) {
 }
 
 /**
+ * Removes the comments and whitespace of the modules that remain beside the bundles, which keeps a client-only installation under
+ * 60 MB. Only the smaller worker threads, the dashboard and the drills load them. Stack traces keep the names of files and functions.
+ */
+function compact(entryPoints) {
+  const outdir = inRoot('dist')
+  const files = { entryPoints, outdir, outbase: outdir, allowOverwrite: true }
+  return build({ ...files, minifyWhitespace: true, logLevel: 'warning' })
+}
+
+/**
  * A CommonJS entry loads the ES module, so that a process has one copy of the library. Jest's `require` cannot load an ES
  * module, and its copy of `process` emits no `exit` event, which the exit gate needs. There the entry uses Node.js' loader.
  */
@@ -97,9 +107,17 @@ async function removeInternalDeclarations() {
 await rm(inRoot('dist'), { recursive: true, force: true })
 execFileSync(process.execPath, [COMPILER, '-p', inRoot('tsconfig.build.json')], { stdio: 'inherit' })
 await removeInternalDeclarations()
-for (const entry of THREADS.map((file) => inRoot(`dist/${file}`))) await bundle([entry], path.dirname(entry))
-const library = ENTRIES.map((entry) => entry.default).filter((file) => !UNBUNDLED.test(file))
-await bundle(library.map(inRoot), inRoot('dist'), UNBUNDLED)
+const modules = (await readdir(inRoot('dist'), { recursive: true }))
+  .filter((name) => name.endsWith('.js'))
+  .map((name) => inRoot(`dist/${name}`))
+const threads = THREADS.map((file) => inRoot(`dist/${file}`))
+for (const entry of threads) await bundle([entry], path.dirname(entry))
+const library = ENTRIES.map((entry) => entry.default)
+  .filter((file) => !UNBUNDLED.test(file))
+  .map(inRoot)
+await bundle(library, inRoot('dist'), UNBUNDLED)
+const bundles = new Set([...threads, ...library])
+await compact(modules.filter((file) => !bundles.has(file) && !UNBUNDLED.test(file.replaceAll(path.sep, '/'))))
 for (const entry of ENTRIES)
   await writeFile(inRoot(entry.require), commonJsEntry(`./${path.basename(entry.default)}`))
 await cp(inRoot('src/dashboard/static'), inRoot('dist/dashboard/static'), { recursive: true })
