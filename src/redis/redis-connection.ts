@@ -243,12 +243,13 @@ class Connection implements RedisConnection {
           break
         }
         this.#parser.isRestricted = needsAuthentication(this.session, this.#options.server)
-        const args = this.#postponed ?? this.#parser.next()
+        const args = this.#postponed ?? this.#parser.next(true)
         this.#postponed = null
         if (args === null) {
           if (this.#parser.failure !== null) this.#failProtocol(this.#parser.failure)
           else this.#admission.update()
           if (this.#admission.isWaiting) this.#updatePause()
+          if (this.#parser.hasWaitingChunks) continue
           break
         }
         if (this.#isPostponed(args)) break

@@ -2,8 +2,11 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { connectStubbed, createStubServer } from '../../test/compatibility/differential/stub-connection.ts'
 import { storageError } from '../base/errors/errors.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../base/memory-lease.ts'
+import { OK } from '../kv/reply.ts'
+import { REDIS_COMMANDS } from './redis-commands.ts'
 import { RequestAdmission } from './request-admission.ts'
 import { createRespParser } from './resp/resp-parser.ts'
 
@@ -56,3 +59,35 @@ test('a refused request is discarded wherever its chunks end, and the next one i
     assert.equal(openLeases, 0)
   }
 })
+
+for (const [valueKib, replies] of [
+  [400, /^\+OK\r\n\+PONG\r\n$/],
+  [4_000, /^-.*memoryExhausted.*\r\n\+PONG\r\n$/],
+] as const)
+  test(`a request of ${valueKib} KiB is admitted by its full size if the rest arrives while it waits`, async () => {
+    const firstGrant = Promise.withResolvers<void>()
+    let holds = 0
+    const workingMemory: MemoryLeases = {
+      charge: () => {},
+      open: (costs) => ({
+        ...UNLIMITED_LEASES.open(costs),
+        hold(_, bytes) {
+          if (holds++ === 0) return firstGrant.promise
+          return bytes <= 512 * KIB * costs.request ? null : Promise.reject(storageError('memoryExhausted'))
+        },
+      }),
+    }
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), (_, respond) => respond(OK), {
+      workingMemory,
+    })
+    const input = encode(['set', 'key', 'v'.repeat(valueKib * KIB)]) + encode(['ping'])
+    // The node reads on while a connection is paused, if the client does not read its replies.
+    for (let at = 0; at < input.length; at += 64 * KIB) client.receive(input.slice(at, at + 64 * KIB))
+    assert(client.connection.wantsPause)
+    firstGrant.resolve()
+    do {
+      await setImmediate()
+      client.endTurn()
+    } while (client.connection.wantsPause || client.isWaiting)
+    assert.match(client.take(), replies)
+  })

@@ -43,8 +43,13 @@ export type ParserLimits = { readonly maxBulkBytes: number }
 export interface RespParser {
   /** The chunk belongs to the parser until it has been parsed. */
   append(chunk: Buffer): void
-  /** The next complete request; null when more bytes are needed or `failure` is set. */
-  next(): ByteString[] | null
+  /**
+   * The next complete request; null when more bytes are needed or `failure` is set. With `isStepwise`, it is also null at the
+   * end of each chunk, so that the caller can check the size of a request whose chunks are buffered already.
+   */
+  next(isStepwise?: boolean): ByteString[] | null
+  /** Whether further chunks are buffered behind the one that is being parsed. */
+  readonly hasWaitingChunks: boolean
   /** The Redis error line (`ERR Protocol error: …`), set after malformed input. */
   readonly failure: ByteString | null
   /** True while the client must authenticate first. */
@@ -119,6 +124,10 @@ class Parser implements RespParser {
     return this.#failure
   }
 
+  get hasWaitingChunks(): boolean {
+    return this.#waiting.length > 0
+  }
+
   get heldBytes(): number {
     const unread = this.#chunk.length - this.#at + this.#waitingBytes
     return unread + this.#line.length + this.#requestBytes + this.#bulkPartBytes
@@ -153,15 +162,16 @@ class Parser implements RespParser {
     }
   }
 
-  next(): ByteString[] | null {
-    const args = this.#parse()
+  next(isStepwise = false): ByteString[] | null {
+    const args = this.#parse(isStepwise)
     if (args !== null) this.#isDiscarding = false
     else if (this.#isDiscarding) this.discardRequest()
     return args
   }
 
-  #parse(): ByteString[] | null {
-    while (this.#failure === null && (this.#at < this.#chunk.length || this.#nextChunk())) {
+  #parse(isStepwise: boolean): ByteString[] | null {
+    if (this.#at === this.#chunk.length) this.#nextChunk()
+    while (this.#failure === null && (this.#at < this.#chunk.length || (!isStepwise && this.#nextChunk()))) {
       const args = this.#args
       if (args === null) {
         const inline = this.#begin()
