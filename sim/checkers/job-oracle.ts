@@ -22,7 +22,7 @@ type AddedJob = { readonly orderKey: string | null; outcome: PushOutcome; lastTo
 
 export class JobOracle {
   readonly #jobs: AddedJob[] = []
-  /** The job ID of each cron tick, by its time. */
+  /** The job ID of each cron tick, by its logical time. */
   readonly #ticks = new Map<number, string>()
 
   get jobCount(): number {

@@ -2,6 +2,7 @@
 import { sleep } from '../../src/env/clock.ts'
 import type { Task } from '../checkers/ingestion-oracle.ts'
 import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
+import { createOffsetReader } from './clock-offset.ts'
 import { Ingestion } from './ingestion.ts'
 import { checkError } from './job-workers.ts'
 
@@ -21,7 +22,11 @@ export class IngestionWorkers implements LibraryWorkload {
 
   constructor(world: LibraryWorld) {
     const producer = new Application(world, 'ingestion-producer')
-    const pipeline = new Ingestion(producer.random.pick([null, 2]), world.leaseMs)
+    const pipeline = new Ingestion(
+      producer.random.pick([null, 2]),
+      world.leaseMs,
+      createOffsetReader(world.cluster),
+    )
     this.#world = world
     this.#producer = producer
     this.#pipeline = pipeline

@@ -16,9 +16,11 @@ export class Ingestion {
   readonly queue: string
   readonly seen: Observation[] = []
   readonly #limits: QueueSettings
+  readonly #clockOffsetMs: () => number
   #rounds = 0
 
-  constructor(groupConcurrency: number | null, perMs: number) {
+  constructor(groupConcurrency: number | null, perMs: number, clockOffsetMs: () => number = () => 0) {
+    this.#clockOffsetMs = clockOffsetMs
     this.queue = `{ingestion}${groupConcurrency === null ? 'fair' : 'capped'}`
     this.#limits = { rate: { max: 5, perMs }, concurrency: 3, groupConcurrency, paused: false }
   }
@@ -40,6 +42,7 @@ export class Ingestion {
   async handle(db: Database, job: Job<Task>, embed: () => Promise<unknown>): Promise<void> {
     const { data, token, batch } = job
     if (job.error === null) this.seen.push({ ...data, kind: 'firstClaim', token })
+    const offsetMs = this.#clockOffsetMs()
     const started = await db
       .atomic()
       .command('holdfast.qstats', this.queue)
@@ -48,7 +51,9 @@ export class Ingestion {
     const stat = (name: string): number =>
       statOf((started as { replies: unknown[] }).replies[0] as unknown[], name)
     const claimed = stat('active') + stat('completed') + stat('failed')
-    this.seen.push({ kind: 'stats', timeMs: stat('time-ms'), active: stat('active'), claimed })
+    // The rate limit counts logical time. If the offset changed during the commit, the sample's logical time is unknown.
+    if (offsetMs === this.#clockOffsetMs())
+      this.seen.push({ kind: 'stats', timeMs: stat('time-ms') + offsetMs, active: stat('active'), claimed })
     await embed()
     if (data.chunk === BAD_CHUNK) return job.fail('the chunk cannot be embedded')
     await db

@@ -14,6 +14,7 @@ import { MilvusClient } from '../cluster/milvus-client.ts'
 import { CollectionAdmin } from '../workloads/collection-admin.ts'
 import { createTaggedRequest } from '../workloads/document-messages.ts'
 import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
+import { createOffsetReader } from './clock-offset.ts'
 
 const TAG = 'jobs'
 const QUEUE = `{${TAG}}queue`
@@ -38,6 +39,7 @@ await loadCron()
 export class JobWorkers implements LibraryWorkload {
   readonly #oracle = new JobOracle()
   readonly #world: LibraryWorld
+  readonly #clockOffsetMs: () => number
   readonly #producer: Application
   readonly #workers: Application[] = []
   readonly #closing: Promise<void>[] = []
@@ -50,6 +52,7 @@ export class JobWorkers implements LibraryWorkload {
   constructor(world: LibraryWorld) {
     world.onKey(QUEUE)
     this.#world = world
+    this.#clockOffsetMs = createOffsetReader(world.cluster)
     this.#producer = new Application(world, 'job-producer')
     this.#done = this.#run()
   }
@@ -150,10 +153,13 @@ export class JobWorkers implements LibraryWorkload {
     return worker
   }
 
-  /** `runAt` identifies the tick, unless a release has moved it past the job's creation time, which the ID contains. */
+  /**
+   * Identifies a tick by its logical time, because a schedule follows a clock that was set back and passes the same wall times
+   * again. `runAt` gives that time, unless a release has moved it past the job's creation time, which the ID contains.
+   */
   #tick({ id, runAt }: Job<unknown>): void {
-    if (runAt.getUTCMilliseconds() === 0 && runAt.getTime() <= parseId(id).id / 1_000)
-      this.#oracle.ticked(runAt.getTime(), id)
+    const tickMs = runAt.getTime() + this.#clockOffsetMs()
+    if (runAt.getUTCMilliseconds() === 0 && tickMs <= parseId(id).id / 1_000) this.#oracle.ticked(tickMs, id)
   }
 
   /** Ignores `job.signal`, so that only the node's token check fences a lost lease. */

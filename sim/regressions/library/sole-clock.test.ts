@@ -172,6 +172,19 @@ test('a daily schedule runs once and on time after the clock was set back twice'
     assert.deepEqual(secondsLate, [0])
   }))
 
+test('a frequent schedule keeps its period after the clock was set back by more than that', () =>
+  onHost('frequent', async (host) => {
+    const queue = host.db.queues.get('polls')
+    const ticksMs: number[] = []
+    await queue.schedule('poll', { cron: '*/3 * * * * *', data: 1 })
+    queue.work(({ runAt }) => void ticksMs.push(runAt.getTime()))
+    while (ticksMs.length < 4) await host.wait(100)
+    host.setError(-10_500)
+    await host.wait(12_000)
+    const secondsOf = (ms: number) => (ms - (ticksMs[0] as number)) / 1_000
+    assert.deepEqual(ticksMs.map(secondsOf), [0, 3, 6, 9, 3, 6, 9])
+  }))
+
 test('the log, an alert and doctor name the offset until the operator accepts the clock', () =>
   onHost('accept', async (host) => {
     const reports = ({ status } = host): readonly unknown[] => {
