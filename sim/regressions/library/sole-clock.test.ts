@@ -185,6 +185,28 @@ test('a frequent schedule keeps its period after the clock was set back by more 
     assert.deepEqual(ticksMs.map(secondsOf), [0, 3, 6, 9, 3, 6, 9])
   }))
 
+test('a tick fires at once if the clock is corrected between the claim and QFIRE', () =>
+  onHost('corrected claim', async (host) => {
+    host.setError(-20_000)
+    await host.wait(1_000)
+    const queue = host.db.queues.get<string>('polls')
+    await queue.schedule('poll', { cron: '*/3 * * * * *', data: 'tick' })
+    await queue.add('correct')
+    await host.wait(3_100)
+    const [done, errors]: [string[], unknown[]] = [[], []]
+    // One claim returns both the job and the due schedule. The worker starts the job before it fires the tick.
+    queue.work(
+      ({ data }) => {
+        if (data === 'correct') host.setError(0)
+        done.push(data)
+      },
+      { onError: (error) => errors.push(error) },
+    )
+    await host.wait(500)
+    assert.deepEqual(errors, [])
+    assert.deepEqual(done.slice(0, 2), ['correct', 'tick'])
+  }))
+
 test('the log, an alert and doctor name the offset until the operator accepts the clock', () =>
   onHost('accept', async (host) => {
     const reports = ({ status } = host): readonly unknown[] => {

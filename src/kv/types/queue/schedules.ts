@@ -13,7 +13,7 @@ import { formatId } from './job-ids.ts'
 import { parseEnqueueOption } from './jobs.ts'
 import { type JobQueue, type NewJob, openQueue } from './queue.ts'
 import { bounded, checkedName, identifier, refusalOfData } from './queue-arguments.ts'
-import { SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
+import { NEXT_TIME_TOO_EARLY, SCHEDULE_NAME_BYTES_MAX, TIME_MS_MAX } from './queue-limits.ts'
 import {
   encodeSchedule,
   named,
@@ -26,7 +26,7 @@ import {
 const DUE_SCHEDULES_MAX = 100
 const JOB_OPTIONS = ['attempts', 'priority', 'group']
 const TICK_NAME_AT = 9
-const NOT_LATER = error('ERR the next time of a schedule must be after the tick that is fired')
+const NOT_LATER = error(`ERR ${NEXT_TIME_TOO_EARLY}`)
 
 /** QSCHEDULE key name cron timeZone nextMs data [ATTEMPTS n] [PRIORITY n] [GROUP name]. Replies with 0 if nothing changes. */
 export function qschedule(transaction: KvTransaction, args: Args): Reply {
