@@ -78,21 +78,25 @@ export function encodeBlock({ previous, entries }: EntryRun, seed: number): read
   return [writer.takeBytes(), payloads]
 }
 
-/** Returns the entries that follow `after` in their block, at least one. The payloads are views of one buffer. */
+/**
+ * Returns the entries that follow `after` in their block, at least one, and the offset of that block. The search starts with the
+ * block at `fromOffset`. The payloads are views of one buffer.
+ */
 export async function readBlock(
   file: DiskFile,
   fileBytes: number,
   after: LogIndex,
   seed: number,
-): Promise<EntryRun> {
-  for (let offset = 0; ; ) {
+  fromOffset: number,
+): Promise<{ readonly run: EntryRun; readonly offset: number }> {
+  for (let offset = fromOffset; ; ) {
     // A corrupt header can only lead the search astray. The block that is returned has a verified checksum.
     const header = new ByteReader(await file.read(offset, HEADER_BYTES), CRC_BYTES)
     const blockBytes = header.u32()
     if (blockBytes <= HEADER_BYTES || offset + blockBytes > fileBytes)
       throw new MalformedBytes(`a block of ${blockBytes} bytes at offset ${offset}`)
     if (header.u64() + header.u32() > after)
-      return tailOf(decodeBlock(await file.read(offset, blockBytes), seed), after)
+      return { run: tailOf(decodeBlock(await file.read(offset, blockBytes), seed), after), offset }
     offset += blockBytes
   }
 }

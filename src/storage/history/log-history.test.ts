@@ -77,6 +77,17 @@ test('entries are read from any index after a power loss, and a start reads no f
     assert(restarted.covers(GROUP, at(0), at(30)) && !restarted.covers(GROUP, at(0), at(31)))
   }))
 
+test('reading a file from start to end takes a constant number of disk reads per block', () =>
+  inWorld(async ({ disk, open }) => {
+    const history = open()
+    await history.add(GROUP, blocksOf(0, 300))
+    let reads = 0
+    disk.setFaults(({ operation }) => ((reads += Number(operation === 'read')), null))
+    assert.deepEqual(await readFrom(history, 0), range(0, 300))
+    assert(reads >= 100 && reads <= 300, `${reads} reads for 100 blocks`)
+    assert.deepEqual(await readFrom(history, 100), range(100, 300), 'a second reader is further behind')
+  }))
+
 test('a repeated compaction replaces its file, and a gap deletes the older files', () =>
   inWorld(async ({ disk, open }) => {
     const history = open()

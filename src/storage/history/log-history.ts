@@ -49,6 +49,8 @@ export class LogHistory {
   readonly #pins: HistoryPins
   /** When each pinned file failed its last read. */
   readonly #unreadableMs = new WeakMap<HistoryFile, number>()
+  /** Where the last read of each file found its block. Without it, each read of a catch-up would pass all earlier headers. */
+  readonly #lastReads = new WeakMap<HistoryFile, { readonly after: LogIndex; readonly offset: number }>()
   /** The files of pinned groups that belong to no chain: those before a gap, and those of another format version. */
   #strays: readonly string[] = []
   #loading: Promise<void> | null = null
@@ -291,7 +293,11 @@ export class LogHistory {
   async #readFile(file: HistoryFile, after: LogIndex): Promise<EntryRun> {
     const input = await this.#world.disk.open(pathOf(fileName(file)), 'read')
     try {
-      return await readBlock(input, file.bytes, after, this.#seedOf(file.group))
+      const last = this.#lastReads.get(file)
+      const fromOffset = last !== undefined && last.after <= after ? last.offset : 0
+      const { run, offset } = await readBlock(input, file.bytes, after, this.#seedOf(file.group), fromOffset)
+      this.#lastReads.set(file, { after, offset })
+      return run
     } finally {
       await input.close()
     }
