@@ -69,6 +69,12 @@ export const RELEASE_0_10: PreviousRelease = {
   clusterVersion: 10,
   extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
+export const RELEASE_0_11: PreviousRelease = {
+  name: '0.11.0',
+  commit: '973a56e4b00770f82af0bfbd38a1b580ec7836c5',
+  clusterVersion: 11,
+  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+}
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,
   RELEASE_0_3,
@@ -79,6 +85,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_8,
   RELEASE_0_9,
   RELEASE_0_10,
+  RELEASE_0_11,
 ]
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 

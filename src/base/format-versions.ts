@@ -9,7 +9,7 @@
  * The cluster version selects the replicated commands and their results. A group's state machine version follows it.
  * feature-versions.ts lists what each version adds, and server/upgrade/command-versions.ts the commands that require it.
  */
-export const CLUSTER_VERSION_MAX = 11
+export const CLUSTER_VERSION_MAX = 12
 /** The oldest cluster version that this release can run. */
 export const CLUSTER_VERSION_MIN = 1
 
