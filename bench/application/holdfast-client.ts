@@ -32,19 +32,18 @@ export async function holdfastClient(url: string): Promise<StoreClient> {
   return {
     loadRows: (data) => loadRows(db, data),
     createTenant: async (number) => {
-      const own = await db.collections.create(`tenant${number}`, { ...TENANT, hashTag: `tenant${number}` })
+      const own = await db.tables.create(`tenant${number}`, { ...TENANT, hashTag: `tenant${number}` })
       const rows = new Rows(DOCUMENT_ROWS).document(0)
       return (await own.insert(rows.map(({ id, text, vector }) => ({ id, text, vector })))).length
     },
     searchTenant: async (number) =>
-      (await db.collections.get(`tenant${number}`, TENANT).search(randomVector(), { fields, limit: HITS }))
-        .length,
+      (await db.tables.get(`tenant${number}`, TENANT).search(randomVector(), { fields, limit: HITS })).length,
     [Symbol.asyncDispose]: () => db.close(),
   }
 }
 
 async function loadRows(db: Database, data: Rows): ReturnType<StoreClient['loadRows']> {
-  const chunks = await db.collections.create('chunks', {
+  const chunks = await db.tables.create('chunks', {
     ...CHUNKS,
     indexes: ['tenant', 'doc', 'created', 'meta["source"]'],
   })

@@ -22,14 +22,14 @@ process.on('disconnect', () => process.exit())
 const { name, root, location } = JSON.parse(process.argv[2] as string) as Setup
 const { open, connect, increment } = (await import(join(root, 'src/index.ts'))) as typeof Holdfast
 const db = await (name === 'connect' ? connect(location) : open({ dataDir: location }))
-const users = await db.collections.create('users', {
+const users = await db.tables.create('users', {
   schema: { email: 'string', team: 'integer', joined: 'integer', visits: 'integer' },
   unique: ['email'],
   indexes: [['team', 'joined']],
 })
 const userOf = (id: number) => ({ id, email: `${id}@example.com`, team: id % TEAMS, joined: id, visits: 0 })
 await users.insert(Array.from({ length: ROWS }, (_, id) => userOf(id)))
-const points = await db.collections.create('points', { dimension: 2, metric: 'L2' })
+const points = await db.tables.create('points', { dimension: 2, metric: 'L2' })
 await points.insert(Array.from({ length: POINTS }, (_, id) => ({ id, vector: [id, 0] })))
 let nextId = ROWS
 let visitedId = 0
@@ -50,8 +50,8 @@ const CALLS: Record<CallName, (id: number) => Promise<unknown>> = {
   update: async (id) => assert.equal(await users.update([id], { visits: increment(1) }), 1),
   transaction: (id) =>
     db.transaction(async (tx) => {
-      const [user = assert.fail(`no user ${id}`)] = await tx.collection(users).get([id])
-      await tx.collection(users).update([id], { visits: user.visits + 1 })
+      const [user = assert.fail(`no user ${id}`)] = await tx.table(users).get([id])
+      await tx.table(users).update([id], { visits: user.visits + 1 })
     }),
 }
 

@@ -65,10 +65,10 @@ async function compare(
 
 async function createTables(url: string): Promise<void> {
   await using db = await connect(url)
-  const counters = await db.collections.create('counters', { schema: { n: 'integer' } })
+  const counters = await db.tables.create('counters', { schema: { n: 'integer' } })
   await counters.insert([{ id: 1, n: 0 }])
   if (values.only === 'row') return
-  const texts = await db.collections.create('texts', { schema: { body: 'string' } })
+  const texts = await db.tables.create('texts', { schema: { body: 'string' } })
   for (let first = 0; first < textCount; first += 500)
     await texts.insert(
       Array.from({ length: 500 }, (_, at) => ({

@@ -48,9 +48,9 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
   attempts = 0
   const work = async (): Promise<void> => {
     do {
-      if (call === 'update') await db.collections.get('counters').update([1], { n: increment(1) })
-      else if (call === 'scan') await db.collections.get('texts').count(nextFilter())
-      else await db.collections.get('texts').delete(nextFilter())
+      if (call === 'update') await db.tables.get('counters').update([1], { n: increment(1) })
+      else if (call === 'scan') await db.tables.get('texts').count(nextFilter())
+      else await db.tables.get('texts').delete(nextFilter())
       calls += 1
     } while (performance.now() < startedMs + durationMs)
   }

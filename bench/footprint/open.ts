@@ -43,7 +43,7 @@ const PROGRAM = String.raw`
   const [startMs, startCpuMs] = [performance.now(), cpuMs()]
   const db = await (await import(entry)).open({ dataDir })
   const sample = { openMs: performance.now() - startMs }
-  const notes = await db.collections.create('notes', { id: 'auto', schema: { title: 'string' } })
+  const notes = await db.tables.create('notes', { id: 'auto', schema: { title: 'string' } })
   const writeAndRead = async () => {
     const [row] = await notes.get(await notes.insert([{ title: 'first' }]))
     if (row.title !== 'first') throw new Error('the row was not stored')

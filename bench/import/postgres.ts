@@ -73,7 +73,7 @@ async function importTables({ url }: MeasuredServer): Promise<void> {
   peaksMib.push(Number(/peak (\d+)/.exec(stderr)?.[1]))
   importerCpu.push(Number(/CPU ([\d.]+)/.exec(stderr)?.[1]))
   await using db = await connect(url)
-  const orders = db.collections.get('orders')
+  const orders = db.tables.get('orders')
   for (const [field, value] of Object.entries(FIRST))
     assert.equal((await orders.explain({ where: { [field]: value } })).access, 'index')
   assert.equal(await orders.count(), rows)

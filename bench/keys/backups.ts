@@ -45,7 +45,7 @@ function openSource(): Promise<Library.Database> {
 /** Writes every `step`th value. */
 async function write(db: Library.Database, step: number): Promise<void> {
   const table =
-    values.kind === 'rows' ? await db.collections.create('rows', { schema: { value: 'string' } }) : null
+    values.kind === 'rows' ? await db.tables.create('rows', { schema: { value: 'string' } }) : null
   for (let first = 0; first < count; first += BATCH * step) {
     const length = Math.min(BATCH, Math.ceil((count - first) / step))
     const rows = Array.from({ length }, (_, at) => ({

@@ -47,7 +47,7 @@ await withNode({}, (node) =>
     const db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`)
     for (let first = 0; first < KEYS; first += 1_000)
       await redis.mset(Array.from({ length: 1_000 }, (_, at) => [keyOf(first + at), VALUE]).flat())
-    const points = await db.collections.create('points', { dimension: DIMENSION })
+    const points = await db.tables.create('points', { dimension: DIMENSION })
     await points.insert(vectors.map((vector, id) => ({ id, vector })))
     const search = {
       collection_name: 'points',

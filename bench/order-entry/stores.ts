@@ -57,18 +57,18 @@ export async function holdfastStore(
       const index = INDEXES[table] ?? []
       handles.set(
         table,
-        await db.collections.create(table, {
+        await db.tables.create(table, {
           schema: SCHEMAS[table],
           indexes: (index.length > 1 ? [index] : index) as never,
         }),
       )
-      await insertAll(db.collections.get(table), rows)
+      await insertAll(db.tables.get(table), rows)
     },
     transaction: (body) =>
-      db.transaction((tx) => body((table) => tx.collection(handles.get(table) as never) as never)),
+      db.transaction((tx) => body((table) => tx.table(handles.get(table) as never) as never)),
     async dump(table) {
       const rows: Row[] = []
-      for await (const row of db.collections.get(table).scan()) rows.push(row)
+      for await (const row of db.tables.get(table).scan()) rows.push(row)
       return rows
     },
   }

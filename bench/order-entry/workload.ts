@@ -21,7 +21,7 @@ export type Selection<Row> = {
   readonly limit?: number
 }
 
-/** The part of `tx.collection()` that the workload uses. On PostgreSQL each call is one prepared statement. */
+/** The part of `tx.table()` that the workload uses. On PostgreSQL each call is one prepared statement. */
 export type Table<Row> = {
   get(ids: readonly number[], options?: Selection<Row>): Promise<Row[]>
   query(options: Selection<Row>): Promise<Row[]>

@@ -33,15 +33,15 @@ export async function loadHoldfast(
 ): Promise<() => Promise<Post[]>> {
   const { connect } = await libraryOf(checkout)
   await using root = await connect(url, { password: PASSWORD })
-  await (await root.collections.create('posts', POSTS)).insert(drafts)
+  await (await root.tables.create('posts', POSTS)).insert(drafts)
   await createUser(url, milvusAddress)
   await using limited = await connect(url, LOGIN)
-  await assert.rejects(limited.collections.get('posts').delete([1]), { code: 'permissionDenied' })
+  await assert.rejects(limited.tables.get('posts').delete([1]), { code: 'permissionDenied' })
   await assert.rejects(limited.keys.get('other'), { code: 'NOPERM' })
   return async () => {
     await using db = await connect(url, LOGIN)
     const posts: Post[] = []
-    for await (const post of db.collections.get('posts', POSTS).scan()) posts.push(post)
+    for await (const post of db.tables.get('posts', POSTS).scan()) posts.push(post)
     return posts
   }
 }
@@ -84,13 +84,13 @@ export async function holdfastClient(
 ): Promise<PostClient> {
   const { connect, increment } = await libraryOf(checkout)
   const db = await connect(url, options)
-  const posts = db.collections.get('posts', POSTS)
+  const posts = db.tables.get('posts', POSTS)
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
     publish: (draft, options) =>
       db.transaction(async (tx) => {
-        if (await tx.collection(posts).getBy({ slug: draft.slug })) return null
-        const [post] = await tx.collection(posts).insert([draft], { returning: ['created'] })
+        if (await tx.table(posts).getBy({ slug: draft.slug })) return null
+        const [post] = await tx.table(posts).insert([draft], { returning: ['created'] })
         assert(post !== undefined)
         tx.enqueue(queue, { id: post.id })
         return post.id
@@ -111,7 +111,7 @@ export async function holdfastClient(
       const worker = queue.work(
         (job) =>
           db.transaction(async (tx) => {
-            await tx.collection(posts).update([job.data.id], { announcements: increment(1) })
+            await tx.table(posts).update([job.data.id], { announcements: increment(1) })
             tx.complete(job)
           }),
         { concurrency: JOB_CONCURRENCY, onError: (error) => errors.push(error) },

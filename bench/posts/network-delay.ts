@@ -50,7 +50,7 @@ const CALLS: Readonly<Record<string, (client: PostClient) => Promise<unknown>>> 
 async function startHoldfast(cluster: FaultCluster): Promise<PostClient> {
   await cluster.bootstrap(3, 0)
   await using db = await connect(cluster.url())
-  await (await db.collections.create('posts', POSTS)).insert(DRAFTS)
+  await (await db.tables.create('posts', POSTS)).insert(DRAFTS)
   return holdfastClient(PROJECT_ROOT, cluster.url(), { strict: true })
 }
 

@@ -5,16 +5,16 @@ import { type ChatStore, DIMENSION, HITS, RECENT_MESSAGES } from './workload.ts'
 const fields = ['body'] as const
 
 export async function holdfastStore(db: Database): Promise<ChatStore> {
-  const users = await db.collections.create('users', {
+  const users = await db.tables.create('users', {
     id: 'string',
     schema: { name: 'string', sent: 'integer' },
   })
-  const messages = await db.collections.create('messages', {
+  const messages = await db.tables.create('messages', {
     id: 'string',
     schema: { owner: 'string', created: 'integer', body: 'string' },
     indexes: [['owner', 'created']],
   })
-  const notes = await db.collections.create('notes', {
+  const notes = await db.tables.create('notes', {
     id: 'string',
     dimension: DIMENSION,
     metric: 'L2',
@@ -41,8 +41,8 @@ export async function holdfastStore(db: Database): Promise<ChatStore> {
       ),
     commit: ({ id, sent }, message, options) =>
       db.transaction(async (tx) => {
-        await tx.collection(users).update([id], { sent })
-        await tx.collection(messages).insert([message])
+        await tx.table(users).update([id], { sent })
+        await tx.table(messages).insert([message])
       }, options),
   }
 }

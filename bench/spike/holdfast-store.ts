@@ -39,13 +39,13 @@ export async function clusterStore(running: AsyncDisposableStack): Promise<Store
 
 async function load(db: Database, ports: Ports): Promise<Store> {
   const schema = { category: 'string', price: 'integer' } as const
-  const products = await db.collections.create('products', {
+  const products = await db.tables.create('products', {
     dimension: DIMENSION,
     analyzer: 'standard',
     schema,
   })
-  const stock = await db.collections.create('stock', { schema: { sold: 'integer' } })
-  const orders = await db.collections.create('orders', { schema: { product: 'integer' } })
+  const stock = await db.tables.create('stock', { schema: { sold: 'integer' } })
+  const orders = await db.tables.create('orders', { schema: { product: 'integer' } })
   const queue = db.queues.get<number>('receipts')
   await products.insert(PRODUCTS)
   await stock.insert(PRODUCTS.map(({ id }) => ({ id, sold: 0 })))
@@ -60,9 +60,9 @@ async function load(db: Database, ports: Ports): Promise<Store> {
         await products.hybridSearch([vector, text], { limit: HITS, fields: ['price'], signal })
         await db.transaction(
           async (tx) => {
-            await tx.collection(stock).get([id])
-            await tx.collection(stock).update([id], { sold: increment(1) })
-            await tx.collection(orders).insert([{ id: number, product: id }])
+            await tx.table(stock).get([id])
+            await tx.table(stock).update([id], { sold: increment(1) })
+            await tx.table(orders).insert([{ id: number, product: id }])
           },
           { signal },
         )
@@ -89,7 +89,7 @@ async function load(db: Database, ports: Ports): Promise<Store> {
 
 /** Returns a function that stops the clients, and checks that each of their writes was applied once. */
 async function startOtherClients(db: Database, ports: Ports): Promise<() => Promise<void>> {
-  const events = await db.collections.create('events', { id: 'auto', dimension: 2 })
+  const events = await db.tables.create('events', { id: 'auto', dimension: 2 })
   const redis = new Redis(`redis://${ports.redis?.host}:${ports.redis?.port}`)
   const milvus = new MilvusClient({ address: `${ports.milvus?.host}:${ports.milvus?.port}` })
   const stop = new AbortController()

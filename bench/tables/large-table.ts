@@ -73,7 +73,7 @@ export function fillTable(node: NodeProcess, kind: Kind, count: number): Promise
         id: kind === 'uuids' ? 'string' : 'integer',
         schema: { number: 'integer' },
       })
-    const table = db.collections.get(kind)
+    const table = db.tables.get(kind)
     const batchRows = kind === 'vectors' ? 1_000 : 10_000
     for (let from = await table.count(); from < count; from += batchRows) {
       if (from % PROGRESS_ROWS === 0) console.error(`${kind}: ${from} of ${count} rows`)
@@ -107,7 +107,7 @@ export async function startAndRead(node: NodeProcess, kind: Kind, number: number
   await node.start()
   return withDatabase(node, async (db) => {
     const { id } = rowOf(kind, number)
-    assert.equal((await db.collections.get(kind).get([id]))[0]?.id, id)
+    assert.equal((await db.tables.get(kind).get([id]))[0]?.id, id)
     return {
       seconds: (performance.now() - beganMs) / 1_000,
       servingSeconds: node.lastStartMs / 1_000,

@@ -46,7 +46,7 @@ const { connections, first: admin } = cleanup.use(await Postgres.connect(postgre
 const first = admin.client
 const query = (caller: number, text: string, values?: readonly unknown[]): ReturnType<Connection['query']> =>
   (connections[caller] as Connection).query(text, values)
-const { collections } = db
+const { tables } = db
 
 const quantile = (values: readonly number[], share: number): number =>
   values.toSorted((left, right) => left - right)[Math.floor(share * (values.length - 1))] as number
@@ -107,7 +107,7 @@ async function inBatches(
 }
 
 async function load(name: string, count: number): Promise<number> {
-  const table = await collections.create(name, ORDERS)
+  const table = await tables.create(name, ORDERS)
   await first.query(`CREATE TABLE ${name} (${COLUMNS})`)
   const insert = `INSERT INTO ${name} SELECT * FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::bigint[], $5::text[], $6::timestamptz[])`
   const fields = ['id', ...Object.keys(ORDERS.schema)] as (keyof Order)[]
@@ -132,7 +132,7 @@ async function load(name: string, count: number): Promise<number> {
 }
 
 async function sums(): Promise<number> {
-  const orders = collections.get('large', ORDERS)
+  const orders = tables.get('large', ORDERS)
   const ours = async (): Promise<unknown> => [
     { sum: String((await orders.aggregate({ sum: 'cents' })).sum.cents) },
   ]
@@ -152,7 +152,7 @@ async function monthlySums(): Promise<number> {
   const groupBy = { field: 'placed', unit: 'month', timeZone: 'Europe/Berlin' } as const
   const month = `date_trunc('month', placed, '${groupBy.timeZone}')`
   const ours = async (): Promise<unknown> =>
-    (await collections.get('large', ORDERS).aggregate({ groupBy, sum: 'cents' })).map(({ group, sum }) => ({
+    (await tables.get('large', ORDERS).aggregate({ groupBy, sum: 'cents' })).map(({ group, sum }) => ({
       month: group.placed,
       sum: String(sum.cents),
     }))
@@ -172,22 +172,22 @@ async function changeInPlace(name: string): Promise<number[]> {
   const changes: [string, (field: string) => Promise<unknown>, (field: string) => string][] = [
     [
       'Add a field with a default',
-      (field) => collections.addField(name, `${field}_flag`, 'boolean', { default: true }),
+      (field) => tables.addField(name, `${field}_flag`, 'boolean', { default: true }),
       (field) => `ADD ${field}_flag boolean NOT NULL DEFAULT true`,
     ],
     [
       'Rename a field',
-      (field) => collections.renameField(name, field, `${field}_old`),
+      (field) => tables.renameField(name, field, `${field}_old`),
       (field) => `RENAME ${field} TO ${field}_old`,
     ],
-    ['Drop a field', (field) => collections.dropField(name, `${field}_old`), (field) => `DROP ${field}_old`],
+    ['Drop a field', (field) => tables.dropField(name, `${field}_old`), (field) => `DROP ${field}_old`],
   ]
   const times: number[] = []
   for (const [title, ours, theirs] of changes) {
     const { ms } = await compare(
       `${title}, ${name} table`,
       fields.length,
-      (round) => ours(fields[round] as string).then(() => collections.get(name).get([1])),
+      (round) => ours(fields[round] as string).then(() => tables.get(name).get([1])),
       (round) =>
         first
           .query(`ALTER TABLE ${name} ${theirs(fields[round] as string)}`)
@@ -215,7 +215,7 @@ async function backfill(): Promise<number> {
       )
     while (!(await Promise.race([ended, sleep(5)])))
   }
-  const orders = collections.get('large', REBUILT)
+  const orders = tables.get('large', REBUILT)
   const ours = (): Promise<unknown> =>
     db.migrate([
       {
@@ -239,7 +239,7 @@ async function backfill(): Promise<number> {
     1,
     () =>
       beside(ours(), waits[0], (table, id) =>
-        bystander.collections.get(table).insert([{ id, code: table === 'large' ? 0 : '0', ...row }]),
+        bystander.tables.get(table).insert([{ id, code: table === 'large' ? 0 : '0', ...row }]),
       ),
     () =>
       beside(theirs(), waits[1], (table, id) =>
@@ -264,7 +264,7 @@ if (!flags['sums-only']) {
   const rebuild = await compare(
     'Rebuild with another type',
     1,
-    () => collections.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) })),
+    () => tables.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) })),
     () => first.query('ALTER TABLE large ALTER code TYPE bigint USING code::bigint'),
   )
   const waitMs = await backfill()

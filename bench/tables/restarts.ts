@@ -49,7 +49,7 @@ const { values, positionals } = parseArgs({
 
 async function openOrders(db: Library.Database): Promise<Table> {
   const random = createSimRandom(1)
-  const orders = await db.collections.create('orders', {
+  const orders = await db.tables.create('orders', {
     schema: { tenant: 'string', customer: 'integer', status: 'string', cents: 'integer', created: 'date' },
     indexes: [['tenant', 'created']],
   })
@@ -70,7 +70,7 @@ async function openOrders(db: Library.Database): Promise<Table> {
 }
 
 async function openTexts(db: Library.Database): Promise<Table> {
-  const texts = await db.collections.create('texts', { analyzer: 'english' })
+  const texts = await db.tables.create('texts', { analyzer: 'english' })
   return {
     insert: (ids) => texts.insert(ids.map((id) => ({ id, text: randomText(Number(values.words)) }))),
     get: (id) => texts.get([id]),

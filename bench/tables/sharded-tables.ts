@@ -87,24 +87,21 @@ const CALLS: Readonly<Record<string, Call>> = {
 
 function transact({ orders, key }: Tables, id: number, hasJob: boolean): Promise<void> {
   return db.transaction(async (tx) => {
-    const [row] = await tx.collection(orders).get([key(id)])
-    await tx.collection(orders).update([key(id)], { total: Number(row?.['total']) + 1 })
+    const [row] = await tx.table(orders).get([key(id)])
+    await tx.table(orders).update([key(id)], { total: Number(row?.['total']) + 1 })
     if (hasJob) tx.enqueue(orders.name, { id, ...tenantOf(id) })
   })
 }
 
 async function load(isSharded: boolean): Promise<Tables> {
   const [prefix, common] = isSharded ? ['sharded', { shardBy: 'tenant' }] : ['plain', {}]
-  const [orders, documents] = [
-    db.collections.get(`${prefix}_orders`),
-    db.collections.get(`${prefix}_documents`),
-  ]
-  await db.collections.create(orders.name, {
+  const [orders, documents] = [db.tables.get(`${prefix}_orders`), db.tables.get(`${prefix}_documents`)]
+  await db.tables.create(orders.name, {
     ...common,
     schema: { tenant: 'string', total: 'integer' },
     indexes: [['tenant', 'total']],
   })
-  await db.collections.create(documents.name, {
+  await db.tables.create(documents.name, {
     ...common,
     dimension: DIMENSION,
     analyzer: 'standard',

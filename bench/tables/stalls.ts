@@ -40,12 +40,12 @@ async function forEachBatch(write: (ids: string[]) => Promise<unknown>): Promise
 async function openTables() {
   const db = await open({ dataDir })
   const openedMs = performance.now()
-  const texts = await db.collections.create('texts', {
+  const texts = await db.tables.create('texts', {
     id: 'string',
     analyzer: 'english',
     schema: { views: 'integer' },
   })
-  const other = await db.collections.create('other', { schema: { name: 'string' } })
+  const other = await db.tables.create('other', { schema: { name: 'string' } })
   const record = (what: string, target: string): void => {
     results.push([`${what} after open()`, target, `${Math.round(performance.now() - openedMs)} ms`])
   }

@@ -45,10 +45,10 @@ await using db = await connect(holdfast.url, { deadlineMs: 120_000 })
 await using pool = await Postgres.connect(postgres.url, CALLERS, {
   default_transaction_isolation: 'serializable',
 })
-const accounts = await db.collections.create('accounts', { schema: { balance: 'integer' } })
-const pages = await db.collections.create('pages', { schema: { views: 'integer' } })
-const plain = await db.collections.create('plain', { schema: { email: 'string' } })
-const unique = await db.collections.create('constrained', { schema: { email: 'string' }, unique: ['email'] })
+const accounts = await db.tables.create('accounts', { schema: { balance: 'integer' } })
+const pages = await db.tables.create('pages', { schema: { views: 'integer' } })
+const plain = await db.tables.create('plain', { schema: { email: 'string' } })
+const unique = await db.tables.create('constrained', { schema: { email: 'string' }, unique: ['email'] })
 const clicks = await db.tables.create('clicks', {
   id: 'auto',
   schema: { link: 'string', count: 'integer' },
@@ -66,9 +66,9 @@ const { turn } = await loadChat(
 
 function commitTurn(...[{ id }, message]: Parameters<typeof chat.commit>): Promise<void> {
   return db.transaction(async (tx) => {
-    const [user] = await tx.collection('users').get([id])
-    await tx.collection('users').update([id], { sent: Number(user?.['sent']) + 1 })
-    await tx.collection('messages').insert([message])
+    const [user] = await tx.table('users').get([id])
+    await tx.table('users').update([id], { sent: Number(user?.['sent']) + 1 })
+    await tx.table('messages').insert([message])
   })
 }
 
@@ -113,7 +113,7 @@ function onBoth(
   const ours = onHoldfast(() => {
     const body = draw(holdfast)
     return isTransaction
-      ? db.transaction((tx) => body(holdfastAccounts(tx.collection(accounts))))
+      ? db.transaction((tx) => body(holdfastAccounts(tx.table(accounts))))
       : body(holdfastAccounts(accounts))
   })
   const call = (): Promise<unknown> => {

@@ -29,7 +29,7 @@ export async function loadFilteredRows(
   onDisk = false,
 ): Promise<void> {
   const percentiles = distancePercentiles(data)
-  const items = await db.collections.create('items', {
+  const items = await db.tables.create('items', {
     dimension: data.dimension,
     metric,
     onDisk,

@@ -85,7 +85,7 @@ function rowsOf({ texts, copies, dimension, isInterleaved = false }: Case): Floa
 }
 
 async function load(db: Database, address: string, { dimension, hnsw }: Case, rows: Float32Array[]) {
-  const items = await db.collections.create('items', { dimension, schema: { share: 'integer' } })
+  const items = await db.tables.create('items', { dimension, schema: { share: 'integer' } })
   if (hnsw !== undefined) {
     const client = new MilvusClient({ address })
     const target = { collection_name: 'items', field_name: 'vector' }
@@ -108,7 +108,7 @@ async function load(db: Database, address: string, { dimension, hnsw }: Case, ro
 
 /** Returns the recall and the paths, without a filter and with one. */
 async function measure(db: Database, rows: Float32Array[], queries: Float32Array[]): Promise<string[]> {
-  const items = db.collections.get('items')
+  const items = db.tables.get('items')
   const scopes = [PERCENTS.all, PERCENTS.half].map((percent) => ({
     percent,
     // A template value keeps the filter out of the cache. A search of the graph then tests only its candidates.

@@ -36,7 +36,7 @@ try {
 
 async function compare(milvusAddress: string): Promise<void> {
   const db = await connect(`holdfast://${node.redisAddress}`)
-  const items = await db.collections.create('items', { dimension: DIMENSION, metric: 'L2' })
+  const items = await db.tables.create('items', { dimension: DIMENSION, metric: 'L2' })
   for (let from = 0; from < ROWS; from += 1_000)
     await items.insert(vectorsOf(`rows ${from}`, 1_000).map((vector, at) => ({ id: from + at, vector })))
   await untilIndexed(milvusAddress, ROWS)

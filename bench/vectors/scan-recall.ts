@@ -52,7 +52,7 @@ async function measure(
   filter: string,
   rows: readonly number[],
 ): Promise<string> {
-  const items = db.collections.get('items')
+  const items = db.tables.get('items')
   const allowed = new Set(rows)
   let [found, rescored] = [0, 0]
   for (const [at, { vector, distances }] of queries.entries()) {
@@ -98,7 +98,7 @@ async function checkMetric(
   const phases = {
     loaded: () => loadFilteredRows(db, data, metric, flags['on-disk']),
     'after deletes': async () => {
-      await db.collections.get('items').delete({ filter: 'id % 5 == 0' })
+      await db.tables.get('items').delete({ filter: 'id % 5 == 0' })
       live = live.filter((row) => row % 5 !== 0)
     },
     'after a restart': async () => {

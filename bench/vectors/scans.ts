@@ -85,7 +85,7 @@ async function startSide(
   cpSync(await buildOnce(data), directory, { recursive: true })
   const node = cleanup.adopt(new BenchNode(directory, undefined, program), (started) => started.stop())
   const address = await node.start()
-  const items = cleanup.use(await connect(`holdfast://${node.redisAddress}`)).collections.get('items')
+  const items = cleanup.use(await connect(`holdfast://${node.redisAddress}`)).tables.get('items')
   await untilIndexed(address, data.rows)
   const queries = readQueries(data)
   if (data === MILVUS) return { node, calls: milvusCalls(address, queries[0] as Float32Array, cleanup) }

@@ -52,7 +52,7 @@ export class TimedApplication {
   /** Creates the table, and starts the worker and a subscription to the messages of `publishers`. */
   async prepare(publishers: readonly string[]): Promise<void> {
     const [db, name] = [this.#db, this.#name]
-    const table = await db.collections.create(name, { schema: { n: 'integer' }, dimension: 2 })
+    const table = await db.tables.create(name, { schema: { n: 'integer' }, dimension: 2 })
     await table.insert(Object.values(ROW).map((id) => ({ id, n: 0, vector: [1, id] })))
     db.queues.get<number>(`{${name}}`).work(
       (job) => {
@@ -70,7 +70,7 @@ export class TimedApplication {
   /** Starts `callers` loops for each kind of call. */
   start(callers: number): void {
     const [db, name] = [this.#db, this.#name]
-    const table = db.collections.get(name)
+    const table = db.tables.get(name)
     let lastId = ROW.transacted
     const calls: Record<string, () => Promise<unknown>> = {
       'key write': () => db.keys.increment(name),
@@ -85,8 +85,8 @@ export class TimedApplication {
       for (let caller = 0; caller < callers; caller++) this.#loops.push(this.#repeat(kind, call))
     const transact = (): Promise<void> =>
       db.transaction(async (tx) => {
-        const [row] = await tx.collection(name).get([ROW.transacted])
-        await tx.collection(name).update([ROW.transacted], { n: Number(row?.['n']) + 1 })
+        const [row] = await tx.table(name).get([ROW.transacted])
+        await tx.table(name).update([ROW.transacted], { n: Number(row?.['n']) + 1 })
       })
     this.#loops.push(
       this.#repeat('transaction', transact),
@@ -125,11 +125,11 @@ export class TimedApplication {
   }
 
   async #readCounter(kind: (typeof COUNTERS)[number]): Promise<number> {
-    const [{ keys, collections }, name] = [this.#db, this.#name]
+    const [{ keys, tables }, name] = [this.#db, this.#name]
     if (kind === 'key write') return Number(await keys.get(name))
     if (kind === 'job add') return Number(await keys.get(`{${name}}jobs`))
-    if (kind === 'row insert') return (await collections.get(name).count()) - Object.keys(ROW).length
-    const [row] = await collections.get(name).get([kind === 'row update' ? ROW.updated : ROW.transacted])
+    if (kind === 'row insert') return (await tables.get(name).count()) - Object.keys(ROW).length
+    const [row] = await tables.get(name).get([kind === 'row update' ? ROW.updated : ROW.transacted])
     return Number(row?.['n'])
   }
 

@@ -48,8 +48,8 @@ export class JobRows {
   }
 
   async start(): Promise<void> {
-    const { collections, queues } = await this.application.db
-    const table = await this.application.retry(() => collections.create(TABLE, OPTIONS))
+    const { tables, queues } = await this.application.db
+    const table = await this.application.retry(() => tables.create(TABLE, OPTIONS))
     const write = async ({ data: id }: { readonly data: number }): Promise<void> => {
       const row = this.#rows.get(id) ?? { beganMs: this.#nowMs(), acknowledgedMs: Number.POSITIVE_INFINITY }
       this.#rows.set(id, row)
@@ -84,7 +84,7 @@ export class JobRows {
     table: string,
     sinceMs: number,
   ): Promise<{ readonly ids: ReadonlySet<number>; readonly cutMs: number }> {
-    const rows = await db.collections.get(table, OPTIONS).query({ limit: ROWS_MAX })
+    const rows = await db.tables.get(table, OPTIONS).query({ limit: ROWS_MAX })
     const ids = new Set(rows.map(({ id }) => id))
     const cutMs = Math.max(sinceMs, ...rows.map(({ id }) => (this.#rows.get(id) ?? assert.fail()).beganMs))
     for (const [id, { acknowledgedMs }] of this.#rows)

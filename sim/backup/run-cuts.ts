@@ -164,7 +164,7 @@ async function checkSnapshot(run: Run, hasFault: boolean): Promise<void> {
     return assert(hasFault, 'a snapshot of a healthy cluster got no cut')
   // The client does not retry a restore, so a read must first replace a connection that the fault broke.
   await settle('the snapshot is found', db.snapshots.describe(TABLE, name), SETTLE_MS)
-  await settle('a restore', db.snapshots.restore({ collection: TABLE, snapshot: name }, name), SETTLE_MS)
+  await settle('a restore', db.snapshots.restore({ table: TABLE, snapshot: name }, name), SETTLE_MS)
   await settle('a read', jobs.checkTable('a snapshot', db, name, snapshot.beganMs))
   run.counts.snapshots += 1
 }

@@ -58,13 +58,13 @@ export class FieldRounds {
     this.#prefix = prefix
   }
 
-  async create({ collections }: Database): Promise<void> {
+  async create({ tables }: Database): Promise<void> {
     this.#name = `${this.#prefix}_${this.#time}`
     this.#deployments = [NAMES]
     this.#state = EMPTY
     this.#rounds = 0
     const schema = { ...(this.#tables++ % 3 === 1 && PADDING), ...OPTIONS.schema }
-    await collections.create(this.#name, { ...OPTIONS, schema })
+    await tables.create(this.#name, { ...OPTIONS, schema })
   }
 
   /** Returns the number of steps checked. If a call rejects, it may still apply, so no further round can follow. */
@@ -86,7 +86,7 @@ export class FieldRounds {
       next = stepFields(next, step, step.kind === 'check' || output) ?? assert.fail()
     const db = random.pick(handles)
     // The first deployment restarts. It requires its last field.
-    if (random.chance(0.3) && !next.fields.at(-1)?.isDropped) await db.collections.create(this.#name, OPTIONS)
+    if (random.chance(0.3) && !next.fields.at(-1)?.isDropped) await db.tables.create(this.#name, OPTIONS)
     const [dump] = await this.#record(() => this.#inspect(db, next.fields[field]?.isDropped ? null : field))
     const history = this.#history.splice(0).sort((left, right) => left.invokedAt - right.invokedAt)
     const verdict = checkLinearizability(history, fieldModel(this.#state))
@@ -99,7 +99,7 @@ export class FieldRounds {
     return history.length
   }
 
-  async #change({ collections }: Database, field: number, mayDrop: boolean): Promise<Steps> {
+  async #change({ tables }: Database, field: number, mayDrop: boolean): Promise<Steps> {
     const random = this.#random
     const names = this.#deployments.at(-1) as readonly string[]
     const name = names[field] as string
@@ -111,21 +111,20 @@ export class FieldRounds {
       'rename',
       mayDrop ? 'drop' : 'rename',
     ] as const)
-    if (kind === 'drop') return collections.dropField(this.#name, name).then(() => [[{ kind, field }]])
+    if (kind === 'drop') return tables.dropField(this.#name, name).then(() => [[{ kind, field }]])
     if (kind === 'rename') {
-      await collections.renameField(this.#name, name, `${name}x`)
+      await tables.renameField(this.#name, name, `${name}x`)
       this.#deployments.push(names.with(field, `${name}x`))
       return []
     }
     if (kind === 'default') {
       const value = random.pick([null, ...VALUES])
       const keepNulls = value === VALUES[0]
-      await collections.alterField(this.#name, name, { default: value, keepNulls })
+      await tables.alterField(this.#name, name, { default: value, keepNulls })
       return [[{ kind, field, value, keepNulls }]]
     }
     const optional = this.#state.fields[field]?.nulls === 'refused'
-    const isAccepted =
-      (await collections.alterField(this.#name, name, { optional }).catch(nullIfInvalid)) !== null
+    const isAccepted = (await tables.alterField(this.#name, name, { optional }).catch(nullIfInvalid)) !== null
     const steps = optional ? (['optional'] as const) : (['declare', 'check', 'publish'] as const)
     return steps.map((step) => [{ kind: step, field }, isAccepted])
   }
@@ -144,7 +143,7 @@ export class FieldRounds {
     const isPartial = random.chance(0.4)
     const updates = [
       () => rows.update([id], values),
-      () => db.transaction((tx) => tx.collection(rows).update([id], values)),
+      () => db.transaction((tx) => tx.table(rows).update([id], values)),
     ]
     const puts: (() => Promise<unknown>)[] = [
       () => rows.upsert([{ id, ...values }]),
@@ -182,10 +181,10 @@ export class FieldRounds {
     ]
   }
 
-  #handle({ collections }: Database): { readonly rows: Collection; readonly names: readonly string[] } {
+  #handle({ tables }: Database): { readonly rows: Collection; readonly names: readonly string[] } {
     const names = this.#random.pick(this.#deployments)
     const schema = Object.fromEntries(names.map((name) => [name, 'integer?'] as const))
-    return { names, rows: collections.get(this.#name, { schema }) as unknown as Collection }
+    return { names, rows: tables.get(this.#name, { schema }) as unknown as Collection }
   }
 
   async #record(call: () => Promise<Steps>): Promise<Steps> {

@@ -60,7 +60,7 @@ export class JobWorkers implements LibraryWorkload {
   async verify(): Promise<number> {
     await this.#done
     const producer = this.#producer
-    const { keys, queues, collections } = await producer.db
+    const { keys, queues, tables } = await producer.db
     for (; ; await sleep(producer.clock, POLL_MS)) {
       const { waiting, delayed, active } = await producer.retry(() => queues.get(QUEUE).stats())
       if (waiting + delayed + active === 0) break
@@ -70,7 +70,7 @@ export class JobWorkers implements LibraryWorkload {
     const gets = Array.from({ length: this.#oracle.jobCount }, (_, job) => ['get', counterOf(job)])
     const counters = (await producer.retry(() => keys.transaction(gets))).map(Number)
     const rows = await producer.retry(() =>
-      collections
+      tables
         .get<{ id: number; serial: number }>(this.#collection)
         .query({ filter: 'id >= 0', limit: gets.length + 1 }),
     )

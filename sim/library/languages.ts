@@ -43,8 +43,8 @@ export class Languages implements LibraryWorkload {
   async #run(application: Application): Promise<number> {
     const { random } = application
     const analyzer = random.pick(Object.keys(TEXTS) as (keyof typeof TEXTS)[])
-    const { collections } = await application.db
-    const texts = await application.retry(() => collections.create('languages', { analyzer }))
+    const { tables } = await application.db
+    const texts = await application.retry(() => tables.create('languages', { analyzer }))
     const stored = new Map<unknown, string>()
     // A failed write may still apply later, so its key is never checked again.
     const uncertain = new Set<unknown>()

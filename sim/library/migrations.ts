@@ -51,7 +51,7 @@ export class Migrations implements LibraryWorkload {
     this.#user = user
     const rows = Array.from({ length: SEEDED_ROWS }, (_, id) => ({ id, rebuilds: 0, backfills: 0, views: 0 }))
     const seed = async (): Promise<unknown> =>
-      (await (await user.db).collections.create(NAME, OPTIONS)).upsert(rows)
+      (await (await user.db).tables.create(NAME, OPTIONS)).upsert(rows)
     this.#done = user
       .retry(seed)
       .then(() =>
@@ -66,7 +66,7 @@ export class Migrations implements LibraryWorkload {
 
   async verify(): Promise<number> {
     await this.#done
-    const table = (await this.#user.db).collections.get(NAME, OPTIONS)
+    const table = (await this.#user.db).tables.get(NAME, OPTIONS)
     const rows = await this.#user.retry(() => table.query({ limit: 16_384 }))
     const bySerial = Map.groupBy(rows, ({ serial }) => serial)
     assert.deepEqual(
@@ -81,13 +81,13 @@ export class Migrations implements LibraryWorkload {
     }
     const extra = rows.reduce((sum, { views }) => sum + (views ?? 0), -this.#updates.applied)
     assert(extra >= 0 && extra <= this.#updates.unknown, 'an update was lost or repeated')
-    const { collections } = await this.#user.db
+    const { tables } = await this.#user.db
     assert.deepEqual(
-      await this.#user.retry(() => collections.get(TALLY, TALLY_OPTIONS).get([0])),
+      await this.#user.retry(() => tables.get(TALLY, TALLY_OPTIONS).get([0])),
       [{ id: 0, steps: this.#steps }],
       "a step's transaction did not commit once",
     )
-    await assert.rejects(collections.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED)))
+    await assert.rejects(tables.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED)))
     await assert.doesNotReject(table.delete([0]), 'an aborted rebuild left the collection frozen')
     await this.#dieInRebuild()
     await this.#user.retry(() => table.delete([1]))
@@ -98,10 +98,10 @@ export class Migrations implements LibraryWorkload {
   /** No repeated step aborts this rebuild, so only its lease ends it. */
   async #dieInRebuild(): Promise<void> {
     const application = new Application(this.#world, 'rebuilder')
-    const { collections } = await application.db
+    const { tables } = await application.db
     await new Promise((resolve, reject) => {
       const stall = (): Promise<never> => new Promise(resolve)
-      application.retry(() => collections.rebuild(NAME, OPTIONS, stall)).catch(reject)
+      application.retry(() => tables.rebuild(NAME, OPTIONS, stall)).catch(reject)
     })
     application.kill()
   }
@@ -132,14 +132,14 @@ export class Migrations implements LibraryWorkload {
   }
 
   async #write(db: Database): Promise<void> {
-    const table = db.collections.get(NAME, OPTIONS)
+    const table = db.tables.get(NAME, OPTIONS)
     const id = this.#user.random.below(SEEDED_ROWS)
     const [inserted, updated] = await Promise.all([
       table.insert([{ serial: this.#inserts.length }]).then(([key]) => key as number, failureOf),
       db
         .transaction(async (tx) => {
-          const [row] = await tx.collection(table).get([id], { fields: ['views'] })
-          await tx.collection(table).update([id], { views: (row?.views ?? 0) + 1 })
+          const [row] = await tx.table(table).get([id], { fields: ['views'] })
+          await tx.table(table).update([id], { views: (row?.views ?? 0) + 1 })
           return 'applied' as const
         })
         .catch(failureOf),
@@ -154,8 +154,8 @@ export class Migrations implements LibraryWorkload {
     if (deleted !== 'refused') this.#inserts[serial] = deleted === 'unknown' ? deleted : 'refused'
   }
 
-  async #read({ collections }: Database): Promise<void> {
-    const { count, min, max } = await collections
+  async #read({ tables }: Database): Promise<void> {
+    const { count, min, max } = await tables
       .get(NAME, OPTIONS)
       .aggregate({ ...SEEDED, min: 'rebuilds', max: 'rebuilds' })
     assert.deepEqual([count, min], [SEEDED_ROWS, max], 'a read saw part of a rebuild')
@@ -164,7 +164,7 @@ export class Migrations implements LibraryWorkload {
   }
 }
 
-function stepOf({ collections }: Database, number: number): Migration {
+function stepOf({ tables }: Database, number: number): Migration {
   const options = {
     ...OPTIONS,
     schema: { ...OPTIONS.schema, views: number % 2 === 0 ? 'integer?' : 'number?' },
@@ -174,16 +174,16 @@ function stepOf({ collections }: Database, number: number): Migration {
   return {
     name: `step ${number}`,
     async run({ backfill, transaction }) {
-      const tally = await collections.create(TALLY, TALLY_OPTIONS)
+      const tally = await tables.create(TALLY, TALLY_OPTIONS)
       await transaction(
         async (tx) => {
-          await tx.collection(tally).insert([{ id: 0, steps: 0 }], { onConflict: 'ignore' })
-          await tx.collection(tally).update([0], { steps: increment(1) })
+          await tx.table(tally).insert([{ id: 0, steps: 0 }], { onConflict: 'ignore' })
+          await tx.table(tally).update([0], { steps: increment(1) })
         },
         { name, hashTag: TALLY_OPTIONS.hashTag },
       )
       const transform = (row: { rebuilds: number }) => ({ ...row, rebuilds: row.rebuilds + 1 })
-      const table = await collections.rebuild(NAME, options, transform, { key: name })
+      const table = await tables.rebuild(NAME, options, transform, { key: name })
       await backfill(table, ({ backfills }) => ({ backfills: (backfills ?? 0) + 1 }), { ...SEEDED, name })
     },
   }

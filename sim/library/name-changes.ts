@@ -35,22 +35,22 @@ export class NameChanges implements LibraryWorkload {
   }
 
   async #round(db: Database): Promise<void> {
-    const { collections } = db
+    const { tables } = db
     const newName = (): string => `named_${++this.#serial}`
     this.#names ??= { alias: newName(), targets: [] }
     const { alias, targets } = this.#names
-    while (targets.length < 2) targets.push((await collections.create(newName(), {})).name)
+    while (targets.length < 2) targets.push((await tables.create(newName(), {})).name)
     const [from, to] = [targets.shift() as string, newName()]
     targets.push(to)
-    await collections.setAlias(alias, from)
-    await collections.rename(from, to)
-    const [rows, id] = [collections.get(alias), this.#serial]
+    await tables.setAlias(alias, from)
+    await tables.rename(from, to)
+    const [rows, id] = [tables.get(alias), this.#serial]
     await rows.insert([{ id }])
     await db
       .atomic()
       .upsertRows(rows, [{ id: -id }])
       .commit()
-    const stored = await collections.get(to).query({ limit: 3 })
+    const stored = await tables.get(to).query({ limit: 3 })
     assert.deepEqual(
       stored,
       [{ id: -id }, { id }],
@@ -65,17 +65,17 @@ export class NameChanges implements LibraryWorkload {
   }
 
   async #writeDuringSwitch(db: Database, alias: string, targets: readonly string[]): Promise<void> {
-    const { collections } = db
+    const { tables } = db
     const [inserted, committed] = [++this.#serial, ++this.#serial]
     await Promise.all([
-      collections.get(alias).insert([{ id: inserted }]),
+      tables.get(alias).insert([{ id: inserted }]),
       db
         .atomic()
         .upsertRows(alias, [{ id: committed }])
         .commit(),
-      collections.setAlias(alias, targets[0] as string),
+      tables.setAlias(alias, targets[0] as string),
     ])
-    const stored = await Promise.all(targets.map((name) => collections.get(name).query({ limit: 3 })))
+    const stored = await Promise.all(targets.map((name) => tables.get(name).query({ limit: 3 })))
     assert.deepEqual(
       stored
         .flat()
@@ -84,6 +84,6 @@ export class NameChanges implements LibraryWorkload {
       [inserted, committed],
       `a write did not apply in exactly one target of ${alias}`,
     )
-    await Promise.all(targets.map((name) => collections.get(name).delete([inserted, committed])))
+    await Promise.all(targets.map((name) => tables.get(name).delete([inserted, committed])))
   }
 }

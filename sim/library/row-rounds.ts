@@ -69,9 +69,9 @@ export class RowRounds {
     this.#names = [`${alias}_0`, `${alias}_1`]
   }
 
-  async create({ collections }: Database): Promise<void> {
-    for (const name of this.#names) await collections.create(name, { id: 'auto', schema: this.#schema })
-    await collections.setAlias(this.#alias, this.#names[0] as string)
+  async create({ tables }: Database): Promise<void> {
+    for (const name of this.#names) await tables.create(name, { id: 'auto', schema: this.#schema })
+    await tables.setAlias(this.#alias, this.#names[0] as string)
   }
 
   /** Returns the number of calls checked. If a call rejects, it may still apply, so no further round can follow. */
@@ -115,14 +115,14 @@ export class RowRounds {
     if ((hotId !== undefined || random.chance(0.2)) && fields.length < ADDED_FIELDS_MAX) {
       const field = `note${fields.length}`
       const schema = { ...this.#schema, [field]: 'string?' } as const
-      await Promise.all(this.#names.map((name) => db.collections.create(name, { id: 'auto', schema })))
+      await Promise.all(this.#names.map((name) => db.tables.create(name, { id: 'auto', schema })))
       this.#schema = schema
       await this.#record(db, { kind: 'upsert', row: { id: hotId ?? this.#drawId(), [field]: 'set' } })
       await this.#record(db, { kind: 'count', chosen: { field, operator: 'eq', value: 'set' } })
     } else if (random.chance(0.3)) {
       const options = { id: 'auto', schema: this.#schema } as const
       const transform = random.chance(0.5) ? (row: object): object => row : undefined
-      const rebuilt = db.collections.rebuild(this.#alias, options, transform, { key: String(this.#time) })
+      const rebuilt = db.tables.rebuild(this.#alias, options, transform, { key: String(this.#time) })
       const ended = new AbortController()
       // The other callers may finish before the copy begins.
       const overlap = async (): Promise<void> => {
@@ -131,7 +131,7 @@ export class RowRounds {
       }
       await Promise.all([rebuilt.finally(() => ended.abort()), overlap()])
     } else if (random.chance(0.5))
-      await db.collections.get(this.#names[target] as string).createIndex(random.pick(Object.keys(VALUES)))
+      await db.tables.get(this.#names[target] as string).createIndex(random.pick(Object.keys(VALUES)))
     else return (await this.#record(db, { kind: 'switch', target: 1 - target })) as number
     return target
   }
@@ -192,7 +192,7 @@ export class RowRounds {
   async #execute(db: Database, call: TableCall): Promise<unknown> {
     // The schema is known only at run time. It still makes the handle decode Dates and bigints.
     const handle = (name: string): Collection =>
-      db.collections.get(name, { schema: this.#schema }) as unknown as Collection
+      db.tables.get(name, { schema: this.#schema }) as unknown as Collection
     const rows = handle(this.#alias)
     switch (call.kind) {
       case 'upsert':
@@ -220,7 +220,7 @@ export class RowRounds {
           0,
         )
       case 'switch':
-        await db.collections.setAlias(this.#alias, this.#names[call.target] as string)
+        await db.tables.setAlias(this.#alias, this.#names[call.target] as string)
         return call.target
       case 'dump':
         return Promise.all(

@@ -36,7 +36,7 @@ export function runInterference(seed: number): Promise<void> {
   return runConnected({ seed, nodes: 1, node }, async ({ cluster, connect, wait }) => {
     const run = { random, wait, db: await connect(), other: await connect(), hasTtl: random.chance(0.25) }
     for (const name of TABLES) {
-      await run.db.collections.create(name, { schema: { table: 'string', rank: 'integer', n: 'integer' } })
+      await run.db.tables.create(name, { schema: { table: 'string', rank: 'integer', n: 'integer' } })
       if (!run.hasTtl) continue
       await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
         db_name: '',
@@ -52,14 +52,13 @@ export function runInterference(seed: number): Promise<void> {
 }
 
 function moveAlias({ other, random }: Run): Promise<unknown> {
-  return other.collections.setAlias(ALIAS, random.pick(TABLES))
+  return other.tables.setAlias(ALIAS, random.pick(TABLES))
 }
 
 /** Each rank belongs to one random row, so a filter keeps its count while its row changes. */
 async function rewrite({ other, random }: Run, n: number): Promise<void> {
   const rows = random.shuffle([...IDS]).map((id, rank) => ({ id, rank, n }))
-  for (const table of TABLES)
-    await other.collections.get(table).upsert(rows.map((row) => ({ table, ...row })))
+  for (const table of TABLES) await other.tables.get(table).upsert(rows.map((row) => ({ table, ...row })))
 }
 
 function drawStatement(random: SimRandom): Statement {
@@ -96,16 +95,16 @@ async function checkResults(run: Run): Promise<void> {
   ])
   let seen: unknown[] = []
   const transaction = db.transaction(async (tx) => {
-    seen = await execute(before, tx.collection(ALIAS))
+    seen = await execute(before, tx.table(ALIAS))
     if (tx.attempt === 1) await event()
-    seen.push(...(await execute(after, tx.collection(ALIAS))))
+    seen.push(...(await execute(after, tx.table(ALIAS))))
     throw ROLLBACK
   })
   await assert.rejects(transaction, ROLLBACK)
-  const [current] = await db.collections.get(ALIAS).get(IDS)
+  const [current] = await db.tables.get(ALIAS).get(IDS)
   // Both tables get every write, so that their sequences cannot distinguish them.
   for (const table of TABLES) {
-    const expected = await execute([...before, ...after], db.collections.get(table))
+    const expected = await execute([...before, ...after], db.tables.get(table))
     if (table === (current?.['table'] ?? table))
       assert.deepEqual(seen, expected, 'a transaction ended with results that no longer hold')
   }
@@ -118,9 +117,9 @@ async function checkUnrelatedProgress(run: Run): Promise<void> {
   const hot = random.pick(IDS)
   const [reserved, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const holder = other.transaction(async (tx) => {
-    await tx.collection(ALIAS).update([hot], { n: increment(1) }, { returning: true })
+    await tx.table(ALIAS).update([hot], { n: increment(1) }, { returning: true })
     if (tx.attempt < RESERVED_ATTEMPT) {
-      await db.collections.get(ALIAS).update([hot], { n: increment(1) })
+      await db.tables.get(ALIAS).update([hot], { n: increment(1) })
       return wait(SLOW_ATTEMPT_MS)
     }
     reserved.resolve()
@@ -129,7 +128,7 @@ async function checkUnrelatedProgress(run: Run): Promise<void> {
   await reserved.promise
   const pending = new Set(random.shuffle([...IDS]))
   const burst = [...pending].map(async (id) => {
-    await db.transaction((tx) => tx.collection(ALIAS).update([id], { n: increment(1) }))
+    await db.transaction((tx) => tx.table(ALIAS).update([id], { n: increment(1) }))
     pending.delete(id)
   })
   await wait(UNRELATED_MS_MAX)

@@ -58,7 +58,7 @@ export class ShardedTables implements LibraryWorkload {
   async verify(): Promise<number> {
     await this.#done
     for (const application of [this.#reader, ...this.#writers]) {
-      const orders = (await application.db).collections.get(NAME, ORDERS)
+      const orders = (await application.db).tables.get(NAME, ORDERS)
       await application.retry(() => this.#check(this.#tenants, () => orders.query({ limit: ROWS_MAX })))
       await application.close()
     }
@@ -67,8 +67,8 @@ export class ShardedTables implements LibraryWorkload {
 
   async #run(): Promise<void> {
     const reader = this.#reader
-    const { collections } = await reader.db
-    const orders = await reader.retry(() => collections.create(NAME, ORDERS))
+    const { tables } = await reader.db
+    const orders = await reader.retry(() => tables.create(NAME, ORDERS))
     const counters = TENANTS.map((tenant) => rowOf(tenant, COUNTER_ID))
     // A delayed attempt must not reset a counter.
     await reader.retry(() => orders.insert(counters, { onConflict: 'ignore' }))
@@ -82,9 +82,9 @@ export class ShardedTables implements LibraryWorkload {
     ])
   }
 
-  #read({ collections }: Database): Promise<void> {
+  #read({ tables }: Database): Promise<void> {
     const { random } = this.#reader
-    const orders = collections.get(NAME, ORDERS)
+    const orders = tables.get(NAME, ORDERS)
     const one = random.chance(0.5) ? random.pick(this.#tenants) : null
     const tenants = one === null ? this.#tenants : [one]
     const options = { limit: ROWS_MAX, ...(one && { where: { tenant: one.name } }) }
@@ -138,7 +138,7 @@ function rowOf(tenant: string, id: number): Order & { readonly vector: number[] 
 
 async function write(db: Database, { random }: Application, tenant: Tenant): Promise<void> {
   const { name, rows } = tenant
-  const orders = db.collections.get(NAME, ORDERS)
+  const orders = db.tables.get(NAME, ORDERS)
   const kind = random.pick(['insert', 'increment', 'atomic', 'transaction', 'delete'] as const)
   const id = kind === 'delete' ? random.below(rows.length) : rows.length
   if (kind === 'delete' && (id === COUNTER_ID || rows[id] !== 'stored')) return
@@ -151,7 +151,7 @@ async function write(db: Database, { random }: Application, tenant: Tenant): Pro
     atomic: () => db.atomic().insertRows(orders, added).updateRows(orders, counter, changes).commit(),
     transaction: () =>
       db.transaction(async (tx) => {
-        const own = tx.collection(orders)
+        const own = tx.table(orders)
         const [row] = await own.get(counter)
         assert(row?.writer === name, `a transaction did not find the counter of ${name}`)
         await own.update(counter, { total: row.total + 1 })

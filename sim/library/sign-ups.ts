@@ -31,9 +31,9 @@ export class SignUps implements LibraryWorkload {
 
   async verify(): Promise<number> {
     await this.#done
-    const { collections } = await this.#admin.db
+    const { tables } = await this.#admin.db
     for (const { name, inserts, isUnique } of this.#races) {
-      const rows = await this.#admin.retry(() => collections.get(name, USERS).query({ limit: 100 }))
+      const rows = await this.#admin.retry(() => tables.get(name, USERS).query({ limit: 100 }))
       const details = JSON.stringify({ name, inserts, rows })
       assert(
         !isUnique || new Set(rows.map(({ email }) => email)).size === rows.length,
@@ -58,11 +58,11 @@ export class SignUps implements LibraryWorkload {
   async #race(db: Database): Promise<void> {
     const { clock, random } = this.#admin
     const race: Race = { name: `users_${this.#races.length}`, inserts: [], isUnique: false }
-    const users = await this.#admin.retry(() => db.collections.create(race.name, USERS))
+    const users = await this.#admin.retry(() => db.tables.create(race.name, USERS))
     this.#races.push(race)
     const insert = async (writer: Application, email: string): Promise<void> => {
       const row = { serial: ++this.#serial, email }
-      const rows = (await writer.db).collections.get(race.name, USERS)
+      const rows = (await writer.db).tables.get(race.name, USERS)
       race.inserts.push({ ...row, outcome: await rows.insert([row]).then(() => 'stored', rejectionOf) })
     }
     const spreadMs = random.pick([5, 20, 80])

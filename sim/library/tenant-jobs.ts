@@ -83,7 +83,7 @@ export async function addTask(application: Application, key: Key): Promise<Outco
   const commit = application.random.chance(0.5)
     ? db.atomic().insertRows(TABLE, rows).enqueue(EVENTS, event).enqueue(WORK, key, JOB_OPTIONS).commit()
     : db.transaction(async (tx) => {
-        await tx.collection(TABLE).insert(rows)
+        await tx.table(TABLE).insert(rows)
         tx.enqueue(EVENTS, event)
         tx.enqueueBatch(WORK, [key], { final: null, ...JOB_OPTIONS })
         return null
@@ -101,7 +101,7 @@ export async function startTaskWorker(
 ): Promise<void> {
   const { random } = worker
   const db = await worker.db
-  await worker.retry(() => db.collections.create(TABLE, TASKS))
+  await worker.retry(() => db.tables.create(TABLE, TASKS))
   const handle = async (job: Job<Key | null>): Promise<void> => {
     if (job.data === null) return
     if (mayPause() && random.chance(0.02)) await worker.pause(random.pick(WORKER_PAUSES_MS))
@@ -117,7 +117,7 @@ function completeTask(db: Database, job: Job<unknown>, key: Key, isAtomic: boole
   if (isAtomic)
     return db.atomic().updateRows(TABLE, [key], changes).complete(job).enqueue(EVENTS, event).commit()
   return db.transaction(async (tx) => {
-    await tx.collection(TABLE).update([key], changes)
+    await tx.table(TABLE).update([key], changes)
     tx.enqueue(EVENTS, event)
     tx.complete(job)
   })
@@ -128,7 +128,7 @@ export async function checkTasks(
   cluster: LibraryWorld['cluster'],
   checker: Application,
 ): Promise<{ id: string; data: string }[]> {
-  const { queues, collections } = await checker.db
+  const { queues, tables } = await checker.db
   const isBusy = async (): Promise<boolean> => {
     const { waiting, delayed, active } = await queues.get(WORK).stats()
     return waiting + delayed + active > 0
@@ -137,7 +137,7 @@ export async function checkTasks(
     while (await isBusy()) await sleep(checker.clock, POLL_MS)
     await untilOutboxIsEmpty(cluster, checker.clock)
   } while (await isBusy())
-  const rows = await collections.get(TABLE, TASKS).query({ limit: ROWS_MAX })
+  const rows = await tables.get(TABLE, TASKS).query({ limit: ROWS_MAX })
   for (const { tenant, id, runs } of rows)
     assert(runs === 1, `the job of ${tenant}/${id} took effect ${runs} times`)
   const events = await waitingJobs(await checker.db, EVENTS)

@@ -52,8 +52,8 @@ export class Transactions implements LibraryWorkload {
       (_, at) => new Application(world, `transactor-${at}`),
     )
     const first = this.#applications[0] as Application
-    const created = first.db.then(async ({ collections }) => {
-      for (const name of TABLES) await first.retry(() => collections.create(name, MEMBERS))
+    const created = first.db.then(async ({ tables }) => {
+      for (const name of TABLES) await first.retry(() => tables.create(name, MEMBERS))
     })
     const { random } = first
     const burst = (): Promise<unknown> => {
@@ -75,9 +75,7 @@ export class Transactions implements LibraryWorkload {
     const db = await reader.db
     const read = async () => ({
       order: (await reader.readList(ORDER)).map(Number),
-      tables: await Promise.all(
-        TABLES.map((name) => db.collections.get(name, MEMBERS).query({ limit: 100 })),
-      ),
+      tables: await Promise.all(TABLES.map((name) => db.tables.get(name, MEMBERS).query({ limit: 100 }))),
       keys: await Promise.all(KEYS.map(async (key) => Number(await db.keys.get(key)))),
     })
     for (;;) {
@@ -227,7 +225,7 @@ async function checkNotBlocked(application: Application, nextSerial: () => numbe
   const db = await application.db
   await application.retry(() => {
     const rows = Array.from({ length: 5 }, (_, id) => ({ id, serial: nextSerial(), team: 0 }))
-    return db.transaction((tx) => Promise.all(TABLES.map((name) => tx.collection(name).upsert(rows))))
+    return db.transaction((tx) => Promise.all(TABLES.map((name) => tx.table(name).upsert(rows))))
   })
 }
 
@@ -247,7 +245,7 @@ async function execute(tx: Handle, statement: Statement): Promise<unknown> {
     const key = KEYS[statement.key] as string
     return Number(await (statement.kind === 'getKey' ? tx.keys.get(key) : tx.keys.increment(key)))
   }
-  const rows = tx.collection(TABLES[statement.table] as string)
+  const rows = tx.table(TABLES[statement.table] as string)
   if (statement.kind === 'insert') return rows.insert([statement.row], { onConflict: statement.onConflict })
   const { where } = statement
   const selection = 'id' in where ? [where.id] : { where }

@@ -36,14 +36,14 @@ export class Upserts implements LibraryWorkload {
       this.#history.push(...(await Promise.all(calls)))
     }
     this.#done = first.db
-      .then(({ collections }) => first.retry(() => collections.create(TABLE, USERS)))
+      .then(({ tables }) => first.retry(() => tables.create(TABLE, USERS)))
       .then(() => first.repeat(PAUSE_MS_MAX, race))
   }
 
   async verify(): Promise<number> {
     await this.#done
     const reader = this.#writers[0] as Application
-    const users = (await reader.db).collections.get(TABLE, USERS)
+    const users = (await reader.db).tables.get(TABLE, USERS)
     const rows = await reader.retry(() => users.query({ where: { id: { gte: 0 } } }))
     const byEmail = new Map(rows.map((row) => [row.email, row]))
     assert(byEmail.size === rows.length, 'duplicate: two rows share an upserted email')
@@ -72,7 +72,7 @@ export class Upserts implements LibraryWorkload {
 async function upsert(writer: Application, field: Field, contested: readonly string[]): Promise<Upsert> {
   const { random, clock } = writer
   const db = await writer.db
-  const users = db.collections.get(TABLE, { ...USERS, defaults: { creator: () => field } })
+  const users = db.tables.get(TABLE, { ...USERS, defaults: { creator: () => field } })
   const emails = Array.from({ length: random.pick([1, 2, 3]) }, () => random.pick(contested))
   const rows = emails.map((email) => ({ email, [field]: true }))
   const options = { by: 'email', returning: ['creator'] } as const
@@ -80,7 +80,7 @@ async function upsert(writer: Application, field: Field, contested: readonly str
     () => users.upsert(rows, options),
     () =>
       db.transaction(async (tx) =>
-        (await tx.collection(users).upsert(rows, { by: 'email' })).map((id) => ({ id })),
+        (await tx.table(users).upsert(rows, { by: 'email' })).map((id) => ({ id })),
       ),
     async () => {
       assert((await db.atomic().upsertRows(users, rows, { by: 'email' }).commit()).ok)

@@ -151,7 +151,7 @@ test('a catalog that is behind the data groups follows their slots, and reuses n
   const connect = attachApplication(world.cluster, () => false)
   const createAndInsert = async (host: string, name: string): Promise<number> => {
     const db = await connect(host)
-    const table = await db.collections.create(name, { schema: { text: 'string' }, id: 'auto' })
+    const table = await db.tables.create(name, { schema: { text: 'string' }, id: 'auto' })
     await table.insert([{ text: name }])
     return table.count().finally(() => db.close())
   }
@@ -392,7 +392,7 @@ for (const queueGroup of [1, 2])
     await moveLeader(world.scenario, 2, n4)
     const db = await world.settle('a client connects', attachApplication(world.cluster, () => false)('n1'))
     const options = { shardBy: 'tenant', schema: { tenant: 'integer' } } as const
-    const notes = await world.settle('a table', db.collections.create('notes', options))
+    const notes = await world.settle('a table', db.tables.create('notes', options))
     await world.cluster.run(200)
     await world.untilSteady()
     const queue = db.queues.get(queueGroup === 1 ? keyIn(0, HALF - 1) : keyIn(HALF, 16_383))

@@ -28,24 +28,24 @@ async function startTable(seed: string): Promise<Table> {
   await world.settle('the writers stop', world.writes.stop())
   await moveLeader(world.scenario, 2, n4)
   const db = await world.settle('a client connects', attachApplication(world.cluster, () => false)('n1'))
-  const notes = await world.settle('a table', db.collections.create('notes', OPTIONS))
+  const notes = await world.settle('a table', db.tables.create('notes', OPTIONS))
   await world.cluster.run(200)
   await world.untilSteady()
   const rows = Array.from({ length: ROWS }, (_, tenant) => ({ id: tenant, tenant }))
   await world.settle('rows', notes.upsert(rows))
   await world.settle('a snapshot', db.snapshots.create('notes', 'good'))
   await world.untilArchived()
-  const snapshot = { collection: 'notes', snapshot: 'good' }
+  const snapshot = { table: 'notes', snapshot: 'good' }
   return {
     world,
     nodes: [n4, n5, n6],
     rebuild: () =>
       world.settle(
         'a rebuild',
-        db.collections.rebuild('notes', OPTIONS, (row) => row),
+        db.tables.rebuild('notes', OPTIONS, (row) => row),
       ),
     replace: () => world.settle('a restore', db.snapshots.restore(snapshot, 'notes', { replace: true })),
-    drop: () => world.settle('a drop', db.collections.drop('notes')),
+    drop: () => world.settle('a drop', db.tables.drop('notes')),
     count: () => world.settle('a count', notes.count()),
   }
 }

@@ -86,9 +86,9 @@ class ReplacementRun {
   }
 
   async prepare(): Promise<void> {
-    const { collections } = await this.#application.db
-    const table = await collections.create(NAME, this.#options)
-    await collections.setAlias(ALIAS, NAME)
+    const { tables } = await this.#application.db
+    const table = await tables.create(NAME, this.#options)
+    await tables.setAlias(ALIAS, NAME)
     await table.insert(TENANTS.map((tenant, at) => ({ serial: -1 - at, tenant, total: 1 })))
     await this.#world.user.insist((api) =>
       api.create({ database: 'default', collection: NAME, name: 'good' }, ''),
@@ -100,11 +100,11 @@ class ReplacementRun {
 
   async replaceUnderLoad(): Promise<void> {
     const loop = (step: (table: Table, db: Database) => Promise<void>): Promise<void> =>
-      this.#application.repeat(PAUSE_MS_MAX, (db) => step(db.collections.get(ALIAS, this.#options), db))
+      this.#application.repeat(PAUSE_MS_MAX, (db) => step(db.tables.get(ALIAS, this.#options), db))
     await Promise.all([
       loop((table) => this.#read(table)),
       loop((table) => this.#write((row) => table.insert([row]))),
-      loop((table, db) => this.#write((row) => db.transaction((tx) => tx.collection(table).insert([row])))),
+      loop((table, db) => this.#write((row) => db.transaction((tx) => tx.table(table).insert([row])))),
       this.#replace().finally(() => this.#stopping.abort()),
     ])
     // The steps include the export of the replaced rows, which until then exist only in the pinned shards.
@@ -113,10 +113,10 @@ class ReplacementRun {
 
   async verify(): Promise<void> {
     const application = this.#application
-    const { collections } = await application.db
+    const { tables } = await application.db
     await this.#restore(this.#replacedSnapshot, 'replaced')
     const read = (name: string): ReturnType<Table['query']> =>
-      application.retry(() => collections.get(name, this.#options).query(ALL))
+      application.retry(() => tables.get(name, this.#options).query(ALL))
     const [live, replaced] = [await read(NAME), await read('replaced')]
     for (const [rows, total] of [
       [live, 1],

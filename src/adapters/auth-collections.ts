@@ -16,7 +16,7 @@ export type AuthCollection = Pick<
 type Opened = (tx: Transaction | undefined) => AuthCollection
 export type OpenTable = (name: string, table: AuthTable) => Promise<Opened>
 
-type Stored = Awaited<ReturnType<Database['collections']['describe']>>
+type Stored = Awaited<ReturnType<Database['tables']['describe']>>
 /** Converts non-null values between the form of Better Auth and the stored one. */
 type Codec = { encode(value: unknown): unknown; decode(value: unknown): unknown }
 type Column = Codec & { readonly name: string }
@@ -32,19 +32,19 @@ const CURRENT_MS = { gt: 1.5e12, lt: 4e12 }
 export function openTables(db: Database): OpenTable {
   return once(async (name, table) => {
     const snakeName = snakeCase(name)
-    const names = snakeName === name ? [] : await db.collections.list()
+    const names = snakeName === name ? [] : await db.tables.list()
     if (names.includes(snakeName) && !names.includes(name)) {
-      const stored = await db.collections.describe(snakeName)
+      const stored = await db.tables.describe(snakeName)
       if (isImported(stored, table) && table.required.every((field) => storedName(stored, field)))
         return adopt(db, snakeName, stored, table)
     }
     try {
       // The schemas are known only at run time, so the rows are untyped.
       const collection = (await create(db, name, table.options)) as Collection
-      return (tx) => tx?.collection(collection) ?? collection
+      return (tx) => tx?.table(collection) ?? collection
     } catch (error) {
       if ((error as { code?: unknown }).code !== 'collectionExists') throw error
-      const stored = await db.collections.describe(name)
+      const stored = await db.tables.describe(name)
       if (!isImported(stored, table)) throw error
       return adopt(db, name, stored, table)
     }
@@ -115,7 +115,7 @@ async function adopt(
     defaults,
   })) as Collection
   const translate = translator(columns)
-  return (tx) => translate(tx?.collection(collection) ?? collection)
+  return (tx) => translate(tx?.table(collection) ?? collection)
 }
 
 function codecOf(wanted: string, stored: string): Codec | null {
@@ -143,19 +143,19 @@ function parseStored(text: string): unknown {
 }
 
 /** The unit of most Unix times in a field. Null if its values do not tell. */
-async function unitMsOf({ collections }: Database, table: string, field: string): Promise<number | null> {
-  const seconds = await collections.get(table).count({ where: { [field]: SECONDS } })
-  const milliseconds = await collections.get(table).count({ where: { [field]: MILLISECONDS } })
+async function unitMsOf({ tables }: Database, table: string, field: string): Promise<number | null> {
+  const seconds = await tables.get(table).count({ where: { [field]: SECONDS } })
+  const milliseconds = await tables.get(table).count({ where: { [field]: MILLISECONDS } })
   if (seconds === milliseconds) return null
   return seconds > milliseconds ? 1_000 : 1
 }
 
 /** A table of tokens is often empty, and a process that starts then must choose the unit of those that are running. */
 async function signUpUnitMs(db: Database, { table, field }: AuthTable['signUpTime']): Promise<number | null> {
-  const names = await db.collections.list()
+  const names = await db.tables.list()
   const users = [table, snakeCase(table)].find((one) => names.includes(one))
   if (users === undefined) return null
-  const stored = await db.collections.describe(users)
+  const stored = await db.tables.describe(users)
   const name = storedName(stored, field)
   return name !== undefined && stored.fields[name]?.startsWith('integer') ? unitMsOf(db, users, name) : null
 }

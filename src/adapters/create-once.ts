@@ -32,16 +32,12 @@ export function once<Options, Result>(
 const DEFAULTS_REFUSED: readonly unknown[] = ['parameterInvalid', 'clusterVersionTooLow', 'permissionDenied']
 
 /** An adapter writes its defaults into new rows itself, so it also works without stored ones. */
-export async function create(
-  { collections }: Database,
-  name: string,
-  options: TypedOptions,
-): Promise<unknown> {
+export async function create({ tables }: Database, name: string, options: TypedOptions): Promise<unknown> {
   const { defaults = {}, ...plain } = options
   try {
-    if (Object.keys(defaults).length > 0) return await collections.create(name, options)
+    if (Object.keys(defaults).length > 0) return await tables.create(name, options)
   } catch (error) {
     if (!DEFAULTS_REFUSED.includes((error as { code?: unknown }).code)) throw error
   }
-  return collections.create(name, plain)
+  return tables.create(name, plain)
 }

@@ -128,9 +128,7 @@ export class HoldfastSaver extends BaseCheckpointSaver {
       const [previous] =
         parent === null
           ? []
-          : await tx
-              .collection(checkpoints)
-              .get([keyOf([thread, namespace, parent])], { fields: ['channels'] })
+          : await tx.table(checkpoints).get([keyOf([thread, namespace, parent])], { fields: ['channels'] })
       const inherited = previous?.channels ?? []
       const stored = new Set(inherited.flatMap((channel) => channel.blocks))
       const channels: StoredChannel[] = inherited.filter(
@@ -145,10 +143,10 @@ export class HoldfastSaver extends BaseCheckpointSaver {
         for (const block of split) if (!stored.has(block.id)) added.set(block.id, block)
         channels.push({ name, version: versionOf(name), type: encoding, blocks: split.map(({ id }) => id) })
       }
-      if (added.size > 0) await tx.collection(blocks).upsert([...added.values()])
+      if (added.size > 0) await tx.table(blocks).upsert([...added.values()])
       const id = keyOf([thread, namespace, checkpoint.id])
       await tx
-        .collection(checkpoints)
+        .table(checkpoints)
         .upsert([{ id, thread, namespace, checkpoint: checkpoint.id, parent, channels, type, value }])
     })
     return configOf({ thread, namespace }, checkpoint.id)

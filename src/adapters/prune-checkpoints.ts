@@ -78,10 +78,10 @@ export async function deleteObsolete(
   // A running graph can refer to any block again, so each step reads the references in its transaction.
   for (const step of stepsOf(await blocks.query({ where: { thread }, fields: ['id'] })))
     await db.transaction(async (tx) => {
-      const rows = await tx.collection(checkpoints).query({ where: { thread }, fields: ['channels'] })
+      const rows = await tx.table(checkpoints).query({ where: { thread }, fields: ['channels'] })
       const used = new Set(rows.flatMap(({ channels }) => channels.flatMap((channel) => channel.blocks)))
       const unused = step.map(({ id }) => id).filter((id) => !used.has(id))
-      if (unused.length > 0) await tx.collection(blocks).delete(unused)
+      if (unused.length > 0) await tx.table(blocks).delete(unused)
     })
 }
 

@@ -7,7 +7,6 @@ import type {
   SnapshotDetails,
   SnapshotInfo,
 } from '../server/collections/snapshots/snapshot-info.ts'
-import type { Added } from './added-members.ts'
 import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { BackupInfo, BackupOptions } from './backup-types.ts'
@@ -57,15 +56,10 @@ export type Endpoint = { readonly host: string; readonly port: number }
 export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoint | null }
 
 /** The result of `open()` or `connect()`. Use one for the whole process. `await using` closes it at the end of the block. */
-export interface Database
-  extends AsyncDisposable,
-    Added<{
-      /** Creates, lists, changes and drops tables. */
-      readonly tables: Collections
-    }> {
+export interface Database extends AsyncDisposable {
+  /** Creates, lists, changes and drops tables. */
+  readonly tables: Collections
   readonly keys: Keys
-  /** Another name for `tables`. */
-  readonly collections: Collections
   readonly queues: Queues
   readonly snapshots: Snapshots
   /**
@@ -200,7 +194,7 @@ type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 type WithShardKey = { readonly shardBy: NonNullable<unknown> }
 
 /** Creates, lists, changes and drops the tables of a database. */
-export interface Collections extends SchemaChanges, Added<DeclaresRelations> {
+export interface Collections extends SchemaChanges, DeclaresRelations {
   /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
   create<const O extends TableOptions>(
     name: string,

@@ -33,7 +33,7 @@ export function unknownOptionIn(what: string, options: object, known: readonly s
   return `${what} has no option '${unknown}'; ${known.length === 0 ? 'it takes none' : `its options are ${known.join(', ')}`}`
 }
 
-/** The options of `collections.create()` that the node receives. */
+/** The options of `tables.create()` that the node receives. */
 export const CREATE_OPTIONS: Readonly<Record<Exclude<keyof TypedOptions, keyof RuleOptions>, true>> = {
   dimension: true,
   metric: true,

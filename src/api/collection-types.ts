@@ -1,6 +1,5 @@
 /** The handle of a table without a declared schema. Part of the public API: see docs/guide/queries.md. */
 
-import type { Added } from './added-members.ts'
 import type { Aggregates } from './aggregate-types.ts'
 import type { Indexes, OrderBy, PageOptions, RowPage, Selection } from './schema-types.ts'
 import type {
@@ -52,8 +51,8 @@ type SearchesMany<R extends object> = {
 export interface Collection<R extends object = Row>
   extends Aggregates,
     Indexes,
-    Added<FirstRow<R>>,
-    Added<SearchesMany<R>> {
+    FirstRow<R>,
+    SearchesMany<R> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert(rows: readonly R[], options: WriteOptions & InsertOptions & Returning): Promise<R[]>

@@ -1,5 +1,4 @@
 /** The types of `db.migrate()` and `db.tables.rebuild()`. Part of the public API: see docs/guide/migrations.md. */
-import type { Added } from './added-members.ts'
 import type { RowOfHandle } from './schema-types.ts'
 import type { Transaction } from './transaction-types.ts'
 import type { Where } from './where-types.ts'
@@ -55,7 +54,6 @@ export type MigrationStep = {
       readonly where?: Where<RowOfHandle<C>>
     },
   ) => Promise<void>
-} & Added<{
   /** Calls `run`, unless it has finished in an earlier run of this step. If it is interrupted, it runs again. */
   readonly once: (name: string, run: () => unknown) => Promise<void>
   /**
@@ -66,7 +64,7 @@ export type MigrationStep = {
     callback: (tx: Transaction) => unknown,
     options?: StepTransactionOptions,
   ) => Promise<void>
-}>
+}
 
 export type StepTransactionOptions = {
   /** Identifies the transaction in a step that makes several changes. */

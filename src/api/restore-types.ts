@@ -1,20 +1,11 @@
 /** The source and the options of `db.snapshots.restore()`. Part of the public API. */
 import type { RestoreInfo } from '../server/collections/snapshots/snapshot-info.ts'
-import type { Added } from './added-members.ts'
 
-/**
- * A snapshot of this database, a snapshot at its `url`, or one table of the backup `backup` in the store at `url`.
- * `collection` is another name for `table`: give one of them.
- */
+/** A snapshot of this database, a snapshot at its `url`, or one table of the backup `backup` in the store at `url`. */
 export type RestoreFrom =
-  | { readonly collection: string; readonly snapshot: string }
+  | { readonly table: string; readonly snapshot: string }
   | { readonly url: string }
-  | { readonly url: string; readonly backup: string; readonly collection: string }
-  // `Added` lets a wrapper of `restore()` that reads `from.collection` compile.
-  | ({ readonly table: string; readonly snapshot: string } & Added<{ readonly collection: string }>)
-  | ({ readonly url: string; readonly backup: string; readonly table: string } & Added<{
-      readonly collection: string
-    }>)
+  | { readonly url: string; readonly backup: string; readonly table: string }
 
 export type ReplaceOptions = {
   /**

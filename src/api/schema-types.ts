@@ -1,6 +1,5 @@
 /** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 
-import type { Added } from './added-members.ts'
 import type { Aggregates } from './aggregate-types.ts'
 import type { RuleOptions, Validator } from './rule-types.ts'
 import type {
@@ -305,8 +304,8 @@ export type ShardedCollection<O extends ShardedOptions<Unique>> = TypedCollectio
 export interface TypedCollection<O extends TableOptions, ShardKey extends string = never>
   extends Indexes<FieldOf<O>, RowOf<O>>,
     Aggregates<RowOf<O>>,
-    Added<FirstRow<O, ShardKey>>,
-    Added<SearchesMany<O, ShardKey>> {
+    FirstRow<O, ShardKey>,
+    SearchesMany<O, ShardKey> {
   readonly name: string
   /** Resolves with the inserted rows, in the order of `rows`. */
   insert<Name extends FieldOf<O> = FieldOf<O>>(

@@ -1,5 +1,4 @@
 /** The types of `db.transaction()`. Part of the public API: see docs/guide/transactions.md. */
-import type { Added } from './added-members.ts'
 import type { Collection } from './collection-types.ts'
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
 import type { Json } from './schema-types.ts'
@@ -22,10 +21,21 @@ export type ReadOnlyCollection<C> = Pick<
 /** The methods of the collection handle `C` that a transaction has. */
 export type TransactionCollection<C> = Pick<
   C,
-  ('name' | 'get' | 'getBy' | 'first' | 'query' | 'count' | 'insert' | 'upsert' | 'update' | 'delete') &
+  (
+    | 'name'
+    | 'get'
+    | 'getBy'
+    | 'first'
+    | 'query'
+    | 'count'
+    | 'aggregate'
+    | 'insert'
+    | 'upsert'
+    | 'update'
+    | 'delete'
+  ) &
     keyof C
-> &
-  Added<Pick<C, 'aggregate' & keyof C>>
+>
 
 /** As the methods of `db.keys`. Reads see the transaction's own writes. */
 export interface TransactionKeys {
@@ -66,28 +76,15 @@ export interface TransactionCommands {
 }
 
 /** One attempt of `db.transaction()`. Its reads see its own writes, which nobody else sees before the commit. */
-export interface Transaction
-  extends TransactionCommands,
-    Added<{
-      /** Returns the table of a handle or name, inside the transaction. */
-      table: Transaction['collection']
-    }> {
-  /** Another name for `table()`. */
-  collection<C extends { readonly name: string }>(
-    handle: C,
-  ): TransactionCollection<C> & Pick<C, 'aggregate' & keyof C>
-  collection<R extends object = Row>(
-    name: string,
-  ): TransactionCollection<Collection<R>> & Pick<Collection<R>, 'aggregate'>
+export interface Transaction extends TransactionCommands {
+  /** Returns the table of a handle or name, inside the transaction. */
+  table<C extends { readonly name: string }>(handle: C): TransactionCollection<C>
+  table<R extends object = Row>(name: string): TransactionCollection<Collection<R>>
 }
 
 /** A snapshot of the tables of one group. */
-export interface ReadOnlyTransaction
-  extends Added<{
-    /** Returns the table of a handle or name, in the snapshot. */
-    table: ReadOnlyTransaction['collection']
-  }> {
-  /** Another name for `table()`. */
-  collection<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
-  collection<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
+export interface ReadOnlyTransaction {
+  /** Returns the table of a handle or name, in the snapshot. */
+  table<C extends { readonly name: string }>(handle: C): ReadOnlyCollection<C>
+  table<R extends object = Row>(name: string): ReadOnlyCollection<Collection<R>>
 }

@@ -50,13 +50,6 @@ test('--help lists every command under a task', async () => {
   assert.doesNotMatch(out, /^Commands:/m)
 })
 
-test('collections is another name for tables', async () => {
-  const help = await run('tables', 'query', '--help')
-  assert.match(help.out, /^Usage: holdfast tables query/)
-  assert.deepEqual(await run('collections', 'query', '--help'), help)
-  assert.deepEqual(await run('help', 'collections', 'query'), help)
-})
-
 test('a repeated flag warns only if it loses a value', async (t) => {
   const missing = `${await temporaryFile(t, '')}.missing`
   const warned = async (flags: string) =>

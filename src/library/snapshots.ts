@@ -6,6 +6,7 @@
 import type { ReadOptions, ReplaceOptions, RestoreFrom, RestoreOptions, Snapshots } from '../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
+import type { RestoreSource } from '../api/operations/snapshot-operations.ts'
 import { delay } from '../client/client-env.ts'
 import { abortable } from './abortable.ts'
 import type { HandleTransport } from './handle-policy.ts'
@@ -61,13 +62,14 @@ async function startRestore(
 }
 
 /** Renames `table` to `collection`. It keeps the order of the properties, so a migration's journal sees the same call. */
-function toWireSource(from: RestoreFrom): RestoreFrom {
-  if (!isPlainObject(from) || !('table' in from) || from.table === undefined) return from
-  if ('collection' in from)
-    throw invalidArgument('the source of a restore has both table and collection; give only table')
+function toWireSource(from: RestoreFrom): RestoreSource {
+  const known = isPlainObject(from) && 'url' in from ? ['url', 'backup', 'table'] : ['table', 'snapshot']
+  if (isPlainObject(from) && 'collection' in from)
+    throw invalidArgument(`the source of a restore has no "collection"; write { ${known.join(', ')} }`)
+  checkOptions('the source of a restore', from as Record<string, unknown>, known)
   return Object.fromEntries(
     Object.entries(from).map(([name, value]) => [name === 'table' ? 'collection' : name, value]),
-  ) as RestoreFrom
+  ) as RestoreSource
 }
 
 /** Polls a restore job until it completes, and reports each increase of its progress. Throws if the job fails. */

@@ -32,8 +32,8 @@ const copy = eachRow(({ b }, { id, name, note }) => b.upsert([{ id, name, note }
 const copyWithFax = eachRow(({ b }, { id, name, fax }) => b.upsert([{ id, name, fax }]))
 const copyInTransaction: Call = ({ db, a, b }) =>
   db.transaction(async (tx) => {
-    const rows = await tx.collection(db.collections.get(a.name, PEOPLE)).query({ limit: 99 })
-    await tx.collection(b).upsert(rows.map(({ id, name }) => ({ id, name })))
+    const rows = await tx.table(db.tables.get(a.name, PEOPLE)).query({ limit: 99 })
+    await tx.table(b).upsert(rows.map(({ id, name }) => ({ id, name })))
   })
 const backfillWithFax: Call = ({ backfill, a }) =>
   backfill(a, ({ name, fax }) => ({ first: [name, fax].join() }), { where: { first: null } })
@@ -47,18 +47,18 @@ const backfillNulls = backfillWith({ where: { first: null } })
 const rename =
   (field: string): Call =>
   ({ db, a }) =>
-    db.collections.renameField(a.name, field, 'renamed')
+    db.tables.renameField(a.name, field, 'renamed')
 const drop =
   (field: string): Call =>
   ({ db, a }) =>
-    db.collections.dropField(a.name, field)
-const requirePrice: Call = ({ db, a }) => db.collections.alterField(a.name, 'price', { optional: false })
+    db.tables.dropField(a.name, field)
+const requirePrice: Call = ({ db, a }) => db.tables.alterField(a.name, 'price', { optional: false })
 const seed: Call = async ({ a }) => {
   const [row] = await a.upsert([{ id: 'admin', name: 'root', price: 3 }], { returning: true })
   assert.equal(row?.['name'], 'root')
 }
 const raise: Call = ({ transaction, a }) =>
-  transaction((tx) => tx.collection(a).update({ where: { fax: 'old' } }, { price: increment(1) }), {
+  transaction((tx) => tx.table(a).update({ where: { fax: 'old' } }, { price: increment(1) }), {
     name: 'raise',
   })
 const cents: Call = ({ backfill, a }) =>
@@ -114,17 +114,17 @@ export async function setUpLive(
   sample: LiveSample,
   keys: 'rising' | 'random',
 ): Promise<Trial> {
-  const [a, b] = [`${name}a`, `${name}b`].map((one) => root.collections.get(one)) as [Collection, Collection]
+  const [a, b] = [`${name}a`, `${name}b`].map((one) => root.tables.get(one)) as [Collection, Collection]
   // The second order scatters the newer rows among the older ones, as UUIDs do.
   const person = (at: number): Row => ({
     id: `k${keys === 'rising' ? at : (at * 3 + 2) % 7}`,
     name: `n${at}`,
     note: 'x',
   })
-  for (const table of [a, b]) await root.collections.create(table.name, PEOPLE)
+  for (const table of [a, b]) await root.tables.create(table.name, PEOPLE)
   await a.insert([0, 1, 2].map((at) => ({ ...person(at), fax: 'old', price: 5 })))
   const migrate = (db: Database, calls: readonly Call[]): Promise<string[]> => {
-    const tables = { a: db.collections.get(a.name), b: db.collections.get(b.name) }
+    const tables = { a: db.tables.get(a.name), b: db.tables.get(b.name) }
     const run = async (step: MigrationStep): Promise<void> => {
       for (const call of calls) await call({ ...step, ...tables, db })
     }
@@ -140,7 +140,7 @@ export async function setUpLive(
     },
     async takeRows() {
       const rows = await Promise.all([a, b].map((table) => table.query({ limit: 99 })))
-      for (const table of [a, b]) await root.collections.drop(table.name)
+      for (const table of [a, b]) await root.tables.drop(table.name)
       return rows
     },
   }

@@ -21,7 +21,7 @@ const library = ({ open }: typeof Holdfast): StoreDriver => ({
     const { untilIndexed } = await import('./milvus.ts')
     const db = await open({ dataDir: directory, listen: { milvus: 0 } })
     const { host, port } = db.endpoints.milvus ?? assert.fail('the Milvus port is not open')
-    const items = await db.collections.create('items', { dimension: data.dimension, metric: 'L2' })
+    const items = await db.tables.create('items', { dimension: data.dimension, metric: 'L2' })
     await timed(async () => {
       await writeConcurrently(readBatches(data), ({ from, vectors }) =>
         items.insert(vectors.map((vector, at) => ({ id: from + at, vector, share: shareOf(from + at) }))),
@@ -40,7 +40,7 @@ const remote = ({ connect }: typeof Holdfast): StoreDriver => ({
 })
 
 async function searchesOf(db: Holdfast.Database, { rows }: DataSet): Promise<Configure> {
-  const items = db.collections.get('items')
+  const items = db.tables.get('items')
   assert.equal(await items.count(), rows)
   const nextFilter = uncachedFilters()
   return (ef, scope) => async (vector) => {

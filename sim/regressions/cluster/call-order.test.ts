@@ -188,7 +188,7 @@ test('500 reads and commits share WAL syncs, as a burst and from 50 staggered lo
   }
   const scenario = await startScenario({ seed: 7, nodes: 1, diskLatencyMs })
   const db = await connect(scenario)
-  const rows = await scenario.settle('create', db.collections.create('rows', { dimension: 2 }))
+  const rows = await scenario.settle('create', db.tables.create('rows', { dimension: 2 }))
   const count = async (length: number, task: (at: number) => Promise<unknown>): Promise<number> => {
     syncs = 0
     await scenario.settle('the calls', Promise.all(Array.from({ length }, (_, at) => task(at))))

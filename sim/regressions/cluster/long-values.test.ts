@@ -33,12 +33,12 @@ test('long values stay correct while their files tear, fail and flip bits', asyn
 
 test('below cluster version 6, strings keep their old limit and large values are refused', () =>
   runConnected({ seed: 1, nodes: 1, node: { holdClusterVersion: 5 } }, async ({ connect }) => {
-    const { collections } = await connect()
+    const { tables } = await connect()
     const schema = { body: 'string?', meta: 'json?' } as const
-    const rows = await collections.create('rows', { schema })
+    const rows = await tables.create('rows', { schema })
     const body = 'x'.repeat(65_535)
     await rows.insert([{ id: 1, body, meta: body.slice(1) }])
     await assert.rejects(rows.insert([{ id: 1, body: `${body}x` }]), /max_length 65535/)
-    await assert.rejects(collections.create('rows', { schema, longStrings: true }), /cluster version 6/)
-    await assert.rejects(collections.create('files', { schema: { file: 'bytes' } }), /cluster version 6/)
+    await assert.rejects(tables.create('rows', { schema, longStrings: true }), /cluster version 6/)
+    await assert.rejects(tables.create('files', { schema: { file: 'bytes' } }), /cluster version 6/)
   }))

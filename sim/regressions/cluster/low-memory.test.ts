@@ -29,7 +29,7 @@ test('a follower passes on the refusal of rows with its advice, and keys, reads 
   const leader = leaderOf(scenario)
   const follower = cluster.nodes.find((node) => node !== leader) ?? assert.fail()
   const db = await run(attachApplication(cluster, () => false)(follower.host))
-  const rows = await run(db.collections.create('rows', { dimension: 2 }))
+  const rows = await run(db.tables.create('rows', { dimension: 2 }))
   const rowOf = (id: number) => ({ id, vector: [id, 1] })
   await run(rows.insert([rowOf(1), rowOf(2)]))
 
@@ -72,7 +72,7 @@ test('a leader that cannot load a shard transfers leadership, but only to a repl
   const run = <Result>(call: Promise<Result>): Promise<Result> => scenario.settle('a call', call)
   const leader = leaderOf(scenario)
   const db = await run(attachApplication(cluster, () => false)(leader.host))
-  const rows = await run(db.collections.create('rows', {}))
+  const rows = await run(db.tables.create('rows', {}))
   await cluster.run(1_000)
   await run(assert.rejects(rows.insert([{ id: 1 }]), { code: 'memoryExhausted' }))
   assert.equal(leaderOf(scenario), leader)
@@ -92,7 +92,7 @@ for (const remedy of ['deleting rows', 'keeping the vectors on disk'])
       { seed: 1, nodes: 1, node: { memory: memoryOf(2_048, () => 98.5) } },
       async ({ cluster, connect, wait }) => {
         const db = await connect()
-        const rows = await db.collections.create('rows', { dimension: 8_192 })
+        const rows = await db.tables.create('rows', { dimension: 8_192 })
         const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
         await milvus.execute('ReleaseCollection', ROWS)
         const ids = [...Array(96).keys()]
@@ -114,7 +114,7 @@ test('a job uses attempts for a commit that is too large, and none during a shor
     { seed: 1, nodes: 1, node: { memory: memoryOf(4, () => availableMib) } },
     async ({ connect, wait }) => {
       const db = await connect()
-      const rows = await db.collections.create('rows', { dimension: 1_024 })
+      const rows = await db.tables.create('rows', { dimension: 1_024 })
       const queue = db.queues.get<number>('q')
       const codes = new Set<string>()
       const rowOf = (_: unknown, id: number) => ({ id, vector: new Float32Array(1_024).fill(1) })
@@ -155,7 +155,7 @@ test('large reads and writes wait their turn or are refused, and all succeed wit
     { seed: 1, nodes: 1, node: { memory: memoryOf(16, () => availableMib) } },
     async ({ connect, wait }) => {
       const db = await connect()
-      const rows = await db.collections.create('rows', {})
+      const rows = await db.tables.create('rows', {})
       await rows.insert([...DOCUMENTS, ...Array.from({ length: 1_000 }, (_, at) => ({ id: 100 + at }))])
       const value = 'v'.repeat(MIB / 8)
       for (let count = 0; count < 24; count++)
@@ -166,7 +166,7 @@ test('large reads and writes wait their turn or are refused, and all succeed wit
         () => rows.update({ filter: 'id < 100' }, { seen: true }),
         () => rows.update({ filter: 'id >= 100' }, { seen: value.slice(0, 1_024) }),
         () => rows.query({ orderBy: { body: 'asc' }, limit: 1_024 }),
-        () => db.transaction((tx) => tx.collection(rows).query({ limit: 24 })),
+        () => db.transaction((tx) => tx.table(rows).query({ limit: 24 })),
         () => rows.upsert(DOCUMENTS),
         () => db.atomic().set('key', 1).upsertRows(rows, DOCUMENTS).commit(),
         () => db.keys.set('key', value.repeat(6)),
@@ -210,7 +210,7 @@ test('a gateway and the replica that serves its read each admit the result', asy
   // The gateway cannot load the shard, and has 6 MiB for calls.
   available.set(gateway, 12)
   const db = await run(attachApplication(cluster, () => false)(gateway.host))
-  const rows = await run(db.collections.create('rows', {}))
+  const rows = await run(db.tables.create('rows', {}))
   for (const row of DOCUMENTS) await run(rows.insert([row]))
   assert.equal((await run(rows.query({ limit: 16 }))).length, 16)
   await run(assert.rejects(rows.query({ limit: 24 }), { code: 'memoryExhausted' }))
@@ -277,7 +277,7 @@ test('the reads of a retried commit with outbox jobs do not wait for the lease o
     async ({ cluster, connect }) => {
       const [db, rival] = [await connect('n1'), await connect('n2')]
       const schema = { tenant: 'string', text: 'string', n: 'integer' } as const
-      const rows = await db.collections.create('rows', { schema, shardBy: 'tenant' })
+      const rows = await db.tables.create('rows', { schema, shardBy: 'tenant' })
       await rows.insert(Array.from({ length: 20 }, (_, id) => ({ id, tenant: 'a', text: '', n: 0 })))
       const leases = cluster.nodes[0]?.running?.collections.workingMemory as WorkingMemory
       const waitsMs: number[] = []
@@ -307,12 +307,7 @@ test('the reads of a retried commit with outbox jobs do not wait for the lease o
         t.mock.method(target, name, method, { times })
       }
       const where = { tenant: 'a' }
-      extend(
-        CommitPlan.prototype,
-        'runAll',
-        () => rival.collections.get('rows').update({ where }, { n: 1 }),
-        1,
-      )
+      extend(CommitPlan.prototype, 'runAll', () => rival.tables.get('rows').update({ where }, { n: 1 }), 1)
       extend(OutboxRelay.prototype, 'check', readLargeValues)
       extend(OutboxRelay.prototype, 'deliver', readLargeValues, 1)
       const { ok } = await db

@@ -11,7 +11,7 @@ test('a gateway without replicas leaves a frozen replica within half a second', 
     const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
     // The client must not hide the wait by repeating its call.
     const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
-    const table = await db.collections.create('notes', { dimension: 2 })
+    const table = await db.tables.create('notes', { dimension: 2 })
     await table.insert([{ id: 1, vector: [1, 0] }])
     // The gateway avoids a frozen leader before it sends the read, so the replica that it prefers must also freeze as a follower.
     for (const victim of holders.flatMap((holder) => [holder, holder])) {

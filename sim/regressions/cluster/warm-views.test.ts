@@ -38,7 +38,7 @@ async function start(seed: number, nodes: number) {
   const run = <Result>(call: Promise<Result>): Promise<Result> => settle('a call', call)
   const connect = attachApplication(cluster, () => false)
   const open = async (host?: string) =>
-    (await connect(host)).collections.create('rows', {
+    (await connect(host)).tables.create('rows', {
       dimension: 2,
       metric: 'L2',
       analyzer: 'english',

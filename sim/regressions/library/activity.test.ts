@@ -15,7 +15,7 @@ const OPEN = { where: { status: 'secret' }, orderBy: { total: 'desc' }, limit: 5
 const nodeOf = ({ nodes }: SimCluster, at = 0): RunningNode => nodes[at]?.running ?? assert.fail()
 
 async function createOrders(db: Database) {
-  const orders = await db.collections.create('orders', { schema: SCHEMA })
+  const orders = await db.tables.create('orders', { schema: SCHEMA })
   await orders.insert(
     Array.from({ length: 2_000 }, (_, id) => ({ id, status: id < 2 ? 'secret' : 'done', total: id })),
   )
@@ -110,11 +110,11 @@ test('transactions count their conflicts, and sharded tables their buckets', () 
     const increment = () =>
       db.transaction(async (tx) => {
         runs += 1
-        const [order] = await tx.collection(orders).get([7])
-        await tx.collection(orders).update([7], { total: Number(order?.total) + 1 })
+        const [order] = await tx.table(orders).get([7])
+        await tx.table(orders).update([7], { total: Number(order?.total) + 1 })
       })
     await Promise.all(Array.from({ length: 6 }, increment))
-    const events = await db.collections.create('events', { schema: SCHEMA, shardBy: 'status' })
+    const events = await db.tables.create('events', { schema: SCHEMA, shardBy: 'status' })
     await events.insert([{ id: 1, status: 'hot', total: 1 }])
     await events.count({ where: { status: 'hot' } })
     await events.count()
@@ -132,7 +132,7 @@ test('transactions count their conflicts, and sharded tables their buckets', () 
 
 test('shapes beyond the limit share an entry', () =>
   runConnected({ seed: 'shapes', nodes: 1 }, async ({ cluster, connect }) => {
-    const notes = await (await connect()).collections.create('notes', { schema: { meta: 'json' } })
+    const notes = await (await connect()).tables.create('notes', { schema: { meta: 'json' } })
     // One at a time: the report keeps the costliest entries, and concurrent calls could all wait for the same engine read.
     for (let at = 0; at < 400; at++) await notes.count({ filter: `meta["k${at}"] == 1` })
     const { queries } = await nodeOf(cluster).activity.collect()
@@ -149,9 +149,9 @@ test('a read that is cancelled through any node stops with its hedged attempt, a
       () => orders.query(OPEN),
       () => orders.aggregate({ sum: ['total'] }),
       () => orders.get([1]),
-      () => db.transaction((tx) => tx.collection(orders).get([1])),
-      () => db.transaction((tx) => tx.collection(orders).query(OPEN)),
-      () => db.transaction((tx) => tx.collection(orders).query(OPEN), { readOnly: true }),
+      () => db.transaction((tx) => tx.table(orders).get([1])),
+      () => db.transaction((tx) => tx.table(orders).query(OPEN)),
+      () => db.transaction((tx) => tx.table(orders).query(OPEN), { readOnly: true }),
     ].entries()) {
       const { activity } = nodeOf(cluster, at % 3)
       const failed = assert.rejects(read(), { code: 'cancelled' })

@@ -89,7 +89,7 @@ test('a worker on a lagging node sees the whole commit of its job, and a search 
     async ({ connect }) => {
       const [writer, worker] = [await connect('n1'), await connect('n3')]
       const options = { dimension: 2, schema: { version: 'integer' } } as const
-      const rows = await worker.collections.create('rows', options)
+      const rows = await worker.tables.create('rows', options)
       const versions = async (): Promise<number[]> =>
         (await rows.search([1, 1])).map(({ row }) => row.version)
       const replace = (version: number) => {
@@ -125,7 +125,7 @@ test('a worker on a lagging node sees the whole commit of its job, and a search 
 test('a commit does not block, and takes 1,024 row changes but no more', () =>
   runConnected({ seed: 'limits', nodes: 1 }, async ({ connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', { dimension: 2 })
+    const rows = await db.tables.create('rows', { dimension: 2 })
     const commit = db.atomic().command('BLPOP', 'empty', 0).command('INCR', 'commits')
     for (let id = 0; id < 1_024; id++) commit.upsertRows(rows, [{ id, vector: [1, id] }])
     assert.deepEqual(await commit.commit(), { ok: true, replies: [null, 1] })

@@ -28,8 +28,8 @@ async function countExecutions(seed: string, { call, costMs, pauseMs }: Burst): 
   const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
   await runConnected({ seed, nodes: 3, node }, async ({ cluster, connect, wait }) => {
     const db = await connect(undefined, { attemptTimeoutMs: 250, deadlineMs: 60_000 })
-    await db.collections.create('rows', { schema: { n: 'integer' } })
-    const rows = db.collections.get('rows')
+    await db.tables.create('rows', { schema: { n: 'integer' } })
+    const rows = db.tables.get('rows')
     await rows.insert([{ id: 0, n: 0 }])
     await wait(1_000)
     const pause = async ({ clock }: SimNode, forMs: number): Promise<void> => {

@@ -33,17 +33,17 @@ test('writes follow a listed leader in call order, and reads spread', (t) =>
   runConnected({ seed: 'routes', nodes: 3 }, async ({ cluster, connect, wait }) => {
     await wait(3_000)
     const db = await connect()
-    const rows = await db.collections.create('rows', TABLE)
+    const rows = await db.tables.create('rows', TABLE)
     const write = async (): Promise<void> => {
       await rows.upsert([{ id: 1, n: 0 }])
-      await db.transaction((tx) => tx.collection(rows).update([1], { n: 1 }))
+      await db.transaction((tx) => tx.table(rows).update([1], { n: 1 }))
     }
     const first = leaderOf(cluster)
     assert.deepEqual(await receivers(t, WRITES, write), [first.host])
     assert.deepEqual(await receivers(t, /aggregate/, () => rows.aggregate()), ['n1', 'n2', 'n3'])
 
     const followers = cluster.nodes.filter((node) => node !== first)
-    const unlisted = (await connect(followers.map(({ host }) => host).join())).collections.get('rows')
+    const unlisted = (await connect(followers.map(({ host }) => host).join())).tables.get('rows')
     assert.equal((await receivers(t, WRITES, () => unlisted.update([1], { n: 2 }))).length, 1)
 
     await db.keys.set('count', 0)
@@ -66,7 +66,7 @@ test('writes follow a listed leader in call order, and reads spread', (t) =>
 test("a tenant's writes go to the leader of its bucket", (t) =>
   runConnected({ seed: 'tenants', nodes: 3, node: { dataGroups: 2 } }, async ({ cluster, connect, wait }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', {
+    const rows = await db.tables.create('rows', {
       schema: { tenant: 'string', n: 'integer' },
       shardBy: 'tenant',
     })
@@ -79,7 +79,7 @@ test("a tenant's writes go to the leader of its bucket", (t) =>
       const hosts = await receivers(t, WRITES, async () => {
         await rows.upsert([{ id: 1, tenant, n: 0 }])
         await rows.update({ where: { tenant } }, { n: 1 })
-        await db.transaction((tx) => tx.collection(rows).update([{ id: 1, tenant }], { n: 2 }))
+        await db.transaction((tx) => tx.table(rows).update([{ id: 1, tenant }], { n: 2 }))
       })
       const { host } = leaderOf(cluster, lastIndexOf(1) - before >= 9 ? 1 : 2)
       assert.deepEqual(hosts, [host], tenant)
@@ -106,14 +106,14 @@ test('a sole node keeps its connections while it is slow, and loses them when th
 
     cluster.network.silence(node.host, 'application', 1)
     const startedMs = cluster.scheduler.nowMs
-    assert.deepEqual([await db.keys.increment('k'), await db.collections.list()], [1, []])
+    assert.deepEqual([await db.keys.increment('k'), await db.tables.list()], [1, []])
     assert.ok(cluster.scheduler.nowMs - startedMs < 2_000)
   }))
 
 test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
   runConnected({ seed: 'retransmissions', nodes: 1 }, async ({ cluster: { network }, connect, wait }) => {
     const db = await connect()
-    await db.collections.create('rows', TABLE)
+    await db.tables.create('rows', TABLE)
     await db.keys.set('k', 0)
     // The delayed request holds up its own connection, while a new connection works at once.
     const delayed = async (delayMs: number, call: () => Promise<unknown>): Promise<unknown> => {
@@ -125,8 +125,8 @@ test('a call that is not safe to repeat outlasts TCP retransmissions', () =>
       return result
     }
     assert.equal(await delayed(950, () => db.publish('news', 'm')), 0)
-    await delayed(950, () => db.collections.drop('rows'))
-    assert.deepEqual(await db.collections.list(), [])
+    await delayed(950, () => db.tables.drop('rows'))
+    assert.deepEqual(await db.tables.list(), [])
   }))
 
 for (const paused of ['node', 'connection'] as const)
@@ -196,7 +196,7 @@ for (const lost of ['requests', 'replies'] as const)
     runConnected({ seed: 'large packets', nodes: 3 }, async ({ cluster, connect, wait }) => {
       await wait(3_000)
       const db = await connect()
-      const rows = await db.collections.create('rows', { schema: { text: 'string' } })
+      const rows = await db.tables.create('rows', { schema: { text: 'string' } })
       const text = 'x'.repeat(20_000)
       const calls = {
         'key write': () => db.keys.set('k', text),

@@ -73,8 +73,8 @@ function recordRequests(cluster: SimCluster): CommitRequest[] {
 
 /** Runs the commits one by one, or else at once after `beforeBurst`. Returns all that the application can observe. */
 async function observe(db: Database, name: string, builds: Build[], beforeBurst?: () => void) {
-  const users = await db.collections.create(name, USERS)
-  await db.collections.setAlias(`${name}_alias`, name)
+  const users = await db.tables.create(name, USERS)
+  await db.tables.setAlias(`${name}_alias`, name)
   await users.insert([user(1)])
   await db.keys.set(name, '')
   beforeBurst?.()

@@ -13,7 +13,7 @@ const ROWS = { dimension: 2, schema: { version: 'integer' } } as const
 test('the filter of a commit sees the rows of all earlier commits, also after a lost reply', () =>
   runConnected({ seed: 'filters', nodes: 3 }, async ({ connect, loseNextReply }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', ROWS)
+    const rows = await db.tables.create('rows', ROWS)
     const write = (version: number) => {
       const commit = db.atomic().upsertRows(rows, [{ id: version, vector: [1, 1], version }])
       if (version % 3 > 0) commit.deleteRows(rows, { filter: 'version >= 0' })
@@ -37,7 +37,7 @@ test('a stream of commits to a row does not starve an update of that row', () =>
     },
     async ({ connect, wait }) => {
       const db = await connect()
-      const rows = await db.collections.create('rows', ROWS)
+      const rows = await db.tables.create('rows', ROWS)
       const commits: Promise<unknown>[] = []
       let update: Promise<unknown> | undefined
       let version = 0
@@ -93,7 +93,7 @@ test('while the WAL refuses writes, reads between commits succeed, and the commi
 
 test('batching does not reorder a row write and a commit of the same row', () =>
   runConnected({ seed: 'batching', nodes: 1 }, async ({ cluster, connect }) => {
-    const rows = await (await connect()).collections.create('rows', ROWS)
+    const rows = await (await connect()).tables.create('rows', ROWS)
     const node = cluster.nodes[0]?.running ?? assert.fail()
     const execute = createExecutor({
       node,

@@ -10,7 +10,7 @@ type Case = {
   /** The commit increments row 1 under each name, except the `unmatched` one. `first` and `second` are aliases of `a` and `b`. */
   readonly names: readonly [string, string]
   readonly unmatched?: string
-  readonly move: (collections: Collections) => Promise<unknown>
+  readonly move: (tables: Collections) => Promise<unknown>
   readonly counters: Readonly<Record<string, number>>
 }
 
@@ -54,19 +54,19 @@ const CASES: Readonly<Record<string, Case>> = {
 for (const [title, { names, unmatched, move, counters }] of Object.entries(CASES))
   test(`a commit whose reply is lost applies once if ${title}`, ({ mock }) =>
     runConnected({ seed: title, nodes: 1 }, async ({ connect, loseNextReply }) => {
-      const [db, { collections }] = [await connect(), await connect()]
+      const [db, { tables }] = [await connect(), await connect()]
       for (const name of ['a', 'b', 'c'])
-        await (await collections.create(name, { schema: { n: 'integer', name: 'string' } })).insert([
+        await (await tables.create(name, { schema: { n: 'integer', name: 'string' } })).insert([
           { id: 1, n: 0, name },
         ])
-      await collections.setAlias('first', 'a')
-      await collections.setAlias('second', 'b')
+      await tables.setAlias('first', 'a')
+      await tables.setAlias('second', 'b')
       // oxlint-disable-next-line typescript/unbound-method -- it is applied to the client
       const { commit: send } = ServiceClient.prototype
       const attempts = mock.method(ServiceClient.prototype, 'commit').mock
       attempts.mockImplementationOnce(async function (this: ServiceClient, ...args) {
         const result = await send.apply(this, args)
-        await move(collections)
+        await move(tables)
         loseNextReply()
         return result
       })
@@ -79,5 +79,5 @@ for (const [title, { names, unmatched, move, counters }] of Object.entries(CASES
         [names.map((name) => Number(name !== unmatched)), 2],
       )
       for (const [name, n] of Object.entries(counters))
-        assert.deepEqual(await collections.get(name).get([1], { fields: ['n'] }), [{ id: 1, n }], name)
+        assert.deepEqual(await tables.get(name).get([1], { fields: ['n'] }), [{ id: 1, n }], name)
     }))

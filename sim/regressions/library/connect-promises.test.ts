@@ -9,7 +9,7 @@ const ROW = { id: 1, vector: [1, 2] }
 test('calls, blocking pops and subscriptions leave a node that is cut off from its peers', () =>
   runConnected({ seed: 'cut off', nodes: 3, node }, async ({ cluster, connect, wait }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', { dimension: 2 })
+    const rows = await db.tables.create('rows', { dimension: 2 })
     let resubscriptions = 0
     // Calls go to the nodes in turn, so each node serves one subscription.
     const subscriptions = await Promise.all(
@@ -62,12 +62,12 @@ test('after a lost reply, a write applies once, and a call that cannot be repeat
     const db = await connect()
     const losing = async <Result>(call: () => Promise<Result>): Promise<Result> => {
       // Open both connections first, so that the lost reply is that of the call.
-      await Promise.all([db.keys.get('k'), db.collections.list()])
+      await Promise.all([db.keys.get('k'), db.tables.list()])
       loseNextReply()
       return call()
     }
     const rows = await losing(() =>
-      db.collections.create('rows', { dimension: 2, id: 'auto', schema: { n: 'integer' } }),
+      db.tables.create('rows', { dimension: 2, id: 'auto', schema: { n: 'integer' } }),
     )
     await losing(() => rows.load())
     const ids = await losing(() => rows.insert([{ vector: [1, 2], n: 0 }]))
@@ -80,16 +80,16 @@ test('after a lost reply, a write applies once, and a call that cannot be repeat
     for (const call of [
       () => db.publish('news', 'm'),
       () => db.keys.command('FLUSHDB'),
-      () => db.collections.drop('rows'),
+      () => db.tables.drop('rows'),
     ])
       await assert.rejects(losing<unknown>(call), { code: 'outcomeUnknown' })
-    assert.deepEqual([await db.keys.get('k'), await db.collections.list()], [null, []])
+    assert.deepEqual([await db.keys.get('k'), await db.tables.list()], [null, []])
   }))
 
 test('every kind of call ends when no node answers, with outcomeUnknown only if it may have been applied', () =>
   runConnected({ seed: 'deadlines', nodes: 1, node }, async ({ cluster, connect, wait }) => {
     const db = await connect(undefined, { deadlineMs: 2_000 })
-    const rows = await db.collections.create('rows', { dimension: 2 })
+    const rows = await db.tables.create('rows', { dimension: 2 })
     await db.keys.get('k')
     const codes = (): Promise<unknown[]> =>
       Promise.all(
@@ -98,8 +98,8 @@ test('every kind of call ends when no node answers, with outcomeUnknown only if 
           db.keys.set('k', 1),
           db.atomic().upsertRows(rows, [ROW]).commit(),
           rows.insert([ROW]),
-          db.collections.create('other', { dimension: 2 }),
-          db.collections.drop('rows'),
+          db.tables.create('other', { dimension: 2 }),
+          db.tables.drop('rows'),
         ].map((call) => call.catch(({ code }: { code: string }) => code)),
       )
     cluster.nodes[0]?.clock?.freeze()
@@ -111,7 +111,7 @@ test('every kind of call ends when no node answers, with outcomeUnknown only if 
 
 test('a search is sent to another node after hedgeAfterMs', () =>
   runConnected({ seed: 'hedging', nodes: 3, node }, async ({ cluster, connect }) => {
-    const rows = await (await connect(undefined, { hedgeAfterMs: 200 })).collections.create('rows', {
+    const rows = await (await connect(undefined, { hedgeAfterMs: 200 })).tables.create('rows', {
       dimension: 2,
     })
     const searchEach = () => Promise.all(cluster.nodes.map(() => rows.search([1, 2])))

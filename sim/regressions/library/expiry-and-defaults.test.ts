@@ -26,8 +26,8 @@ function alter({ nodes }: SimCluster, change: object): Promise<unknown> {
   })
 }
 
-async function idsIn(collections: Collections): Promise<unknown[]> {
-  return (await collections.get('rows').query({ limit: 99, orderBy: { id: 'asc' } })).map(({ id }) => id)
+async function idsIn(tables: Collections): Promise<unknown[]> {
+  return (await tables.get('rows').query({ limit: 99, orderBy: { id: 'asc' } })).map(({ id }) => id)
 }
 
 /** Wraps the next change of the catalog. */
@@ -44,10 +44,10 @@ function aroundChange(
   })
 }
 
-const ENDS: Record<string, (collections: Collections, cluster: SimCluster) => Promise<unknown>> = {
-  'setExpiry(null)': (collections) => collections.setExpiry('rows', null),
-  'another expiry field': (collections) => collections.setExpiry('rows', 'other'),
-  'dropField()': (collections) => collections.dropField('rows', 'until'),
+const ENDS: Record<string, (tables: Collections, cluster: SimCluster) => Promise<unknown>> = {
+  'setExpiry(null)': (tables) => tables.setExpiry('rows', null),
+  'another expiry field': (tables) => tables.setExpiry('rows', 'other'),
+  'dropField()': (tables) => tables.dropField('rows', 'until'),
   'the removal of ttl_field': (_, cluster) => alter(cluster, { delete_keys: ['ttl_field'] }),
 }
 
@@ -56,25 +56,25 @@ for (const [name, end] of Object.entries(ENDS))
     test(`${name} revives no row of a ${kind} table`, ({ mock }) => {
       mock.method(FieldExpiry.prototype, 'start', () => {})
       return runConnected(SCENARIO, async ({ connect, cluster }) => {
-        const { collections } = await connect()
-        await collections.create('rows', { ...EXPIRING, ...(kind === 'sharded' && { shardBy: 'email' }) })
-        const rows = collections.get('rows')
+        const { tables } = await connect()
+        await tables.create('rows', { ...EXPIRING, ...(kind === 'sharded' && { shardBy: 'email' }) })
+        const rows = tables.get('rows')
         await rows.insert([{ id: 1, email: 'a', until: PAST }])
         await rows.insert([
           { id: 2, email: 'a' },
           { id: 3, email: 'b', until: new Date('2999-01-01') },
         ])
         if (kind === 'released') await rows.release()
-        await end(collections, cluster)
+        await end(tables, cluster)
         await rows.load()
-        assert.deepEqual(await idsIn(collections), [2, 3])
+        assert.deepEqual(await idsIn(tables), [2, 3])
       })
     })
 
 test('a longer TTL revives no row of a released table', () =>
   runConnected(SCENARIO, async ({ connect, cluster, wait }) => {
-    const { collections } = await connect()
-    const rows = await collections.create('rows', {})
+    const { tables } = await connect()
+    const rows = await tables.create('rows', {})
     const setTtl = (value: string) =>
       alter(cluster, { properties: [{ key: 'collection.ttl.seconds', value }] })
     await setTtl('3')
@@ -84,14 +84,14 @@ test('a longer TTL revives no row of a released table', () =>
     await rows.upsert([{ id: 2 }])
     await setTtl('1000')
     await rows.load()
-    assert.deepEqual(await idsIn(collections), [2])
+    assert.deepEqual(await idsIn(tables), [2])
   }))
 
 test('the expired rows are deleted before the catalog changes', (t) => {
   t.mock.method(FieldExpiry.prototype, 'start', () => {})
   return runConnected(SCENARIO, async ({ connect }) => {
-    const [db, { collections }] = [await connect(), await connect()]
-    const rows = await collections.create('rows', { ...EXPIRING, unique: [] })
+    const [db, { tables }] = [await connect(), await connect()]
+    const rows = await tables.create('rows', { ...EXPIRING, unique: [] })
     await rows.insert(Array.from({ length: 40_000 }, (_, id) => ({ id, email: '', until: PAST })))
     const counts: number[] = []
     aroundChange(t, async (change) => {
@@ -99,7 +99,7 @@ test('the expired rows are deleted before the catalog changes', (t) => {
       counts.push(await rows.count())
       return result
     })
-    await db.collections.setExpiry('rows', null)
+    await db.tables.setExpiry('rows', null)
     assert.deepEqual(counts, [0])
   })
 })
@@ -107,29 +107,29 @@ test('the expired rows are deleted before the catalog changes', (t) => {
 test('a row that expires during the change is deleted, and one that is written after it is kept', (t) => {
   t.mock.method(FieldExpiry.prototype, 'start', () => {})
   return runConnected(SCENARIO, async ({ connect, wait }) => {
-    const [db, { collections }] = [await connect(), await connect()]
-    const rows = await collections.create('rows', EXPIRING)
+    const [db, { tables }] = [await connect(), await connect()]
+    const rows = await tables.create('rows', EXPIRING)
     const [seconds] = (await db.keys.command('EVAL', "return redis.call('TIME')", 0)) as string[]
     await rows.insert([{ id: 1, email: 'a', until: new Date(Number(seconds) * 1_000 + 1_500) }])
     aroundChange(t, async (change) => {
       await wait(1_600)
       await rows.insert([{ id: 2, email: 'a' }])
       const result = await change()
-      await collections.setExpiry('rows', null)
+      await tables.setExpiry('rows', null)
       await rows.insert([{ id: 3, email: 'b', until: PAST }])
       return result
     })
-    await db.collections.setExpiry('rows', null)
-    assert.deepEqual(await idsIn(collections), [2, 3])
+    await db.tables.setExpiry('rows', null)
+    assert.deepEqual(await idsIn(tables), [2, 3])
   })
 })
 
 test('setExpiry() refuses a lifetime', () =>
   runConnected(SCENARIO, async ({ connect }) => {
-    const { collections } = await connect()
-    const rows = await collections.create('rows', { schema: { createdAt: 'date' } })
+    const { tables } = await connect()
+    const rows = await tables.create('rows', { schema: { createdAt: 'date' } })
     await rows.insert([{ id: 1, createdAt: PAST }])
-    const untyped = collections as { setExpiry(...args: unknown[]): Promise<void> }
+    const untyped = tables as { setExpiry(...args: unknown[]): Promise<void> }
     for (const lifetime of [{ expireAfterSeconds: 3_600 }, 3_600, '1h'])
       await assert.rejects(untyped.setExpiry('rows', 'createdAt', lifetime), { code: 'parameterInvalid' })
     assert.equal(await rows.count(), 1)
@@ -141,36 +141,36 @@ test('setExpiry() refuses a lifetime', () =>
 test('create() warns of the nulls that a new default replaces, and addField() of what it ignores', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const warnings: string[] = []
-    const { collections } = await connect(undefined, { onLog: ({ message }) => warnings.push(message) })
+    const { tables } = await connect(undefined, { onLog: ({ message }) => warnings.push(message) })
     const logged = (): string => warnings.splice(0).join('\n')
     const schema = { seats: 'integer?', full: 'integer?', late: 'integer?' } as const
-    const rows = await collections.create('rows', { schema })
+    const rows = await tables.create('rows', { schema })
     await rows.insert([1, 2, 3].map((id) => ({ id, full: 1, seats: id === 1 ? 9 : null })))
-    await collections.create('rows', { schema, defaults: { seats: 5, full: 5 } })
+    await tables.create('rows', { schema, defaults: { seats: 5, full: 5 } })
     assert.match(logged(), /^.*'seats'.* in 2 of the rows.*keepNulls: true.*$/)
     await rows.release()
-    await collections.create('rows', { schema, defaults: { seats: 5, late: 5 } })
+    await tables.create('rows', { schema, defaults: { seats: 5, late: 5 } })
     assert.match(logged(), /^.*'late'.* in any existing row.*$/)
 
-    await collections.addField('rows', 'seats', 'integer?', { default: 5 })
+    await tables.addField('rows', 'seats', 'integer?', { default: 5 })
     assert.equal(logged(), '')
-    await collections.addField('rows', 'seats', 'integer?', { default: 6 })
+    await tables.addField('rows', 'seats', 'integer?', { default: 6 })
     assert.match(logged(), /'seats'.*alterField.*default: value/)
-    await collections.addField('rows', 'seats', 'integer', { default: 5 })
+    await tables.addField('rows', 'seats', 'integer', { default: 5 })
     assert.match(logged(), /'seats'.*alterField.*optional: false/)
   }))
 
 test('a default with keepNulls applies only to new rows', () =>
   runConnected(SCENARIO, async ({ connect }) => {
-    const { collections } = await connect()
+    const { tables } = await connect()
     const options = { schema: { seats: 'integer?' }, unique: ['seats'] } as const
-    const rows = await collections.create('rows', options)
+    const rows = await tables.create('rows', options)
     await rows.insert([{ id: 1 }])
     await rows.insert([{ id: 2 }, { id: 3, seats: 9 }])
-    await collections.alterField('rows', 'seats', { default: 5, keepNulls: true })
-    await collections.create('rows', { ...options, defaults: { seats: 5 } })
+    await tables.alterField('rows', 'seats', { default: 5, keepNulls: true })
+    await tables.create('rows', { ...options, defaults: { seats: 5 } })
     await rows.insert([{ id: 4 }])
-    await collections.alterField('rows', 'seats', { default: 6 })
+    await tables.alterField('rows', 'seats', { default: 6 })
     const seats = async () => (await rows.get([1, 2, 3, 4])).map((row) => row.seats)
     assert.deepEqual(await seats(), [null, null, 9, 5])
     await rows.release()
@@ -180,11 +180,11 @@ test('a default with keepNulls applies only to new rows', () =>
 
 test('cluster version 7 refuses keepNulls, and revives no row of a loaded table', () =>
   runConnected({ ...SCENARIO, node: { ...SCENARIO.node, holdClusterVersion: 7 } }, async ({ connect }) => {
-    const { collections } = await connect()
-    await (await collections.create('rows', EXPIRING)).insert([{ id: 1, email: 'a', until: PAST }])
-    await assert.rejects(collections.alterField('rows', 'other', { default: PAST, keepNulls: true }), {
+    const { tables } = await connect()
+    await (await tables.create('rows', EXPIRING)).insert([{ id: 1, email: 'a', until: PAST }])
+    await assert.rejects(tables.alterField('rows', 'other', { default: PAST, keepNulls: true }), {
       code: 'clusterVersionTooLow',
     })
-    await collections.setExpiry('rows', null)
-    assert.deepEqual(await idsIn(collections), [])
+    await tables.setExpiry('rows', null)
+    assert.deepEqual(await idsIn(tables), [])
   }))

@@ -100,8 +100,8 @@ for (const [title, load] of Object.entries(CONDITIONS))
       const node = title.includes('all links') ? { heartbeatMs: 100, electionTimeoutMs: 500 } : {}
       await runConnected({ seed: title, nodes: 3, node }, async (scenario) => {
         const db = await scenario.connect(undefined, { deadlineMs: 60_000, ...options })
-        await db.collections.create('rows', { schema: { n: 'integer' } })
-        const rows = db.collections.get('rows')
+        await db.tables.create('rows', { schema: { n: 'integer' } })
+        const rows = db.tables.get('rows')
         await rows.insert([{ id: 0, n: 0 }])
         await scenario.wait(500)
         sends.resetCalls()

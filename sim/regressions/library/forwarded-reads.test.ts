@@ -31,8 +31,8 @@ function watchViews({
 }
 
 async function shortReads(db: Database): Promise<(() => Promise<unknown>)[]> {
-  const plain = await db.collections.create('plain', { schema })
-  const sharded = await db.collections.create('sharded', { schema, shardBy: 'tenant' })
+  const plain = await db.tables.create('plain', { schema })
+  const sharded = await db.tables.create('sharded', { schema, shardBy: 'tenant' })
   await Promise.all([plain.insert(ROWS), sharded.insert(ROWS)])
   const where = { tenant: 'a' }
   const { next } = await plain.page({ where, limit: 1 })
@@ -45,8 +45,8 @@ async function shortReads(db: Database): Promise<(() => Promise<unknown>)[]> {
     () => db.transaction(async (tx) => [await tx.table(plain).aggregate({ where, max: 'text' }), tx.attempt]),
     () => sharded.get([{ tenant: 'other', id: 2 }]),
     () => sharded.query({ where }),
-    () => db.transaction(async (tx) => [await tx.collection(plain).getBy(where), tx.attempt]),
-    () => db.transaction(async (tx) => [await tx.collection(sharded).count({ where }), tx.attempt]),
+    () => db.transaction(async (tx) => [await tx.table(plain).getBy(where), tx.attempt]),
+    () => db.transaction(async (tx) => [await tx.table(sharded).count({ where }), tx.attempt]),
   ]
 }
 
@@ -149,9 +149,9 @@ test('a large read and a read of several shards run once, and an undefined condi
     const db = await connect()
     await shortReads(db)
     await wait(2_000)
-    const [watch, plain] = [watchViews(t), db.collections.get('plain')]
+    const [watch, plain] = [watchViews(t), db.tables.get('plain')]
     assert.deepEqual(await watch(() => plain.get([3])), { result: [ROWS[3]], served: ['forwarded executed'] })
-    assert.deepEqual(await watch(() => db.collections.get('sharded').get(ROWS.slice(1, 3))), {
+    assert.deepEqual(await watch(() => db.tables.get('sharded').get(ROWS.slice(1, 3))), {
       result: ROWS.slice(1, 3),
       served: ['program executed', 'program executed'],
     })
@@ -160,26 +160,26 @@ test('a large read and a read of several shards run once, and an undefined condi
 
 test('a sole voter reads a catalog change that it has not copied yet', ({ mock }) =>
   runConnected({ seed: 'catalog', nodes: 1 }, async ({ connect }) => {
-    const { collections } = await connect()
-    const rows = await collections.create('rows', { schema })
+    const { tables } = await connect()
+    const rows = await tables.create('rows', { schema })
     const reads = mock.method(CollectionCatalog.prototype, 'readNow').mock
     await rows.count()
     const catalog = reads.calls[0]?.this as CollectionCatalog
     const seen: boolean[] = []
     // This runs when the entry is applied, before the reply to its proposal.
     mock.method(catalog, 'refresh', () => seen.push(catalog.readNow()?.aliases.length !== 0))
-    await collections.setAlias('alias', 'rows')
+    await tables.setAlias('alias', 'rows')
     assert.equal(seen.at(-1), true)
   }))
 
 test('a lookup by a unique field is compiled once, and follows writes and schema changes', ({ mock }) =>
   runConnected({ seed: 'prepared', nodes: 1 }, async ({ connect, wait }) => {
-    const { collections } = await connect()
-    await collections.create('users', {
+    const { tables } = await connect()
+    await tables.create('users', {
       schema: { name: 'string?', code: 'integer?' },
       unique: ['name', 'code'],
     })
-    const users = collections.get('users')
+    const users = tables.get('users')
     const names = ['', 'é😀', 'a', 'a\0', `${'x'.repeat(2_000)}1`, `${'x'.repeat(2_000)}2`]
     await users.insert([...names.map((name, id) => ({ id, name, code: id - 2 })), { id: 9 }])
     await wait(1_000)

@@ -8,13 +8,13 @@ test('a library that fails to load fails only the calls that analyze text with i
   runConnected({ seed: 1, nodes: 1 }, async ({ connect }) => {
     const db = await connect()
     setLanguageLoaders({ ...LANGUAGE_PACKAGES, jieba: () => assert.fail('no binary') })
-    const chinese = await db.collections.create('chinese', { dimension: 2, analyzer: 'chinese' })
+    const chinese = await db.tables.create('chinese', { dimension: 2, analyzer: 'chinese' })
     await chinese.insert([{ id: 1, vector: [1, 0], text: '北京市' }])
     const failure = /failed to load the analyzer library 'jieba' .*no binary/
     await assert.rejects(chinese.search('北京'), failure)
     await assert.rejects(chinese.delete({ filter: 'not text_match(text, "北京")' }), failure)
     assert.equal((await chinese.search([1, 0])).length, 1)
-    const german = await db.collections.create('german', { analyzer: 'german' })
+    const german = await db.tables.create('german', { analyzer: 'german' })
     await german.insert([{ id: 1, text: 'Häuser' }])
     assert.equal((await german.search('Haus')).length, 1)
     await db.close()
@@ -24,7 +24,7 @@ test('after a transient load failure, searches and filters see the rows that wer
   runConnected({ seed: 1, nodes: 1 }, async ({ connect }) => {
     const db = await connect()
     const fill = async (name: string) => {
-      const texts = await db.collections.create(name, { analyzer: 'german' })
+      const texts = await db.tables.create(name, { analyzer: 'german' })
       await texts.insert(['Häuser', 'Haus', 'Buch'].map((text, id) => ({ id, text })))
       await texts.upsert([{ id: 3, text: 'Haus und Hof' }])
       await texts.delete({ filter: 'id == 1' })
@@ -51,7 +51,7 @@ test('after a transient load failure, searches and filters see the rows that wer
 test('a phrase of 1,024 Chinese words is accepted, although its terms overlap', () =>
   runConnected({ seed: 1, nodes: 1 }, async ({ connect }) => {
     const db = await connect()
-    const texts = await db.collections.create('texts', { analyzer: 'chinese' })
+    const texts = await db.tables.create('texts', { analyzer: 'chinese' })
     const text = '北京市，'.repeat(1_024)
     await texts.insert([{ id: 1, text }])
     assert.equal((await texts.query({ filter: `phrase_match(text, "${text}")` })).length, 1)

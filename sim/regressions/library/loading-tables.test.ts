@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import type { Database } from '../../../src/index.ts'
 import { runConnected } from './connect-scenario.ts'
 
-const openOrders = (db: Database) => db.collections.create('orders', { schema: { cents: 'integer' } })
+const openOrders = (db: Database) => db.tables.create('orders', { schema: { cents: 'integer' } })
 
 test('a call that times out during a load names the table and the progress', () =>
   runConnected({ seed: 'slow load', nodes: 1 }, async ({ cluster, connect, wait }) => {

@@ -40,8 +40,8 @@ function scenario(
       async (given) => {
         const { cluster, connect, wait } = given
         const db = await connect(undefined, { strict: true, ...options })
-        await db.collections.create('rows', { schema: { n: 'integer' } })
-        const rows = db.collections.get('rows')
+        await db.tables.create('rows', { schema: { n: 'integer' } })
+        const rows = db.tables.get('rows')
         await rows.insert([{ id: 0, n: 0 }])
         await wait(500)
         const scans: Rig['scans'] = []
@@ -114,9 +114,9 @@ scenario(
   { deadlineMs: 2_000 },
   async ({ db, rows, scans, timeout, outcome, wait }) => {
     const inTransactions = [
-      ...times(2, () => db.transaction((tx) => tx.collection(rows).count(SLOW), { signal: timeout(1_000) })),
-      db.transaction((tx) => tx.collection(rows).count(SLOW), { readOnly: true, deadlineMs: 1_000 }),
-      db.transaction((tx) => tx.collection(rows).count({ ...SLOW, signal: timeout(9_000) }), {
+      ...times(2, () => db.transaction((tx) => tx.table(rows).count(SLOW), { signal: timeout(1_000) })),
+      db.transaction((tx) => tx.table(rows).count(SLOW), { readOnly: true, deadlineMs: 1_000 }),
+      db.transaction((tx) => tx.table(rows).count({ ...SLOW, signal: timeout(9_000) }), {
         readOnly: true,
         signal: timeout(1_000),
       }),
@@ -185,7 +185,7 @@ scenario('a burst of batched reads outlasts the deadline', { deadlineMs: 1_000 }
 })
 
 scenario('the views can tell connections apart', {}, async ({ connect, rows, scans }) => {
-  const other = (await connect()).collections.get('rows')
+  const other = (await connect()).tables.get('rows')
   await Promise.all([rows, other].flatMap((one) => [one.count(SLOW), one.aggregate(SLOW)]))
   assert.deepEqual(
     Array.from(Map.groupBy(scans, ({ client }) => client).values(), ({ length }) => length),
@@ -240,7 +240,7 @@ scenario(
     await rows.get([0], { signal })
     const begun = db.transaction(async (tx) => {
       await wait(200)
-      await tx.collection(rows).update([0], { n: 1 })
+      await tx.table(rows).update([0], { n: 1 })
     })
     await wait(10)
     const burst = times(40, () => outcome(rows.aggregate(SLOW)))
@@ -321,7 +321,7 @@ scenario(
   {},
   async ({ db, rows, scans, timeout, outcome, wait }) => {
     const result = await outcome(
-      db.transaction((tx) => tx.collection(rows).count({ ...SLOW, signal: timeout(1_000) })),
+      db.transaction((tx) => tx.table(rows).count({ ...SLOW, signal: timeout(1_000) })),
     )
     await wait(100)
     assert.deepEqual([result, scans.map(({ signal }) => signal?.aborted)], ['aborted 1', [true]])

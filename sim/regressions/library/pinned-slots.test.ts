@@ -26,8 +26,7 @@ const SLOT = '15495'
 /** Creates the tables `a` and `b` in the slots of those keys. `place` changes the placement, and waits until it has settled. */
 async function prepare({ cluster, connect, wait }: ConnectScenario) {
   const db = await connect()
-  for (const name of ['a', 'b'])
-    await db.collections.create(name, { schema: { n: 'integer' }, hashTag: name })
+  for (const name of ['a', 'b']) await db.tables.create(name, { schema: { n: 'integer' }, hashTag: name })
   const client = new RedisClient(cluster.network.attach('operator', createSimClock(cluster.scheduler)))
   await client.connect('n1', REDIS_PORT)
   const place = async (command: string): Promise<Placement> => {
@@ -53,11 +52,11 @@ const commit = (db: Database, table: string, key: string) =>
   db.atomic().upsertRows(table, ROW).set(key, 1).commit()
 const transact = (db: Database, table: string, key: string) =>
   db.transaction(async (tx) => {
-    await tx.collection(table).upsert(ROW)
+    await tx.table(table).upsert(ROW)
     await tx.keys.set(key, 1)
   })
 const report = (db: Database, ...tables: string[]) =>
-  db.transaction((tx) => Promise.all(tables.map((name) => tx.collection(name).count())), { readOnly: true })
+  db.transaction((tx) => Promise.all(tables.map((name) => tx.table(name).count())), { readOnly: true })
 const together = (db: Database, send: typeof commit | typeof transact, lastKey: string) =>
   Promise.all([...['a', 'b', 'a', 'b'].map((name) => send(db, name, name)), send(db, 'a', lastKey)])
 
@@ -144,7 +143,7 @@ test('a rebalance of pinned slots moves half of the buckets, and keeps the call 
 }) =>
   runConnected({ seed: 'buckets', nodes: 1, node }, async (scenario) => {
     const { db, place, client, running } = await prepare(scenario)
-    await db.collections.create('sharded', { shardBy: 'id' })
+    await db.tables.create('sharded', { shardBy: 'id' })
     await commit(db, 'a', 'b')
     await place('ADDGROUP')
     const [, added] = (await place('REBALANCE')).groups

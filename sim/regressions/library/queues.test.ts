@@ -140,20 +140,20 @@ test('an application repeats its unchanged declarations on a full disk', async (
   const nightly = { cron: '0 3 * * *', data: { text: 'größe' }, priority: -1, maxAttempts: 2, group: 'G' }
   const declarations: Record<string, () => Promise<unknown>> = {
     create: () =>
-      db.collections.create('t', {
+      db.tables.create('t', {
         schema,
         dimension: 2,
         unique: ['tenant'],
         indexes: ['rank'],
         defaults: { rank: 1 },
       }),
-    'sharded create': () => db.collections.create('s', { schema, shardBy: 'tenant', analyzer: 'english' }),
-    createIndex: () => db.collections.get('t').createIndex('until'),
-    'unique createIndex': () => db.collections.get('t').createIndex(['tenant', 'rank'], { unique: true }),
-    addField: () => db.collections.addField('t', 'note', 'string?'),
-    alterField: () => db.collections.alterField('t', 'note', { default: 'none' }),
-    setExpiry: () => db.collections.setExpiry('t', 'until'),
-    setAlias: () => db.collections.setAlias('alias', 't'),
+    'sharded create': () => db.tables.create('s', { schema, shardBy: 'tenant', analyzer: 'english' }),
+    createIndex: () => db.tables.get('t').createIndex('until'),
+    'unique createIndex': () => db.tables.get('t').createIndex(['tenant', 'rank'], { unique: true }),
+    addField: () => db.tables.addField('t', 'note', 'string?'),
+    alterField: () => db.tables.alterField('t', 'note', { default: 'none' }),
+    setExpiry: () => db.tables.setExpiry('t', 'until'),
+    setAlias: () => db.tables.setAlias('alias', 't'),
     migrate: () => db.migrate([{ name: 'first', run: async () => {} }]),
     configure: () => queue.configure({ concurrency: 2 }),
     unschedule: () => queue.unschedule('former'),

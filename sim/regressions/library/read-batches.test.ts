@@ -21,7 +21,7 @@ type Scenario = ConnectScenario & {
 }
 
 const read = async (db: Database, name: string): Promise<unknown> =>
-  (await db.collections.get(name).get([1]))[0]?.['text']
+  (await db.tables.get(name).get([1]))[0]?.['text']
 
 /** Makes the sole voter obtain each sequence as the nodes of a cluster do, so that a test can delay or change it. */
 function requireRounds(mock: TestContext['mock']): void {
@@ -40,7 +40,7 @@ function scenario(
       const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
       const db = await connected.connect()
       for (const text of ['a', 'b'])
-        await (await db.collections.create(text, { schema: { text: 'string' } })).insert([{ id: 1, text }])
+        await (await db.tables.create(text, { schema: { text: 'string' } })).insert([{ id: 1, text }])
       await connected.wait(1_000)
       const batch: Scenario['batch'] = async (start) => {
         calls.resetCalls()
@@ -55,7 +55,7 @@ function scenario(
 }
 
 scenario('an invalid read fails alone', async ({ db, batch }) => {
-  const table = db.collections.get('a')
+  const table = db.tables.get('a')
   assert.deepEqual(
     await batch(() => [
       table.query({ filter: '(' }),
@@ -73,7 +73,7 @@ scenario('an invalid read fails alone', async ({ db, batch }) => {
 scenario(
   'reads with signals share a batch, and an abort rejects only its own read',
   async ({ db, batch }) => {
-    const count = ({ signal }: AbortController): Promise<number> => db.collections.get('a').count({ signal })
+    const count = ({ signal }: AbortController): Promise<number> => db.tables.get('a').count({ signal })
     const [kept, early, late] = [new AbortController(), new AbortController(), new AbortController()]
     const abort = async (controller: AbortController): Promise<void> => controller.abort({ code: 'aborted' })
     assert.deepEqual(await batch(() => [count(early), count(kept), abort(early)]), {
@@ -90,7 +90,7 @@ scenario(
 scenario('a batch is cancelled once all its reads have aborted', async ({ db }, { mock }) => {
   const cancels = mock.method(RemoteHost.prototype, 'cancel').mock
   const controllers = [new AbortController(), new AbortController()]
-  const reads = Promise.allSettled(controllers.map(({ signal }) => db.collections.get('a').count({ signal })))
+  const reads = Promise.allSettled(controllers.map(({ signal }) => db.tables.get('a').count({ signal })))
   await new Promise<void>(afterTick)
   for (const controller of controllers) {
     assert.equal(cancels.callCount(), 0)
@@ -102,7 +102,7 @@ scenario('a batch is cancelled once all its reads have aborted', async ({ db }, 
 
 scenario('a preview that cannot be encoded fails alone', async ({ db, batch }) => {
   const previewing = (text: unknown): Promise<unknown> =>
-    db.transaction((tx) => tx.collection('a').update([1], { text }))
+    db.transaction((tx) => tx.table('a').update([1], { text }))
   const { results } = await batch(() => [
     previewing(() => {}),
     previewing(new Map()),
@@ -114,7 +114,7 @@ scenario('a preview that cannot be encoded fails alone', async ({ db, batch }) =
 
 scenario('a large read is sent again alone, even during close()', async ({ db, batch }) => {
   const text = 'x'.repeat(200_000)
-  await db.collections.get('b').update([1], { text })
+  await db.tables.get('b').update([1], { text })
   assert.deepEqual(await batch(() => [read(db, 'b'), read(db, 'a'), db.close()]), {
     results: [text, 'a', undefined],
     sent: ['readBatch', 'get'],
@@ -130,7 +130,7 @@ scenario(
       for (let step = 0; step < 100; step++) yield
       return yield* count.apply(this, args)
     })
-    const start = (): Promise<unknown>[] => [db.collections.get('a').count(), read(db, 'a'), read(db, 'b')]
+    const start = (): Promise<unknown>[] => [db.tables.get('a').count(), read(db, 'a'), read(db, 'b')]
     assert.deepEqual(await batch(start), { results: [1, 'a', 'b'], sent: ['readBatch', 'count'] })
     assert.deepEqual(await batch(start), { results: [1, 'a', 'b'], sent: ['count', 'readBatch'] })
   },
@@ -176,7 +176,7 @@ scenario('a denied read or preview fails alone', async ({ cluster, connect, batc
   })
   const revealed: unknown[] = []
   const { results, sent } = await batch(() => [
-    user.transaction(async (tx) => revealed.push(await tx.collection('b').delete([1], { returning: true }))),
+    user.transaction(async (tx) => revealed.push(await tx.table('b').delete([1], { returning: true }))),
     read(user, 'a'),
   ])
   assert.deepEqual([results, sent[0], revealed], [['permissionDenied', 'a'], 'readBatch', []])
@@ -186,13 +186,13 @@ scenario(
   'a batch follows an alias that has moved since the node copied the catalog',
   async ({ db, batch }, { mock }) => {
     requireRounds(mock)
-    await db.collections.setAlias('alias', 'a')
+    await db.tables.setAlias('alias', 'a')
     const known = mock.getter(CollectionCatalog.prototype, 'known').mock
     assert.equal(await read(db, 'alias'), 'a')
     const outdated = known.calls.at(-1)?.result ?? assert.fail()
     // The views of a lagging node have the tables of its copy too.
     mock.method(ShardFeed.prototype, 'change', () => {})
-    await db.collections.setAlias('alias', 'b')
+    await db.tables.setAlias('alias', 'b')
     known.mockImplementation(() => outdated)
     assert.deepEqual(await batch(() => [read(db, 'alias'), read(db, 'a')]), {
       results: ['b', 'a'],
@@ -208,7 +208,7 @@ scenario(
     for (const [from, writer] of handles.entries())
       for (const [to, reader] of handles.entries()) {
         const text = `${from} to ${to}`
-        await writer.collections.get('a').upsert([{ id: 1, text }])
+        await writer.tables.get('a').upsert([{ id: 1, text }])
         assert.deepEqual(await batch(() => [read(reader, 'a'), read(reader, 'b')]), {
           results: [text, 'b'],
           sent: ['readBatch'],
@@ -227,13 +227,13 @@ scenario('a read waits for a view that is behind its read index', async ({ db, w
   sequences.mockImplementation(async () => applied + 1)
   const reads = Promise.all([read(db, 'a'), read(db, 'a')])
   await wait(50)
-  await db.collections.get('a').upsert([{ id: 1, text: 'new' }])
+  await db.tables.get('a').upsert([{ id: 1, text: 'new' }])
   assert.deepEqual(await reads, ['new', 'new'])
 })
 
 scenario('a view with an outdated table executes no statement', async ({ db }, { mock }) => {
   mock.method(ShardFeed.prototype, 'change', () => {})
-  const table = db.collections.get('a')
+  const table = db.tables.get('a')
   await table.createIndex('text', { unique: true })
   await assert.rejects(table.insert([{ id: 2, text: 'a' }]), { code: 'uniqueViolation' })
 })
@@ -260,7 +260,7 @@ scenario(
   async ({ db, connect, wait }, { mock }) => {
     const [written, mayEnd] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const ended = db.transaction(async (tx) => {
-      await tx.collection('a').update([1], { text: 'new' })
+      await tx.table('a').update([1], { text: 'new' })
       written.resolve()
       await mayEnd.promise
     })
@@ -272,9 +272,7 @@ scenario(
       await wait(100)
       return nextSequence.call(this, shard)
     })
-    const running = Promise.allSettled(
-      [1, 2].map((id) => db.transaction((tx) => tx.collection('b').get([id]))),
-    )
+    const running = Promise.allSettled([1, 2].map((id) => db.transaction((tx) => tx.table('b').get([id]))))
     await wait(5)
     mayEnd.resolve()
     await wait(5)
@@ -284,7 +282,7 @@ scenario(
 )
 
 scenario('a write does not overtake a large read of the same tick', async ({ db, batch }) => {
-  const [table, text] = [db.collections.get('a'), 'x'.repeat(200_000)]
+  const [table, text] = [db.tables.get('a'), 'x'.repeat(200_000)]
   await table.update([1], { text })
   assert.deepEqual(
     await batch(() => [read(db, 'a').then((found) => found === text), table.count(), table.delete([1])]),
@@ -298,17 +296,17 @@ scenario('a write does not overtake a large read of the same tick', async ({ db,
 scenario('no form of write overtakes a large read whose batch is in flight', async ({ connect, batch }) => {
   const [text, row] = ['x'.repeat(200_000), { id: 1, text: 'new' }]
   const writes: Record<string, (db: Database) => Promise<unknown>> = {
-    write: (db) => db.collections.get('a').upsert([row]),
-    change: (db) => db.collections.get('a').upsert([row], { returning: true }),
+    write: (db) => db.tables.get('a').upsert([row]),
+    change: (db) => db.tables.get('a').upsert([row], { returning: true }),
     commit: (db) => db.atomic().upsertRows('a', [row]).commit(),
-    transact: (db) => db.transaction((tx) => tx.collection('a').upsert([row])),
-    drop: (db) => db.collections.drop('a'),
+    transact: (db) => db.transaction((tx) => tx.table('a').upsert([row])),
+    drop: (db) => db.tables.drop('a'),
   }
   for (const [operation, write] of Object.entries(writes)) {
     const db = await connect()
     // After this transaction, the next one commits without a preview.
-    await db.transaction((tx) => tx.collection('a').upsert([row]))
-    await db.collections.get('a').update([1], { text })
+    await db.transaction((tx) => tx.table('a').upsert([row]))
+    await db.tables.get('a').update([1], { text })
     const { results, sent } = await batch(() => [
       read(db, 'a').then((found) => found === text),
       read(db, 'b'),

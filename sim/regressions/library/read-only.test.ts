@@ -21,9 +21,9 @@ function countAfter(
 ): Promise<number> {
   return db.transaction(
     async (tx) => {
-      await tx.collection('first').count()
+      await tx.table('first').count()
       await interfere(tx)
-      return tx.collection(name).count()
+      return tx.table(name).count()
     },
     { readOnly: true },
   )
@@ -32,19 +32,19 @@ function countAfter(
 test('a snapshot loses only a collection that is replaced, altered or reloaded', () =>
   runConnected({ seed: 'changes', nodes: 1, node }, async ({ connect, wait }) => {
     const db = await connect()
-    const { collections } = db
-    await collections.create('first', COUNTERS)
-    const second = await collections.create('second', COUNTERS)
-    await collections.setAlias('alias', 'first')
+    const { tables } = db
+    await tables.create('first', COUNTERS)
+    const second = await tables.create('second', COUNTERS)
+    await tables.setAlias('alias', 'first')
     await assert.rejects(
-      countAfter(db, 'alias', () => collections.setAlias('alias', 'second')),
+      countAfter(db, 'alias', () => tables.setAlias('alias', 'second')),
       expired(/replaced/),
     )
     await assert.rejects(
-      countAfter(db, 'third', () => collections.create('third', COUNTERS)),
+      countAfter(db, 'third', () => tables.create('third', COUNTERS)),
       expired(/created/),
     )
-    const widen = () => collections.create('second', { schema: { n: 'integer', note: 'string?' } })
+    const widen = () => tables.create('second', { schema: { n: 'integer', note: 'string?' } })
     await assert.rejects(countAfter(db, 'second', widen), expired(/altered/))
     const reload = () =>
       second
@@ -59,11 +59,11 @@ test('a snapshot loses only a collection that is replaced, altered or reloaded',
 test('reads renew a snapshot, which ends with its callback or after a minute without one', ({ mock }) =>
   runConnected({ seed: 'idle', nodes: 1, node }, async ({ connect, wait }) => {
     const db = await connect()
-    await db.collections.create('first', COUNTERS)
+    await db.tables.create('first', COUNTERS)
     const unpin = mock.method(ViewPins.prototype, 'unpin')
     const renewed = countAfter(db, 'first', (tx) =>
       wait(31_000)
-        .then(() => tx.collection('first').count())
+        .then(() => tx.table('first').count())
         .then(() => wait(31_000)),
     )
     await assert.rejects(
@@ -76,7 +76,7 @@ test('reads renew a snapshot, which ends with its callback or after a minute wit
 test('rows do not expire within a snapshot', () =>
   runConnected({ seed: 'expiry', nodes: 1, node }, async ({ cluster, connect, wait }) => {
     const db = await connect()
-    const rows = await db.collections.create('first', COUNTERS)
+    const rows = await db.tables.create('first', COUNTERS)
     const properties = [{ key: 'collection.ttl.seconds', value: '2' }]
     await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
       db_name: '',
@@ -91,7 +91,7 @@ test('rows do not expire within a snapshot', () =>
 test('a snapshot begins only after a read index, and between two commands', ({ mock }) =>
   runConnected({ seed: 'begin', nodes: 1, node }, async ({ connect, wait }) => {
     const db = await connect()
-    await db.collections.create('first', COUNTERS)
+    await db.tables.create('first', COUNTERS)
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the group
     const { query } = Group.prototype
     const state = { hasQuorum: false, isPartlyWritten: false }
@@ -121,7 +121,7 @@ test('a snapshot waits for loading collections, and does not outlive its node', 
   runConnected({ seed: 'restart', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()
     for (const name of ['first', 'second'])
-      await (await db.collections.create(name, COUNTERS)).insert([{ id: 1, n: 1 }])
+      await (await db.tables.create(name, COUNTERS)).insert([{ id: 1, n: 1 }])
     const restart = (): void => {
       cluster.nodes[0]?.crash('reset', true)
       cluster.nodes[0]?.start()
@@ -136,7 +136,7 @@ test('a snapshot waits for loading collections, and does not outlive its node', 
 test('a snapshot frees its replaced rows when memory is short', () =>
   runConnected({ seed: 'memory', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('first', { schema: { body: 'string' } })
+    const rows = await db.tables.create('first', { schema: { body: 'string' } })
     const write = () => rows.upsert(Array.from({ length: 2_000 }, (_, id) => ({ id, body: 'x'.repeat(700) })))
     const { views } = cluster.nodes[0] ?? assert.fail()
     const held = async (shouldCompact: boolean) =>
@@ -151,11 +151,11 @@ test('a snapshot frees its replaced rows when memory is short', () =>
 test('a snapshot covers one group, and any node serves its reads', () =>
   runConnected({ seed: 'groups', nodes: 3, node: { ...node, dataGroups: 2 } }, async ({ connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('first', { ...COUNTERS, hashTag: 'a' })
-    await db.collections.create('second', { ...COUNTERS, hashTag: 'b' })
+    const rows = await db.tables.create('first', { ...COUNTERS, hashTag: 'a' })
+    await db.tables.create('second', { ...COUNTERS, hashTag: 'b' })
     const readEverywhere = async (tx: ReadOnlyTransaction) => {
       await rows.insert([{ id: 1, n: 1 }])
-      for (let host = 0; host < 3; host++) assert.deepEqual(await tx.collection(rows).get([1]), [])
+      for (let host = 0; host < 3; host++) assert.deepEqual(await tx.table(rows).get([1]), [])
     }
     await assert.rejects(countAfter(db, 'second', readEverywhere), { code: 'crossGroup' })
   }))
@@ -165,7 +165,7 @@ test('cluster version 6 refuses a read-only transaction', () =>
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 6 } },
     async ({ connect }) => {
       const db = await connect()
-      await db.collections.create('first', COUNTERS)
+      await db.tables.create('first', COUNTERS)
       await assert.rejects(
         countAfter(db, 'first', () => {}),
         /requires cluster version 7/,
@@ -176,7 +176,7 @@ test('cluster version 6 refuses a read-only transaction', () =>
 test('a snapshot refuses a shard that its group did not serve when it began', ({ mock }) =>
   runConnected({ seed: 'scope', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()
-    await db.collections.create('first', { ...COUNTERS, hashTag: 'a' })
+    await db.tables.create('first', { ...COUNTERS, hashTag: 'a' })
     const { views } = cluster.nodes[0] ?? assert.fail()
     const otherSlot = encodeScope([{ first: 0, last: 0, state: 'serving', move: 0, peer: NO_PEER }])
     const pin = views.pin.bind(views)

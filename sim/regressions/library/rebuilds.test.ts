@@ -28,7 +28,7 @@ type Scenario = ConnectScenario & {
 function withTable(script: (scenario: Scenario) => Promise<void>): Promise<void> {
   return runConnected({ seed: 'rebuilds', nodes: 1 }, async (scenario) => {
     const [db, other] = [await scenario.connect(), await scenario.connect()]
-    const table = await db.collections.create('rows', OPTIONS)
+    const table = await db.tables.create('rows', OPTIONS)
     await table.insert([1, 2].map((id) => ({ id, value: id })))
     const values = async (): Promise<number[]> => (await table.query({ limit: 9 })).map(({ value }) => value)
     await script({ ...scenario, db, other, table, values })
@@ -38,7 +38,7 @@ function withTable(script: (scenario: Scenario) => Promise<void>): Promise<void>
 test('a delete that was planned before a rebuild is refused after the switch', (t) =>
   withTable(async ({ other, table, values }) => {
     intercept(t, [ShardRouter.prototype, 'ask', /guardedWrite/], (proceed) =>
-      other.collections.rebuild('rows', OPTIONS, double).then(proceed),
+      other.tables.rebuild('rows', OPTIONS, double).then(proceed),
     )
     await assert.rejects(table.delete([1]), REFUSED)
     assert.deepEqual(await values(), [2, 4])
@@ -49,7 +49,7 @@ test('a write whose reply is lost before a rebuild applies once', () =>
     delayNext('reply', 'answered', 1_000_000)
     const updated = table.update([1], { value: increment(10) })
     await wait(300)
-    await other.collections.rebuild('rows', OPTIONS, double)
+    await other.tables.rebuild('rows', OPTIONS, double)
     await wait(3_000)
     for (const { host } of cluster.nodes) cluster.network.reset('application', host)
     assert.deepEqual([await updated, await values()], [1, [22, 4]])
@@ -58,11 +58,9 @@ test('a write whose reply is lost before a rebuild applies once', () =>
 test('a transaction does not commit on the reads of a replaced collection', (t) =>
   withTable(async ({ db, other, table }) => {
     intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
-      proceed().then((verdict) => other.collections.rebuild('rows', OPTIONS, double).then(() => verdict)),
+      proceed().then((verdict) => other.tables.rebuild('rows', OPTIONS, double).then(() => verdict)),
     )
-    await db.transaction(async (tx) =>
-      tx.keys.set('copy', (await tx.collection(table).get([2]))[0]?.value ?? 0),
-    )
+    await db.transaction(async (tx) => tx.keys.set('copy', (await tx.table(table).get([2]))[0]?.value ?? 0))
     assert.equal(await db.keys.get('copy'), '4')
   }))
 
@@ -73,7 +71,7 @@ test('the lease of a dead caller expires, and its delayed switch is refused', (t
       late.resolve(proceed)
       return new Promise(() => {})
     })
-    const rebuilt = assert.rejects(other.collections.rebuild('rows', OPTIONS, double))
+    const rebuilt = assert.rejects(other.tables.rebuild('rows', OPTIONS, double))
     const proceed = await late.promise
     const closed = other.close()
     await assert.rejects(table.delete([1]), REFUSED)
@@ -91,7 +89,7 @@ test('a slow rebuild keeps its lease, refuses a new constraint, and ignores the 
       late.resolve(proceed)
       return proceed()
     })
-    await assert.rejects(other.collections.rebuild('rows', OPTIONS, () => ({ value: 0.5 })))
+    await assert.rejects(other.tables.rebuild('rows', OPTIONS, () => ({ value: 0.5 })))
     const slowly = async (row: { value: number }): Promise<{ value: number }> => {
       await (await late.promise)()
       await wait(10_000)
@@ -99,16 +97,14 @@ test('a slow rebuild keeps its lease, refuses a new constraint, and ignores the 
       await assert.rejects(table.insert([{ id: 3, value: 3 }]), REFUSED)
       return double(row)
     }
-    await other.collections.rebuild('rows', OPTIONS, slowly)
+    await other.tables.rebuild('rows', OPTIONS, slowly)
     assert.deepEqual(await values(), [2, 4])
   }))
 
 test('concurrent rebuilds take turns, and a repeated key is skipped', () =>
   withTable(async ({ db, values }) => {
     await Promise.all(
-      ['a', 'b', 'a'].map((key) =>
-        db.collections.rebuild('rows', OPTIONS, double, { key }).catch(assert.ifError),
-      ),
+      ['a', 'b', 'a'].map((key) => db.tables.rebuild('rows', OPTIONS, double, { key }).catch(assert.ifError)),
     )
     assert.deepEqual(await values(), [4, 8])
   }))
@@ -137,7 +133,7 @@ test('a job uses no attempt on a write that a rebuild refuses', () =>
     const queue = db.queues.get<number>('deletes')
     const errors: unknown[] = []
     queue.work((job) => table.delete([job.data]), { onError: (error) => errors.push(error) })
-    await db.collections.rebuild('rows', OPTIONS, async (row: { id: number }) => {
+    await db.tables.rebuild('rows', OPTIONS, async (row: { id: number }) => {
       await queue.add(row.id, { maxAttempts: 1 })
       await wait(1_000)
       return row
@@ -153,15 +149,15 @@ test('a rebuild refuses a truncation, and its old copy does not keep a database 
     const call = async (method: string): Promise<unknown> =>
       running?.milvus.execute(method, { db_name: 'shop', collection_name: 'rows', properties: [] })
     await call('CreateDatabase')
-    const { collections } = await connect(`${host}/shop`)
-    await (await collections.create('rows', {})).insert([{ id: 1 }])
-    await collections.rebuild('rows', {}, async (row) => {
+    const { tables } = await connect(`${host}/shop`)
+    await (await tables.create('rows', {})).insert([{ id: 1 }])
+    await tables.rebuild('rows', {}, async (row) => {
       await assert.rejects(call('TruncateCollection'), { name: 'collectionRebuilding' })
       return row
     })
-    await collections.drop('rows')
+    await tables.drop('rows')
     await call('DropDatabase')
-    await assert.rejects(collections.list(), { code: 'databaseNotFound' })
+    await assert.rejects(tables.list(), { code: 'databaseNotFound' })
   }))
 
 test('the old copy is released and then dropped', async () => {
@@ -181,7 +177,7 @@ test('the old copy is released and then dropped', async () => {
     )
   await settle(
     'the rebuild',
-    db.collections.create('rows', {}).then(() => db.collections.rebuild('rows', {})),
+    db.tables.create('rows', {}).then(() => db.tables.rebuild('rows', {})),
   )
   for (const [waitMs, loaded] of [
     [0, [true]],

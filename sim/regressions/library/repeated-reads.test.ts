@@ -10,15 +10,15 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
   test(`a commit repeats a costly read with ${kind} only if a matching row has changed`, ({ mock }) =>
     runConnected({ seed: kind, nodes: 1 }, async ({ connect }) => {
       const db = await connect()
-      const outside = await (await connect()).collections.create('rows', TABLE)
+      const outside = await (await connect()).tables.create('rows', TABLE)
       await outside.insert(Array.from({ length: 1_000 }, (_, id) => ({ id, n: id })))
       const queries = mock.method(ShardView.prototype, 'read').mock
       const after = async (interfere: () => unknown): Promise<object> => {
         queries.resetCalls()
         const result = await db.transaction(async (tx) => {
-          const found = await tx.collection('rows').query({ where, fields: ['n'] })
+          const found = await tx.table('rows').query({ where, fields: ['n'] })
           if (tx.attempt === 1) await interfere()
-          await tx.collection('rows').upsert([{ id: -1, n: found.length }])
+          await tx.table('rows').upsert([{ id: -1, n: found.length }])
           return { attempts: tx.attempt, found: found.length }
         })
         return { ...result, repeats: queries.callCount() - result.attempts }
@@ -49,7 +49,7 @@ for (const holdClusterVersion of [7, 8])
       for (const width of [1, 12, 60]) {
         const names = Array.from({ length: width }, (_, at) => `field${at}`)
         const table = `rows${width}`
-        await db.collections.create(table, {
+        await db.tables.create(table, {
           schema: { ...TABLE.schema, ...Object.fromEntries(names.map((name) => [name, 'string?' as const])) },
         })
         const stored = Array.from({ length: 100 }, (_, id) => ({
@@ -58,7 +58,7 @@ for (const holdClusterVersion of [7, 8])
           note: id % 50 === 49 ? null : 'text'.repeat(10),
           ...(id === 1 && { field0: 'long'.repeat(600) }),
         }))
-        await db.collections.get(table).insert(stored)
+        await db.tables.get(table).insert(stored)
         for (const [updated, read] of [
           [1, 1],
           [2, 2],
@@ -69,8 +69,8 @@ for (const holdClusterVersion of [7, 8])
         ] as const)
           await db.transaction(async (tx) => {
             assert.equal(tx.attempt, 1, `${table}: ${updated} updated, ${read} read`)
-            await tx.collection(table).update({ where: { id: { lt: updated } } }, { n: read })
-            assert.equal((await tx.collection(table).query({ where: { id: { lt: read } } })).length, read)
+            await tx.table(table).update({ where: { id: { lt: updated } } }, { n: read })
+            assert.equal((await tx.table(table).query({ where: { id: { lt: read } } })).length, read)
           })
       }
     }))
@@ -78,15 +78,15 @@ for (const holdClusterVersion of [7, 8])
 test('a filter finds the first insert of a transaction among many later ones', () =>
   runConnected({ seed: 'first insert', nodes: 1 }, async ({ connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', { ...TABLE, unique: ['n'] })
+    const rows = await db.tables.create('rows', { ...TABLE, unique: ['n'] })
     await db.transaction(async (tx) => {
-      for (let id = 0; id < 12; id++) await tx.collection(rows).insert([{ id, n: id }])
-      for (const n of [0, 1, 11]) assert.equal((await tx.collection(rows).getBy({ n }))?.id, n)
+      for (let id = 0; id < 12; id++) await tx.table(rows).insert([{ id, n: id }])
+      for (const n of [0, 1, 11]) assert.equal((await tx.table(rows).getBy({ n }))?.id, n)
       assert.equal(tx.attempt, 1)
     })
     await assert.rejects(
       db.transaction((tx) =>
-        tx.collection(rows).insert([
+        tx.table(rows).insert([
           { id: 20, n: 20 },
           { id: 21, n: 3 },
         ]),

@@ -18,7 +18,7 @@ import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
 
 const OPTIONS = { id: 'auto', schema: { value: 'integer' } } as const
-const GOOD = { collection: 'rows', snapshot: 'good' }
+const GOOD = { table: 'rows', snapshot: 'good' }
 /** The snapshot `good` has the ID 1, so the first job has the ID 2. */
 const JOB = 2
 const REPLACED = `before_restore_${JOB}`
@@ -44,7 +44,7 @@ function afterMistake(script: (scenario: Scenario) => Promise<void>, node: objec
   }
   return runConnected(options, async (scenario) => {
     const [db, operator] = [await scenario.connect(), await scenario.connect()]
-    const table = await db.collections.create('rows', OPTIONS)
+    const table = await db.tables.create('rows', OPTIONS)
     await table.insert([{ value: 1 }, { value: 2 }])
     await db.snapshots.create('rows', 'good')
     await table.delete({ where: { value: 2 } })
@@ -53,7 +53,7 @@ function afterMistake(script: (scenario: Scenario) => Promise<void>, node: objec
       db,
       table,
       values: async (name = 'rows') =>
-        (await db.collections.get(name, OPTIONS).query({ limit: 9 })).map(({ value }) => value),
+        (await db.tables.get(name, OPTIONS).query({ limit: 9 })).map(({ value }) => value),
       replace: (snapshot = 'good', more = {}) =>
         operator.snapshots.restore({ ...GOOD, snapshot }, 'rows', { replace: true, ...more }),
     })
@@ -62,7 +62,7 @@ function afterMistake(script: (scenario: Scenario) => Promise<void>, node: objec
 
 test('a replacement keeps the aliases, the snapshots and the slot, and can be undone', () =>
   afterMistake(async ({ cluster, db, values, replace }) => {
-    await db.collections.setAlias('current', 'rows')
+    await db.tables.setAlias('current', 'rows')
     const { collections } = cluster.nodes[0]?.running ?? assert.fail()
     const currentSlot = async (): Promise<number> => {
       const { id } = await collections.run(
@@ -76,7 +76,7 @@ test('a replacement keeps the aliases, the snapshots and the slot, and can be un
     const slot = await currentSlot()
     await db.snapshots.restore(GOOD, 'current', { replace: true })
     assert.deepEqual(
-      [await values('current'), await db.collections.list(), await currentSlot()],
+      [await values('current'), await db.tables.list(), await currentSlot()],
       [[1, 2], ['rows'], slot],
     )
     assert.partialDeepStrictEqual(await db.snapshots.list('rows'), [{ name: 'good' }, { name: REPLACED }])
@@ -101,7 +101,7 @@ test('a write before the seal is in the replaced rows, and later writes wait for
       late.push(
         table.insert(rows),
         db.atomic().insertRows(table, rows).commit(),
-        db.transaction((tx) => tx.collection(table).insert(rows)),
+        db.transaction((tx) => tx.table(table).insert(rows)),
       )
       return Promise.race([Promise.allSettled(late), wait(500)]).then(proceed)
     })
@@ -124,7 +124,7 @@ test('the retry of a write to the replaced rows does not reach the restored ones
 
 test('a write that the seal divides is not retried, and leaves the restored rows unchanged', (t) =>
   afterMistake(async ({ db, wait }) => {
-    const notes = await db.collections.create('notes', {
+    const notes = await db.tables.create('notes', {
       shardBy: 'tenant',
       schema: { tenant: 'integer', value: 'integer' },
     })
@@ -139,7 +139,7 @@ test('a write that the seal divides is not retried, and leaves the restored rows
       return wait(500).then(proceed)
     })
     await Promise.all([
-      db.snapshots.restore({ collection: 'notes', snapshot: 'good' }, 'notes', { replace: true }),
+      db.snapshots.restore({ table: 'notes', snapshot: 'good' }, 'notes', { replace: true }),
       assert.rejects(divided.promise, { code: 'partlyWritten', message: /was replaced during the write/ }),
     ])
     assert.equal(await update(), 64)
@@ -150,7 +150,7 @@ test('a transaction does not commit on its reads of the replaced rows', (t) =>
     intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
       proceed().then((verdict) => replace().then(() => verdict)),
     )
-    await db.transaction(async (tx) => tx.keys.set('count', await tx.collection(table).count()))
+    await db.transaction(async (tx) => tx.keys.set('count', await tx.table(table).count()))
     assert.equal(await db.keys.get('count'), '2')
   }))
 
@@ -185,7 +185,7 @@ test('a different schema is named and refused, also if it changes during the cop
   afterMistake(async ({ db, table, values, replace }) => {
     intercept(t, STAGE, (proceed) => table.createIndex('value', { unique: true }).then(proceed))
     await assert.rejects(replace(), { code: 'restoreFailed', message: /removes unique constraint \(value\)/ })
-    await db.collections.rebuild('rows', { id: 'auto', schema: { value: 'number', note: 'string?' } })
+    await db.tables.rebuild('rows', { id: 'auto', schema: { value: 'number', note: 'string?' } })
     await assert.rejects(replace(), {
       code: 'parameterInvalid',
       message: /changes type of field value from 'Double' to 'Int64'; removes field note/,
@@ -197,9 +197,9 @@ test('a different schema is named and refused, also if it changes during the cop
 
 test('a replacement fails if its table is rebuilt or dropped meanwhile, and creates a missing one', (t) =>
   afterMistake(async ({ db, values, replace }) => {
-    intercept(t, STAGE, (proceed) => db.collections.rebuild('rows', OPTIONS).then(proceed))
+    intercept(t, STAGE, (proceed) => db.tables.rebuild('rows', OPTIONS).then(proceed))
     await assert.rejects(replace(), /dropped, renamed or rebuilt/)
-    intercept(t, SWITCH, (proceed) => db.collections.drop('rows').then(proceed))
+    intercept(t, SWITCH, (proceed) => db.tables.drop('rows').then(proceed))
     await assert.rejects(replace(), /abandoned/)
     await replace()
     assert.deepEqual(await values(), [1, 2])
@@ -235,8 +235,8 @@ test('the library loads a restored table on use, unless it was released; Milvus 
           .atomic()
           .insertRows(copy, [{ value: 9 }])
           .commit(),
-      transaction: (copy) => db.transaction((tx) => tx.collection(copy).query({ where })),
-      readOnly: (copy) => db.transaction((tx) => tx.collection(copy).query({ where }), { readOnly: true }),
+      transaction: (copy) => db.transaction((tx) => tx.table(copy).query({ where })),
+      readOnly: (copy) => db.transaction((tx) => tx.table(copy).query({ where }), { readOnly: true }),
       released: (copy) =>
         assert.rejects(
           copy.release().then(() => copy.query({ where })),
@@ -255,6 +255,6 @@ test('the library loads a restored table on use, unless it was released; Milvus 
         expr_template_values: {},
       }
       await assert.rejects(milvus.execute('Delete', request), /not loaded/)
-      await assert.doesNotReject(use(db.collections.get(name, OPTIONS)), name)
+      await assert.doesNotReject(use(db.tables.get(name, OPTIONS)), name)
     }
   }))

@@ -13,7 +13,7 @@ import { runConnected } from './connect-scenario.ts'
 const HOUR_MS = 3_600_000
 const STORE = 'sim://objects'
 const OPTIONS = { schema: { n: 'integer' } } as const
-const SNAPSHOT = { collection: 'rows', snapshot: 'saved' }
+const SNAPSHOT = { table: 'rows', snapshot: 'saved' }
 /** The times of each scenario, in seconds of real time. Every simulated cluster starts at the same date. */
 const AT = { firstRow: 10, secondRow: 20, restore: 30 }
 const TTL_SECONDS = 30
@@ -60,7 +60,7 @@ async function runAhead({ jump }: Host, hours: number): Promise<void> {
 
 /** Writes two rows with a TTL, and saves them in a snapshot and a backup. */
 async function save({ db, node, until }: Host): Promise<Saved> {
-  const rows = await db.collections.create('rows', OPTIONS)
+  const rows = await db.tables.create('rows', OPTIONS)
   const properties = [{ key: 'collection.ttl.seconds', value: String(TTL_SECONDS) }]
   const request = { db_name: '', collection_name: 'rows', properties, delete_keys: [] }
   await node.running?.milvus.execute('AlterCollection', request)
@@ -71,7 +71,7 @@ async function save({ db, node, until }: Host): Promise<Saved> {
   const { url } = await db.snapshots.create('rows', 'saved')
   const { name } = await db.backup({ to: STORE })
   await until(AT.secondRow + 2)
-  return { snapshot: { url }, backup: { url: STORE, backup: name, collection: 'rows' } }
+  return { snapshot: { url }, backup: { url: STORE, backup: name, table: 'rows' } }
 }
 
 /** Restores each source under its key, replacing a table of that name, and adds a row. Each row must live for its TTL. */
@@ -87,7 +87,7 @@ async function assertAgesKept(
   const assertIds = async (seconds: number, expected: readonly number[]): Promise<void> => {
     await until(seconds)
     for (const name of Object.keys(sources)) {
-      const rows = await db.collections.get(name, OPTIONS).query({ limit: 9 })
+      const rows = await db.tables.get(name, OPTIONS).query({ limit: 9 })
       assert.deepEqual([name, seconds, rows.map(({ id }) => id)], [name, seconds, expected])
     }
   }
@@ -117,7 +117,7 @@ for (const [sourceHours, targetHours] of [
     const saved = await saveElsewhere(bucket, sourceHours)
     await onHost('target', bucket, async (host) => {
       await runAhead(host, targetHours)
-      await host.db.collections.create('replaced', OPTIONS)
+      await host.db.tables.create('replaced', OPTIONS)
       await assertAgesKept(host, { ...saved, replaced: saved.snapshot })
     })
   })
@@ -126,7 +126,7 @@ test('a restore brings back the rows that a jump of the clock has expired', () =
   onHost('jump', createSimObjectStore(), async (host) => {
     const { backup } = await save(host)
     await runAhead(host, 2)
-    assert.equal(await host.db.collections.get('rows').count(), 0)
+    assert.equal(await host.db.tables.get('rows').count(), 0)
     await assertAgesKept(host, { rows: SNAPSHOT, backup })
   }))
 

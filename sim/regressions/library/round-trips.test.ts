@@ -37,10 +37,10 @@ function delayPeers({ cluster: { nodes, network } }: ConnectScenario): void {
 async function countTrips(scenario: ConnectScenario, host: string): Promise<Record<string, number>> {
   const { scheduler } = scenario.cluster
   const db = await scenario.connect(host, { strict: true })
-  const counters = await db.collections.create('counters', COUNTERS)
-  const sharded = await db.collections.create('sharded', { ...COUNTERS, shardBy: 'tenant' })
-  const posts = await db.collections.create('posts', POSTS)
-  const chosen = await db.collections.create('chosen', POSTS)
+  const counters = await db.tables.create('counters', COUNTERS)
+  const sharded = await db.tables.create('sharded', { ...COUNTERS, shardBy: 'tenant' })
+  const posts = await db.tables.create('posts', POSTS)
+  const chosen = await db.tables.create('chosen', POSTS)
   await chosen.upsert([{ id: 7, slug: 'chosen', text: '' }])
   const row = (id: number) => ({ id, tenant: 'a', hits: 0 })
   const calls: Record<string, (id: number) => Promise<unknown>> = {
@@ -59,8 +59,8 @@ async function countTrips(scenario: ConnectScenario, host: string): Promise<Reco
     'sharded update': (id) => sharded.update([{ id, tenant: 'a' }], { hits: increment(1) }),
     transaction: (id) =>
       db.transaction(async (tx) => {
-        if (await tx.collection(posts).getBy({ slug: `b${id}` })) return
-        const ids = await tx.collection(posts).insert([{ slug: `b${id}`, text: '' }])
+        if (await tx.table(posts).getBy({ slug: `b${id}` })) return
+        const ids = await tx.table(posts).insert([{ slug: `b${id}`, text: '' }])
         tx.enqueue(db.queues.get('announcements'), { ids })
       }),
   }
@@ -99,7 +99,7 @@ test('updates that queue for a row on its leader see each other, and so need no 
   runConnected({ seed: 'queued', nodes: 3, node }, async (scenario) => {
     const { scheduler } = scenario.cluster
     await moveLeader(scenario, 1, 0)
-    const counters = await (await scenario.connect('n1')).collections.create('counters', COUNTERS)
+    const counters = await (await scenario.connect('n1')).tables.create('counters', COUNTERS)
     await counters.insert([1, 2].map((id) => ({ id, tenant: 'a', hits: 0 })))
     delayPeers(scenario)
     const startedMs = scheduler.nowMs
@@ -112,7 +112,7 @@ test('a deposed leader does not plan a write on its stale rows', ({ mock }) =>
   runConnected({ seed: 'deposed', nodes: 3, node }, async (scenario) => {
     const { cluster, connect, wait } = scenario
     await moveLeader(scenario, 1, 0)
-    const stale = await (await connect('n1')).collections.create('counters', COUNTERS)
+    const stale = await (await connect('n1')).tables.create('counters', COUNTERS)
     await stale.insert([{ id: 1, tenant: 'a', hits: 0 }])
     // Only the data group is cut off, so the node still reads the catalog.
     const deposed = raftOf(cluster.nodes[0], 1)
@@ -121,7 +121,7 @@ test('a deposed leader does not plan a write on its stale rows', ({ mock }) =>
     const successor = raftOf(cluster.nodes[1], 1)
     successor.step({ kind: 'timeoutNow', from: deposed.id, to: successor.id, term: deposed.term })
     await wait(100)
-    await (await connect('n2')).collections.get('counters').insert([{ id: 2, tenant: 'a', hits: 0 }])
+    await (await connect('n2')).tables.get('counters').insert([{ id: 2, tenant: 'a', hits: 0 }])
     assert.equal(deposed.leader, deposed.id)
     const updated = stale.update([2], { hits: 1 }, { returning: ['hits'] })
     await wait(100)

@@ -34,7 +34,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
   runConnected({ seed: 'retries', nodes: 2, node }, async ({ connect, loseNextReply, delayNext, wait }) => {
     const [db, other] = [await connect(), await connect()]
     const options = { ...COUNTERS, id: 'auto', unique: ['n'] } as const
-    const rows = await db.collections.create('rows', options)
+    const rows = await db.tables.create('rows', options)
     const lost = async <Result>(write: () => Promise<Result>): Promise<Result> => {
       // Reconnect first, so that the lost reply is that of the write.
       await wait(2_000)
@@ -63,8 +63,8 @@ test('a retry after a lost reply gets the original result, and does not collide 
       (await rows.query({ where: { n: 7 } })).map((row) => row.id),
     ])
     await db.transaction(async (tx) => {
-      const [row] = await tx.collection(rows).get([id])
-      await tx.collection(rows).update([id], { n: (row?.n ?? 0) + 1 })
+      const [row] = await tx.table(rows).get([id])
+      await tx.table(rows).update([id], { n: (row?.n ?? 0) + 1 })
       await lost(async () => assert.equal(tx.attempt, 1))
     })
     assert.deepEqual(await rows.get([id]), [{ id, n: 3 }])
@@ -73,7 +73,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
     await wait(2_000)
     delayNext('request', 'Insert', 5_000)
     await assert.rejects(rows.insert([{ n: 7 }]), VIOLATION)
-    await other.collections.get('rows').delete({ where: { n: 7 } })
+    await other.tables.get('rows').delete({ where: { n: 7 } })
     await wait(6_000)
     assert.equal(await rows.count(), 1)
 
@@ -83,7 +83,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
 
 test('queued updates of one row share a write, and each applies once with its own result', ({ mock }) =>
   runConnected({ seed: 'folded', nodes: 1, node }, async ({ connect, loseNextReply }) => {
-    const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
+    const rows = await (await connect()).tables.create('rows', { ...COUNTERS, unique: ['n'] })
     await rows.insert([
       { id: 1, n: 0 },
       { id: 2, n: 56 },
@@ -145,9 +145,9 @@ test('cluster version 8 refuses an upsert with update, and a large offset', () =
 test('a retry applies once if a field was added after its first attempt', (t) =>
   runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const [db, other] = [await connect(), await connect()]
-    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
     beforeNextWrite(t, async () => {
-      await other.collections.create('rows', {
+      await other.tables.create('rows', {
         id: 'auto',
         schema: { n: 'integer', note: 'string?', tags: 'string[]?' },
       })
@@ -170,15 +170,15 @@ test('every read-modify-write keeps a field that is added and set during its att
     }
     const writes: Record<string, (name: string) => Promise<unknown>> = {
       partial,
-      single: (name) => db.collections.get(name).update([1], { serial: 2 }),
+      single: (name) => db.tables.get(name).update([1], { serial: 2 }),
       commit: (name) => db.atomic().updateRows(name, [1], { serial: 2 }).commit(),
-      transaction: (name) => db.transaction((tx) => tx.collection(name).update([1], { serial: 2 })),
+      transaction: (name) => db.transaction((tx) => tx.table(name).update([1], { serial: 2 })),
     }
     for (const [name, write] of Object.entries(writes)) {
-      const rows = await db.collections.create(name, { schema: { serial: 'integer' } })
+      const rows = await db.tables.create(name, { schema: { serial: 'integer' } })
       await rows.insert([{ id: 1, serial: 0 }])
       beforeNextWrite(t, async () => {
-        const wider = await other.collections.create(name, { schema: { serial: 'integer', note: 'string?' } })
+        const wider = await other.tables.create(name, { schema: { serial: 'integer', note: 'string?' } })
         await wider.upsert([{ id: 1, serial: 1, note: 'kept' }])
       })
       await write(name)
@@ -189,21 +189,21 @@ test('every read-modify-write keeps a field that is added and set during its att
 test('an update keeps a field that is added and set just before it reads the row', ({ mock }) =>
   runConnected({ seed: 'before the read', nodes: 1, node }, async ({ connect }) => {
     const [db, other] = [await connect(), await connect()]
-    const rows = await db.collections.create('rows', COUNTERS)
+    const rows = await db.tables.create('rows', COUNTERS)
     const spy = mock.method(ShardAttempt.prototype, 'begin', async function (this: ShardAttempt) {
       spy.mock.restore()
-      const wider = await other.collections.create('rows', { schema: { n: 'integer', note: 'string?' } })
+      const wider = await other.tables.create('rows', { schema: { n: 'integer', note: 'string?' } })
       await wider.upsert([{ id: 1, n: 1, note: 'set' }])
       return this.begin()
     })
     await rows.update([1], { n: 2 })
-    assert.deepEqual(await db.collections.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
+    assert.deepEqual(await db.tables.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
   }))
 
 test('a write that was planned before a constraint or a chosen key is planned again', (t) =>
   runConnected({ seed: 'fence', nodes: 1, node }, async ({ connect }) => {
-    const rows = await (await connect()).collections.create('rows', { ...COUNTERS, id: 'auto' })
-    const same = (await connect()).collections.get('rows')
+    const rows = await (await connect()).tables.create('rows', { ...COUNTERS, id: 'auto' })
+    const same = (await connect()).tables.get('rows')
     const [id = 0] = await rows.insert([{ n: 1 }])
     beforeNextWrite(t, () => same.upsert([{ id: id + 1, n: 2 }]))
     await rows.insert([{ n: 3 }])
@@ -218,7 +218,7 @@ test('a write that was planned before a constraint or a chosen key is planned ag
 test('generated keys avoid chosen ones without reading rows', ({ mock }) =>
   runConnected({ seed: 'released', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+    const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
     const [first = 0] = await rows.insert([{ n: 0 }])
     await rows.release()
     const scans = mock.method(StoredCounts.prototype, 'ask')
@@ -237,10 +237,7 @@ test('an insert into several shards and an import keep a row that is upserted un
       'CreateCollection',
       createRequest('rows', { shardCount: 3, isKeyed: false, isAutoId: true }),
     )
-    const [rows, same] = [
-      (await connect()).collections.get('rows'),
-      (await connect()).collections.get('rows'),
-    ]
+    const [rows, same] = [(await connect()).tables.get('rows'), (await connect()).tables.get('rows')]
     const row = (serial: number) => ({ serial, place: [0, 0] })
     await rows.load()
     const [id] = (await rows.insert([row(0)])) as [number]
@@ -258,8 +255,8 @@ test('an insert into several shards and an import keep a row that is upserted un
 test('a pipelined commit that races a new constraint succeeds or violates it', (t) =>
   runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
-    const same = (await connect()).collections.get('rows')
+    const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
+    const same = (await connect()).tables.get('rows')
     const race = async (id: number): Promise<unknown> => {
       beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
       return Promise.all([
@@ -289,8 +286,8 @@ test('a pipelined commit that races a new constraint succeeds or violates it', (
 test('a delete by filter notices a row that starts to match, and finishes even if it is slow', (t) =>
   runConnected({ seed: 'phantoms', nodes: 1, node }, async ({ connect, wait }) => {
     const db = await connect()
-    const rows = await db.collections.create('rows', COUNTERS)
-    const same = (await connect()).collections.get('rows')
+    const rows = await db.tables.create('rows', COUNTERS)
+    const same = (await connect()).tables.get('rows')
     const positive = { where: { n: { gt: 0 } } }
     beforeNextWrite(t, () => same.insert([{ id: 1, n: 1 }]))
     await db
@@ -317,13 +314,13 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
   runConnected({ seed: 'loop', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
     const schema = { n: 'integer', name: 'string', size: 'number?' } as const
-    const rows = await db.collections.create('rows', { schema, unique: [['name', 'size']] })
+    const rows = await db.tables.create('rows', { schema, unique: [['name', 'size']] })
     await rows.insert([-1, -2, -3, -4].map((id) => ({ id, n: 0, name: 'old' })))
     const reads = mock.method(Draft.prototype, 'isVisible')
     const ignore = { onConflict: 'ignore' } as const
     await db.transaction(async (tx) => {
       assert.equal(tx.attempt, 1)
-      const own = tx.collection(rows)
+      const own = tx.table(rows)
       for (let id = 0; id < 40; id++) {
         assert.deepEqual(await own.insert([{ id, n: 0, name: `u${id}`, size: 0.5 }], ignore), [id])
         assert.equal(await own.update({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
@@ -352,21 +349,21 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
 test('a slow transaction commits while other clients keep writing its row', () =>
   runConnected({ seed: 'starvation', nodes: 1, node }, async ({ connect, wait }) => {
     const [db, other] = [await connect(), await connect()]
-    const rows = await db.collections.create('rows', COUNTERS)
+    const rows = await db.tables.create('rows', COUNTERS)
     await rows.insert([{ id: 1, n: 0 }])
     for (const where of [{ id: 1 }, { n: { gte: 0 } }]) {
       const writer = { isStopped: false }
       const writing = (async () => {
         while (!writer.isStopped)
-          await other.collections
+          await other.tables
             .get('rows')
             .update([1], { n: increment(1) })
             .then(() => wait(30))
       })()
       const attempts = await db.transaction(async (tx) => {
-        const [row] = await tx.collection(rows).query({ where })
+        const [row] = await tx.table(rows).query({ where })
         await wait(300)
-        await tx.collection(rows).update([1], { n: (row?.n ?? 0) * 2 })
+        await tx.table(rows).update([1], { n: (row?.n ?? 0) * 2 })
         return tx.attempt
       })
       writer.isStopped = true
@@ -378,7 +375,7 @@ test('a slow transaction commits while other clients keep writing its row', () =
 test('a slow transaction commits while pipelined commits keep writing its row and another', () =>
   runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect, wait }) => {
     const [db, other] = [await connect(), await connect()]
-    const rows = await db.collections.create('rows', COUNTERS)
+    const rows = await db.tables.create('rows', COUNTERS)
     const writer = { isStopped: false }
     const writing = (async () => {
       for (let n = 0; !writer.isStopped; await wait(50))
@@ -388,9 +385,9 @@ test('a slow transaction commits while pipelined commits keep writing its row an
           .commit()
     })()
     const attempts = await db.transaction(async (tx) => {
-      const found = await tx.collection(rows).get([1])
+      const found = await tx.table(rows).get([1])
       await wait(300)
-      await tx.collection(rows).upsert(found)
+      await tx.table(rows).upsert(found)
       return tx.attempt
     })
     writer.isStopped = true
@@ -428,7 +425,7 @@ test('a slow transaction commits while commands, commits and transactions keep w
 test('rows that are too large for the conflict check do not repeat the callback', ({ mock }) =>
   runConnected({ seed: 'large', nodes: 1, node }, async ({ connect, wait }) => {
     const [db, other] = [await connect(), await connect()]
-    const rows = await db.collections.create('rows', { schema: { n: 'integer', body: 'string?' } })
+    const rows = await db.tables.create('rows', { schema: { n: 'integer', body: 'string?' } })
     await rows.insert([{ id: 1, n: 0 }])
     const large: Promise<unknown>[] = []
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the router
@@ -438,7 +435,7 @@ test('rows that are too large for the conflict check do not repeat the callback'
       'send',
       async function (this: ShardRouter, ...args: Parameters<typeof send>) {
         if (JSON.stringify(args[1]).includes('watches\\"')) {
-          large.push(other.collections.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
+          large.push(other.tables.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
           await Promise.race([large.at(-1), wait(200)])
         }
         return send.apply(this, args)
@@ -446,7 +443,7 @@ test('rows that are too large for the conflict check do not repeat the callback'
     )
     const attempts = await db.transaction((tx) =>
       tx
-        .collection(rows)
+        .table(rows)
         .update([1], { n: increment(1) })
         .then(() => tx.attempt),
     )
@@ -461,16 +458,16 @@ test('a collection with several shards takes transactions and onConflict, but no
       'CreateCollection',
       createRequest('rows', { shardCount: 3, isKeyed: true, isAutoId: false }),
     )
-    const rows = db.collections.get('rows')
+    const rows = db.tables.get('rows')
     const of = (...ids: number[]) => ids.map((id) => ({ id, serial: id, place: [id, 0] }))
     await rows.load()
     await rows.insert(of(3))
     await assert.rejects(rows.insert(of(1, 2, 3, 4, 5), { onConflict: 'error' }), VIOLATION)
     assert.deepEqual(await rows.insert(of(1, 2, 3, 4, 5), { onConflict: 'ignore' }), [1, 2, 4, 5])
     const seen = await db.transaction(async (tx) => {
-      await tx.collection(rows).insert(of(6, 7))
-      await tx.collection(rows).update({ where: { id: { gt: 3 } } }, { serial: increment(-10) })
-      return tx.collection(rows).delete({ where: { serial: { lt: 2 } } }, { returning: [] })
+      await tx.table(rows).insert(of(6, 7))
+      await tx.table(rows).update({ where: { id: { gt: 3 } } }, { serial: increment(-10) })
+      return tx.table(rows).delete({ where: { serial: { lt: 2 } } }, { returning: [] })
     })
     assert.deepEqual([seen.map(({ id }) => id), await rows.count()], [[1, 4, 5, 6, 7], 2])
     await assert.rejects(rows.createIndex('serial', { unique: true }), /requires one shard/)
@@ -481,18 +478,18 @@ test('cluster version 5 refuses the new writes, and keys chosen then are not gen
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 5 } },
     async ({ cluster, connect, wait }) => {
       const db = await connect()
-      const rows = await db.collections.create('rows', { ...COUNTERS, id: 'auto' })
+      const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
       await rows.upsert([1, 2, 3].map((id) => ({ id, n: id })))
       for (const refused of [
         () => rows.createIndex('n', { unique: true }),
-        () => db.collections.create('other', { ...COUNTERS, unique: ['n'] }),
+        () => db.tables.create('other', { ...COUNTERS, unique: ['n'] }),
         () => rows.update([1], { n: increment(1) }),
         () =>
           db
             .atomic()
             .insertRows(rows, [{ n: 1 }])
             .commit(),
-        () => db.transaction((tx) => tx.collection(rows).count()),
+        () => db.transaction((tx) => tx.table(rows).count()),
       ])
         await assert.rejects(refused, { code: 'clusterVersionTooLow' })
       const only = cluster.nodes[0] ?? assert.fail()
@@ -501,7 +498,7 @@ test('cluster version 5 refuses the new writes, and keys chosen then are not gen
       only.start()
       await wait(10_000)
       await rows.insert([{ n: 4 }, { n: 5 }])
-      assert.deepEqual([await rows.count(), await db.collections.list()], [5, ['rows']])
+      assert.deepEqual([await rows.count(), await db.tables.list()], [5, ['rows']])
     },
   ))
 
@@ -509,7 +506,7 @@ test('cluster version 7 refuses an upsert by a unique field', () =>
   runConnected(
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
     async ({ connect }) => {
-      const rows = await (await connect()).collections.create('rows', { ...COUNTERS, unique: ['n'] })
+      const rows = await (await connect()).tables.create('rows', { ...COUNTERS, unique: ['n'] })
       await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { by: 'n' }), { code: 'unimplemented' })
     },
   ))
@@ -517,8 +514,8 @@ test('cluster version 7 refuses an upsert by a unique field', () =>
 test('an upsert by a unique field is planned again after its match appears, changes or disappears', (t) =>
   runConnected({ seed: 'upserts', nodes: 1, node }, async ({ connect }) => {
     const options = { schema: { n: 'integer', note: 'string?' }, unique: ['n'] } as const
-    const rows = await (await connect()).collections.create('rows', options)
-    const same = (await connect()).collections.get('rows', options)
+    const rows = await (await connect()).tables.create('rows', options)
+    const same = (await connect()).tables.get('rows', options)
     for (const [interfere, id, expected] of [
       [() => same.insert([{ id: 1, n: 1 }]), 2, { id: 1, note: null }],
       [() => same.update([1], { note: 'kept' }), 2, { id: 1, note: 'kept' }],

@@ -15,19 +15,19 @@ const ROWS = { db_name: '', collection_name: 'rows' }
 
 test('a retry after a lost reply applies once, even if its alias has switched', () =>
   runConnected({ seed: 'aliases', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
-    const { collections } = await connect()
-    const old = await collections.create('old', {})
-    const next = await collections.create('next', {})
+    const { tables } = await connect()
+    const old = await tables.create('old', {})
+    const next = await tables.create('next', {})
     await next.insert([{ id: 1 }])
     const db = await connect()
-    const live = db.collections.get('live')
+    const live = db.tables.get('live')
     const acrossSwitch = async <Result>(call: () => Promise<Result>): Promise<Result> => {
-      await collections.setAlias('live', 'old')
+      await tables.setAlias('live', 'old')
       await db.keys.has('connected')
       delayNext('reply', 'answered', 1_000_000)
       const result = call()
       await wait(300)
-      await collections.setAlias('live', 'next')
+      await tables.setAlias('live', 'next')
       for (const { host } of cluster.nodes) cluster.network.reset('application', host)
       return (await Promise.all([result, wait(1_000)]))[0]
     }
@@ -50,17 +50,17 @@ test('a retry after a lost reply applies once, even if its alias has switched', 
     assert.deepEqual(await old.query({ limit: 9 }), [{ id: 3, note: 'n' }, { id: 4 }, { id: 5 }])
     assert.deepEqual(await next.query({ limit: 9 }), [{ id: 1 }])
     for (const change of [
-      () => db.collections.setAlias('live', 'old'),
-      () => db.collections.dropAlias('live'),
-      () => db.collections.rename('old', 'older'),
+      () => db.tables.setAlias('live', 'old'),
+      () => db.tables.dropAlias('live'),
+      () => db.tables.rename('old', 'older'),
     ]) {
       await acrossSwitch(change)
-      assert.deepEqual(await collections.aliases(), { live: 'next' })
+      assert.deepEqual(await tables.aliases(), { live: 'next' })
     }
   }))
 
 const WRITES: readonly ((db: Database, name: string) => Promise<unknown>)[] = [
-  (db, name) => db.collections.get(name).insert([{ id: 1 }]),
+  (db, name) => db.tables.get(name).insert([{ id: 1 }]),
   (db, name) =>
     db
       .atomic()
@@ -71,21 +71,21 @@ const WRITES: readonly ((db: Database, name: string) => Promise<unknown>)[] = [
 for (const stall of ['before it is applied', 'before it replies'])
   test(`a write applies once if its name moves while an attempt stalls ${stall}`, ({ mock }) =>
     runConnected({ seed: 'moves', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
-      const [db, { collections }] = [await connect(), await connect()]
+      const [db, { tables }] = [await connect(), await connect()]
       const { milvus } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
       const read = mock.method(CollectionCatalog.prototype, 'read')
       const moves: Record<string, (name: string, from: string, to: string) => Promise<unknown>> = {
-        set: (name, _, to) => collections.setAlias(name, to),
+        set: (name, _, to) => tables.setAlias(name, to),
         alter: (alias, _, to) => milvus.execute('AlterAlias', { db_name: '', collection_name: to, alias }),
-        recreate: (name, _, to) => collections.dropAlias(name).then(() => collections.setAlias(name, to)),
-        rename: (name, from, to) => collections.rename(name, from).then(() => collections.setAlias(name, to)),
+        recreate: (name, _, to) => tables.dropAlias(name).then(() => tables.setAlias(name, to)),
+        rename: (name, from, to) => tables.rename(name, from).then(() => tables.setAlias(name, to)),
       }
       for (const [kind, move] of Object.entries(moves))
         for (const [at, write] of WRITES.entries()) {
           const [name, from, to] = [`${kind}${at}`, `${kind}${at}_from`, `${kind}${at}_to`]
-          await collections.create(kind === 'rename' ? name : from, {})
-          if (kind !== 'rename') await collections.setAlias(name, from)
-          await collections.create(to, {})
+          await tables.create(kind === 'rename' ? name : from, {})
+          if (kind !== 'rename') await tables.setAlias(name, from)
+          await tables.create(to, {})
           await db.keys.has('connected')
           const resumed = Promise.withResolvers<void>()
           if (stall === 'before it replies') delayNext('reply', 'answered', 1_000_000)
@@ -101,7 +101,7 @@ for (const stall of ['before it is applied', 'before it replies'])
           await written
           resumed.resolve()
           await wait(200)
-          const counts = [await collections.get(from).count(), await collections.get(to).count()]
+          const counts = [await tables.get(from).count(), await tables.get(to).count()]
           assert.deepEqual(counts, stall === 'before it replies' ? [1, 0] : [0, 1], name)
         }
     }))
@@ -110,12 +110,12 @@ test('a retry passes its own fence if the alias returns, and finds its result if
   mock,
 }) =>
   runConnected({ seed: 'returns', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
-    const [db, { collections }] = [await connect(), await connect()]
-    const [old, next] = [await collections.create('old', {}), await collections.create('next', {})]
-    await collections.setAlias('live', 'old')
-    await collections.setAlias('live', 'next')
+    const [db, { tables }] = [await connect(), await connect()]
+    const [old, next] = [await tables.create('old', {}), await tables.create('next', {})]
+    await tables.setAlias('live', 'old')
+    await tables.setAlias('live', 'next')
     const retryAfter = async (id: number, move: () => Promise<void>): Promise<void> => {
-      const written = db.collections.get('live').insert([{ id }])
+      const written = db.tables.get('live').insert([{ id }])
       await wait(200)
       await move()
       for (const { host } of cluster.nodes) cluster.network.reset('application', host)
@@ -134,23 +134,23 @@ test('a retry passes its own fence if the alias returns, and finds its result if
         return ask.apply(this, args)
       },
     )
-    await retryAfter(1, () => collections.setAlias('live', 'old'))
+    await retryAfter(1, () => tables.setAlias('live', 'old'))
     resumed.resolve()
     await wait(1_000)
     delayNext('reply', 'answered', 1_000_000)
-    await retryAfter(2, () => collections.dropAlias('live'))
+    await retryAfter(2, () => tables.dropAlias('live'))
     assert.deepEqual([await old.count(), await next.count()], [2, 0])
   }))
 
 test('a Milvus write with a request ID is not repeated in the new target of its alias', () =>
   runConnected({ seed: 'milvus', nodes: 1, node }, async ({ cluster, connect }) => {
-    const { collections } = await connect()
+    const { tables } = await connect()
     const { milvus } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
     const request = { ...ROWS, partition_name: '', expr: 'id in [1]', expr_template_values: {} }
     for (const [left, name] of ['old', 'next'].entries()) {
-      const rows = await collections.create(name, {})
+      const rows = await tables.create(name, {})
       await rows.insert([{ id: 1 }])
-      await collections.setAlias('rows', name)
+      await tables.setAlias('rows', name)
       await milvus.call('Delete', request, (header) =>
         header === 'holdfast-request-id' ? 'same' : undefined,
       )
@@ -168,7 +168,7 @@ test('delete counts the rows of several shards, and returns null in a collection
       ...request,
       schema: { ...request.schema, fields: request.schema.fields.slice(0, 1) },
     })
-    const rows = (await connect()).collections.get('rows')
+    const rows = (await connect()).tables.get('rows')
     const ids = [...Array(20).keys()]
     for (const expected of [[null, null, null], [15]]) {
       await rows.insert(ids.slice(5).map((id) => ({ id })))
@@ -185,7 +185,7 @@ test('delete counts the rows of several shards, and returns null in a collection
 
 test('a delete keeps its place among concurrent writes to its row, and counts no expired row', () =>
   runConnected({ seed: 'order', nodes: 1, node }, async ({ cluster, connect, wait }) => {
-    const rows = await (await connect()).collections.create('rows', { schema: { until: 'date?' } })
+    const rows = await (await connect()).tables.create('rows', { schema: { until: 'date?' } })
     const rounds = Array.from({ length: 50 }, () => Promise.all([rows.delete([1]), rows.insert([{ id: 1 }])]))
     const counts = (await Promise.all(rounds)).map(([count]) => count)
     assert.deepEqual(counts, [0, ...Array(49).fill(1)])
@@ -207,7 +207,7 @@ test('a delete keeps its place among concurrent writes to its row, and counts no
 for (const obstacle of ['does not fit into memory', 'is still loading'])
   test(`a delete by ID does not wait for a collection that ${obstacle}`, ({ mock }) =>
     runConnected({ seed: 'unloaded', nodes: 1, node }, async ({ cluster, connect, wait }) => {
-      const rows = await (await connect()).collections.create('rows', {})
+      const rows = await (await connect()).tables.create('rows', {})
       const ids = [...Array(10).keys()]
       await rows.insert([...ids, 10, 11].map((id) => ({ id })))
       const { milvus } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
@@ -229,7 +229,7 @@ for (const obstacle of ['does not fit into memory', 'is still loading'])
 
 test('a delete that precedes the snapshot of a short load is counted', ({ mock }) =>
   runConnected({ seed: 'short-load', nodes: 1, node }, async ({ cluster, connect, wait }) => {
-    const rows = await (await connect()).collections.create('rows', {})
+    const rows = await (await connect()).tables.create('rows', {})
     await rows.insert([{ id: 1 }])
     const { milvus } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
     await milvus.execute('ReleaseCollection', ROWS)
@@ -242,12 +242,12 @@ test('a delete that precedes the snapshot of a short load is counted', ({ mock }
 
 test('a commit is not split if its alias switches while it reads the catalog', ({ mock }) =>
   runConnected({ seed: 'split', nodes: 1, node }, async ({ connect }) => {
-    const [db, { collections }] = [await connect(), await connect()]
-    const [old, next] = [await collections.create('old', {}), await collections.create('next', {})]
-    await collections.setAlias('live', 'old')
+    const [db, { tables }] = [await connect(), await connect()]
+    const [old, next] = [await tables.create('old', {}), await tables.create('next', {})]
+    await tables.setAlias('live', 'old')
     const read = mock.method(CollectionCatalog.prototype, 'read')
     read.mock.mockImplementationOnce(async function (this: CollectionCatalog) {
-      await collections.setAlias('live', 'next')
+      await tables.setAlias('live', 'next')
       return this.read()
     })
     await db
@@ -267,7 +267,7 @@ test('health follows the quorum, and an aborted read stops retrying', () =>
     for (const _ of cluster.nodes) assert.deepEqual(await db.health(), { ok: true, problems: [] })
     cluster.network.partition([['n1'], ['n2'], ['n3']])
     const controller = new AbortController()
-    const read = db.collections.list({ signal: controller.signal })
+    const read = db.tables.list({ signal: controller.signal })
     const { ok, problems } = await db.health()
     assert.deepEqual([ok, problems[0]?.code], [false, 'deadlineExceeded'])
     controller.abort()
@@ -319,10 +319,10 @@ test('a change of the embedding model loses no concurrent write or delete, and f
       await Promise.all([slowWrite, serve(), move.finally(() => moved.abort())])
       await assert.rejects(mover.moveTo('v1'), /stale rows/)
       await assert.rejects(mover.retire('v2'), /still use/)
-      await db.collections.drop('v1')
+      await db.tables.drop('v1')
       await save(0, '7')
       assert.deepEqual(
-        await db.collections.get('docs').query({ limit: 1_000 }),
+        await db.tables.get('docs').query({ limit: 1_000 }),
         [...expected]
           .sort(([left], [right]) => left - right)
           .map(([id, body]) => ({ id, body, vector: vectorOf(body, 3) })),
@@ -332,19 +332,19 @@ test('a change of the embedding model loses no concurrent write or delete, and f
 
 test('a retry after a lost reply applies once, even if a field has changed', () =>
   runConnected({ seed: 'fields', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
-    const [{ collections }, db] = [await connect(), await connect()]
+    const [{ tables }, db] = [await connect(), await connect()]
     const options = {
       id: 'auto',
       schema: { a: 'integer?', b: 'integer?', c: 'integer?', d: 'integer?' },
     } as const
-    const rows = await db.collections.create('rows', options)
+    const rows = await db.tables.create('rows', options)
     const ids: number[] = []
     for (const change of [
-      () => collections.alterField('rows', 'a', { default: 1 }),
-      () => collections.alterField('rows', 'a', { default: 2, optional: false }),
-      () => collections.renameField('rows', 'b', 'e'),
-      () => collections.dropField('rows', 'c'),
-      () => collections.dropField('rows', 'd'),
+      () => tables.alterField('rows', 'a', { default: 1 }),
+      () => tables.alterField('rows', 'a', { default: 2, optional: false }),
+      () => tables.renameField('rows', 'b', 'e'),
+      () => tables.dropField('rows', 'c'),
+      () => tables.dropField('rows', 'd'),
     ]) {
       await db.keys.has('connected')
       delayNext('reply', 'answered', 1_000_000)

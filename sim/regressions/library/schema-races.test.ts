@@ -32,8 +32,8 @@ async function createSharded(cluster: SimCluster) {
 
 test('a read that overlaps a first default returns no newer row by the older schema', ({ mock }) =>
   runConnected(SCENARIO, async ({ connect, wait }) => {
-    const [db, { collections }] = [await connect(), await connect()]
-    const rows = await collections.create('rows', { schema: { a: 'integer?', b: 'integer' } })
+    const [db, { tables }] = [await connect(), await connect()]
+    const rows = await tables.create('rows', { schema: { a: 'integer?', b: 'integer' } })
     await rows.insert([{ id: 1, b: 1 }])
     await rows.count()
     const resumed = Promise.withResolvers<void>()
@@ -43,15 +43,15 @@ test('a read that overlaps a first default returns no newer row by the older sch
     ) {
       return resumed.promise.then(() => this.run(...args))
     })
-    const read = db.collections.get('rows').get([1, 2])
+    const read = db.tables.get('rows').get([1, 2])
     await wait(200)
     // The view receives the new row before the schema.
     const delayed: (() => void)[] = []
     mock.method(ShardView.prototype, 'changeSchema', function (this: ShardView, schema: ShardView['schema']) {
       delayed.push(() => this.changeSchema(schema))
     })
-    await collections.alterField('rows', 'a', { default: 7 })
-    await collections.get('rows').insert([{ id: 2, b: 1 }])
+    await tables.alterField('rows', 'a', { default: 7 })
+    await tables.get('rows').insert([{ id: 2, b: 1 }])
     await wait(100)
     resumed.resolve()
     await wait(100)
@@ -67,8 +67,8 @@ test('a snapshot that overlaps a change has no null in a required field', ({ moc
   runConnected(
     { ...SCENARIO, node: { snapshots: SIM_SNAPSHOTS }, bucket: createSimObjectStore() },
     async ({ connect }) => {
-      const [{ snapshots }, { collections }] = [await connect(), await connect()]
-      const rows = await collections.create('rows', { schema: { a: 'integer?' } })
+      const [{ snapshots }, { tables }] = [await connect(), await connect()]
+      const rows = await tables.create('rows', { schema: { a: 'integer?' } })
       await rows.insert([{ id: 1 }])
       const ask = Reflect.get(ShardRouter.prototype, 'ask')
       mock.method(
@@ -79,13 +79,13 @@ test('a snapshot that overlaps a change has no null in a required field', ({ moc
           if (args[1][0] !== 'pin') return reply
           mock.restoreAll()
           await rows.update([1], { a: 5 })
-          await collections.alterField('rows', 'a', { optional: false })
+          await tables.alterField('rows', 'a', { optional: false })
           return reply
         },
       )
       await snapshots.create('rows', 'during')
-      await snapshots.restore({ collection: 'rows', snapshot: 'during' }, 'restored')
-      const restored = await collections.create('restored', { schema: { a: 'integer' } })
+      await snapshots.restore({ table: 'rows', snapshot: 'during' }, 'restored')
+      const restored = await tables.create('restored', { schema: { a: 'integer' } })
       assert.deepEqual(await restored.get([1]), [{ id: 1, a: 5 }])
     },
   ))
@@ -93,14 +93,14 @@ test('a snapshot that overlaps a change has no null in a required field', ({ moc
 test('the retry of an applied insert into several shards is not reported as invalid after a drop', () =>
   runConnected(SCENARIO, async ({ cluster, connect, delayNext, wait }) => {
     await createSharded(cluster)
-    const [db, { collections }] = [await connect(), await connect()]
-    await collections.addField('rows', 'a', 'integer?')
-    const rows = db.collections.get('rows')
+    const [db, { tables }] = [await connect(), await connect()]
+    await tables.addField('rows', 'a', 'integer?')
+    const rows = db.tables.get('rows')
     await rows.load()
     delayNext('reply', 'answered', 1_000_000)
     const inserted = assert.rejects(rows.insert(Array(8).fill({ a: 1 })), { code: 'outcomeUnknown' })
     await wait(300)
-    await collections.dropField('rows', 'a')
+    await tables.dropField('rows', 'a')
     for (const { host } of cluster.nodes) cluster.network.reset('application', host)
     await inserted
     await assert.rejects(rows.insert([{ a: 1 }]), { code: 'parameterInvalid' })
@@ -110,21 +110,21 @@ test('the retry of an applied insert into several shards is not reported as inva
 test('a step that replaces a field keeps its values wherever it is interrupted', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const db = await connect()
-    const { collections } = db
+    const { tables } = db
     for (let failsAfter = 0; failsAfter < 7; failsAfter++) {
       const name = `rows${failsAfter}`
-      await (await collections.create(name, { schema: { price: 'string' } })).insert([{ id: 1, price: '4' }])
+      await (await tables.create(name, { schema: { price: 'string' } })).insert([{ id: 1, price: '4' }])
       const step = (last: number): Migration => ({
         name,
         async run({ backfill }) {
           const calls = [
-            () => collections.create(name, { schema: { price: 'string', copy: 'integer?' } }),
+            () => tables.create(name, { schema: { price: 'string', copy: 'integer?' } }),
             () => backfill(name, ({ price }) => ({ copy: Number(price) })),
-            () => collections.dropField(name, 'price'),
-            () => collections.addField(name, 'price', 'integer?'),
+            () => tables.dropField(name, 'price'),
+            () => tables.addField(name, 'price', 'integer?'),
             () => backfill(name, ({ copy }) => ({ price: copy })),
-            () => collections.dropField(name, 'copy'),
-            () => collections.renameField(name, 'price', 'cost'),
+            () => tables.dropField(name, 'copy'),
+            () => tables.renameField(name, 'price', 'cost'),
           ]
           for (const [at, call] of calls.entries()) {
             await call()
@@ -134,7 +134,7 @@ test('a step that replaces a field keeps its values wherever it is interrupted',
       })
       await assert.rejects(db.migrate([step(failsAfter)]), /interrupted/)
       await db.migrate([step(-1)])
-      assert.deepEqual(await collections.get(name).get([1]), [{ id: 1, cost: 4 }], name)
+      assert.deepEqual(await tables.get(name).get([1]), [{ id: 1, cost: 4 }], name)
     }
   }))
 
@@ -142,41 +142,39 @@ test('a step that recreates its collection changes and backfills the new one too
   runConnected(SCENARIO, async ({ connect }) => {
     const db = await connect()
     const run: Migration['run'] = async ({ backfill }) => {
-      await db.collections.drop('rows')
-      await (await db.collections.create('rows', { schema: { a: 'integer' } })).insert([{ id: 1, a: 1 }])
-      await db.collections.addField('rows', 'b', 'integer?')
+      await db.tables.drop('rows')
+      await (await db.tables.create('rows', { schema: { a: 'integer' } })).insert([{ id: 1, a: 1 }])
+      await db.tables.addField('rows', 'b', 'integer?')
       await backfill('rows', () => ({ b: 2 }))
       throw new Error('interrupted')
     }
     for (const _ of [1, 2]) await assert.rejects(db.migrate([{ name: 'seed', run }]), /interrupted/)
-    assert.deepEqual(await db.collections.get('rows').get([1]), [{ id: 1, a: 1, b: 2 }])
+    assert.deepEqual(await db.tables.get('rows').get([1]), [{ id: 1, a: 1, b: 2 }])
   }))
 
 test('a new field cannot take a former name, through which it would overwrite the renamed field', () =>
   runConnected(SCENARIO, async ({ connect }) => {
-    const { collections } = await connect()
-    await collections.create('rows', { schema: { body: 'string?' } })
-    await collections.renameField('rows', 'body', 'legacy')
-    await assert.rejects(collections.addField('rows', 'body', 'string?'), /former name of field 'legacy'/)
+    const { tables } = await connect()
+    await tables.create('rows', { schema: { body: 'string?' } })
+    await tables.renameField('rows', 'body', 'legacy')
+    await assert.rejects(tables.addField('rows', 'body', 'string?'), /former name of field 'legacy'/)
     const both = { schema: { legacy: 'string?', body: 'string?' } } as const
-    await assert.rejects(collections.create('rows', both), { code: 'collectionExists' })
-    await collections.get('rows').insert([{ id: 1, legacy: 'kept' }])
-    const rebuilt = await collections.rebuild('rows', both)
+    await assert.rejects(tables.create('rows', both), { code: 'collectionExists' })
+    await tables.get('rows').insert([{ id: 1, legacy: 'kept' }])
+    const rebuilt = await tables.rebuild('rows', both)
     assert.deepEqual(await rebuilt.get([1]), [{ id: 1, legacy: 'kept', body: null }])
   }))
 
 test('a transaction reads its own write under the other name of a field', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const db = await connect()
-    await (await db.collections.create('rows', { schema: { before: 'integer' } })).insert([
-      { id: 1, before: 0 },
-    ])
-    await db.collections.renameField('rows', 'before', 'after')
+    await (await db.tables.create('rows', { schema: { before: 'integer' } })).insert([{ id: 1, before: 0 }])
+    await db.tables.renameField('rows', 'before', 'after')
     const seen: number[] = []
     // The second transaction stages its write.
     for (const value of [1, 2])
       await db.transaction(async (tx) => {
-        const rows = tx.collection('rows')
+        const rows = tx.table('rows')
         await rows.get([1])
         await rows.update([1], { before: value })
         seen.push((await rows.query({ where: { after: value } })).length)
@@ -188,12 +186,12 @@ test('a backfill accepts the former name of a field, and a rebuild refuses it', 
   runConnected(SCENARIO, async ({ connect }) => {
     const db = await connect()
     const options = { schema: { mail: 'string?' } } as const
-    const old = await db.collections.create('rows', { ...options, unique: ['mail'] })
+    const old = await db.tables.create('rows', { ...options, unique: ['mail'] })
     await old.insert([{ id: 1, mail: 'A' }])
-    await db.collections.renameField('rows', 'mail', 'email')
+    await db.tables.renameField('rows', 'mail', 'email')
     await db.migrate([{ name: 'lower', run: ({ backfill }) => backfill(old, () => ({ mail: 'a' })) }])
     await assert.rejects(
-      db.collections.rebuild('rows', options, () => ({})),
+      db.tables.rebuild('rows', options, () => ({})),
       /declare it as 'email'/,
     )
     assert.deepEqual(await old.get([1]), [{ id: 1, mail: 'a' }])
@@ -203,8 +201,8 @@ test('a sharded collection is aggregated, backfilled in its partitions and rebui
   runConnected(SCENARIO, async ({ cluster, connect }) => {
     const milvus = await createSharded(cluster)
     const db = await connect()
-    await db.collections.addField('rows', 'a', 'integer?')
-    const rows = db.collections.get('rows')
+    await db.tables.addField('rows', 'a', 'integer?')
+    const rows = db.tables.get('rows')
     await rows.load()
     const ids = await rows.insert([1, 1, 1, 2, 2, 2].map((a) => ({ a })))
     const partition = { db_name: '', collection_name: 'rows', partition_name: 'named' }
@@ -221,7 +219,7 @@ test('a sharded collection is aggregated, backfilled in its partitions and rebui
     await milvus.execute('DropPartition', partition)
     await rows.load()
     assert.deepEqual(await sums(), [30, 60])
-    await db.collections.rebuild('rows', { id: 'auto', schema: { a: 'number' } })
+    await db.tables.rebuild('rows', { id: 'auto', schema: { a: 'number' } })
     await rows.insert([{ a: 0.5 }])
     assert.deepEqual([await sums(), (await rows.get(ids)).length], [[0.5, 30, 60], 6])
   }))
@@ -229,22 +227,22 @@ test('a sharded collection is aggregated, backfilled in its partitions and rebui
 test('at cluster version 6, steps and backfills run, and the newer calls are refused', () =>
   runConnected({ ...SCENARIO, node: { holdClusterVersion: 6 } }, async ({ connect }) => {
     const db = await connect()
-    const { collections } = db
+    const { tables } = db
     const options = { schema: { a: 'integer?' } } as const
-    const rows = await collections.create('rows', { ...options, indexes: ['a'] })
+    const rows = await tables.create('rows', { ...options, indexes: ['a'] })
     await rows.insert([{ id: 1 }])
     await db.migrate([
       {
         name: 'fill',
-        run: async ({ backfill }) => backfill(await collections.create('rows', options), () => ({ a: 1 })),
+        run: async ({ backfill }) => backfill(await tables.create('rows', options), () => ({ a: 1 })),
       },
     ])
     for (const refused of [
-      () => collections.rebuild('rows', options),
-      () => collections.dropField('rows', 'a'),
-      () => collections.renameField('rows', 'a', 'b'),
-      () => collections.addField('rows', 'b', 'integer', { default: 1 }),
-      () => collections.create('other', { ...options, defaults: { a: 1 } }),
+      () => tables.rebuild('rows', options),
+      () => tables.dropField('rows', 'a'),
+      () => tables.renameField('rows', 'a', 'b'),
+      () => tables.addField('rows', 'b', 'integer', { default: 1 }),
+      () => tables.create('other', { ...options, defaults: { a: 1 } }),
       () => rows.dropIndex('a', { permanent: true }),
       () => rows.aggregate({ sum: 'a' }),
     ])

@@ -10,7 +10,7 @@ const TENANTS = Array.from({ length: 40 }, (_, tenant) => tenant)
 test('a retried write to several tenants applies once, and returns its original result', () =>
   runConnected({ seed: 'sharded', nodes: 1 }, async ({ connect, loseNextReply }) => {
     await using db = await connect()
-    const table = await db.collections.create('rows', { ...OPTIONS, id: 'auto', unique: [['tenant', 'n']] })
+    const table = await db.tables.create('rows', { ...OPTIONS, id: 'auto', unique: [['tenant', 'n']] })
     const given = [...TENANTS, ...TENANTS].map((tenant) => ({ tenant, n: 0 }))
     loseNextReply()
     const rows = await table.insert(given, { onConflict: 'ignore', returning: true })
@@ -27,7 +27,7 @@ test('a retried write to several tenants applies once, and returns its original 
 test('reads by tenant or ID use an index that the table does not declare', () =>
   runConnected({ seed: 'sharded', nodes: 1 }, async ({ connect }) => {
     await using db = await connect()
-    const table = await db.collections.create('rows', OPTIONS)
+    const table = await db.tables.create('rows', OPTIONS)
     await table.insert(Array.from({ length: 12_000 }, (_, id) => ({ id, tenant: id % 4, n: 0 })))
     for (const options of [
       { where: { id: 7 } },

@@ -89,7 +89,7 @@ function onHost(seed: string, script: (host: Host) => Promise<void>): Promise<vo
 async function assertTimePasses({ db, wait, nowMs }: Host, name: string): Promise<void> {
   const due = new Date(nowMs + 2_000)
   const [queue, limited] = [db.queues.get<string>(name), db.queues.get<string>(`${name}-limited`)]
-  const rows = await db.collections.create(name, { schema: { until: 'date' }, expiryField: 'until' })
+  const rows = await db.tables.create(name, { schema: { until: 'date' }, expiryField: 'until' })
   await rows.insert([
     { id: 1, until: due },
     { id: 2, until: due },
@@ -231,7 +231,7 @@ test('the log, an alert and doctor name the offset until the operator accepts th
 test("rows live for their table's TTL after the clock was set back", ({ mock }) =>
   onHost('row life', async (host) => {
     await host.writeWithError(2 * HOUR_MS)
-    const rows = await host.db.collections.create('rows', { schema: { n: 'integer' } })
+    const rows = await host.db.tables.create('rows', { schema: { n: 'integer' } })
     const properties = [{ key: 'collection.ttl.seconds', value: '3' }]
     await host.node.running?.milvus.execute('AlterCollection', {
       db_name: '',

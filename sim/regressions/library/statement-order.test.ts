@@ -30,7 +30,7 @@ function scenario(
 const PLAIN = { shardCount: 1, isKeyed: false }
 
 scenario('a delete by ID with a limit runs in call order', PLAIN, async (db) => {
-  const rows = db.collections.get('rows')
+  const rows = db.tables.get('rows')
   await db
     .atomic()
     .upsertRows(rows, [rowOf(1, 0)])
@@ -46,7 +46,7 @@ scenario('a delete by ID with a limit runs in call order', PLAIN, async (db) => 
 })
 
 scenario('two deletes with a limit remove different rows', PLAIN, async (db) => {
-  const rows = db.collections.get('rows')
+  const rows = db.tables.get('rows')
   for (const selection of [[1, 2, 3], { where: { serial: 0 } }]) {
     await rows.upsert([1, 2, 3].map((id) => rowOf(id, 0)))
     await db
@@ -62,7 +62,7 @@ scenario(
   'a repeated ID with different partition keys keeps its last row',
   { shardCount: 3, isKeyed: true },
   async (db) => {
-    const rows = db.collections.get('rows')
+    const rows = db.tables.get('rows')
     for (let other = 1; other < 8; other++)
       for (const serials of [
         [0, other],
@@ -89,7 +89,7 @@ scenario(
         .updateRows('rows', { where }, { n: increment(1) })
         .commit()
       assert.deepEqual(result.ok && result.updated, [length])
-      assert.equal(await db.collections.get('rows').count({ where: { ...where, n: 1 } }), length)
+      assert.equal(await db.tables.get('rows').count({ where: { ...where, n: 1 } }), length)
     }
   },
 )

@@ -12,8 +12,8 @@ const NEWER = { schema: { email: 'string', secret: 'string?' } } as const
 
 test('a stalled strict upsert keeps a field that is added and set meanwhile', ({ mock }) =>
   runConnected({ seed: 'stalled', nodes: 2, node }, async ({ connect, wait }) => {
-    const [strict, { collections }] = [await connect(undefined, { strict: true }), await connect()]
-    const older = await strict.collections.create('users', OLDER)
+    const [strict, { tables }] = [await connect(undefined, { strict: true }), await connect()]
+    const older = await strict.tables.create('users', OLDER)
     await older.insert([{ id: 1, email: 'a' }])
     const resumed = Promise.withResolvers<void>()
     const stalled = mock.method(
@@ -26,7 +26,7 @@ test('a stalled strict upsert keeps a field that is added and set meanwhile', ({
     )
     const written = older.upsert([{ id: 1, email: 'b' }])
     await wait(100)
-    const newer = await collections.create('users', NEWER)
+    const newer = await tables.create('users', NEWER)
     await newer.upsert([{ id: 1, email: 'a', secret: 's' }])
     resumed.resolve()
     await written
@@ -35,8 +35,8 @@ test('a stalled strict upsert keeps a field that is added and set meanwhile', ({
 
 test('a strict upsert and a write with a limit apply once after a lost reply', () =>
   runConnected({ seed: 'lost', nodes: 2, node }, async ({ cluster, connect, delayNext, wait }) => {
-    const [strict, { collections }] = [await connect(undefined, { strict: true }), await connect()]
-    const older = await strict.collections.create('users', OLDER)
+    const [strict, { tables }] = [await connect(undefined, { strict: true }), await connect()]
+    const older = await strict.tables.create('users', OLDER)
     await older.insert([1, 2, 3].map((id) => ({ id, email: 'a' })))
     const retried = async (
       call: () => Promise<unknown>,
@@ -52,7 +52,7 @@ test('a strict upsert and a write with a limit apply once after a lost reply', (
     }
     await retried(
       () => older.upsert([{ id: 1, email: 'b' }]),
-      async () => (await collections.create('users', NEWER)).update([1], { email: 'c' }),
+      async () => (await tables.create('users', NEWER)).update([1], { email: 'c' }),
     )
     assert.equal(await retried(() => older.delete({ where: { email: 'a' } }, { limit: 1 })), 1)
     assert.deepEqual(await older.query({ limit: 9 }), [

@@ -32,7 +32,7 @@ function scenario(title: string, script: (setup: Setup, t: TestContext) => Promi
     runConnected({ seed: title, nodes: 1, node }, async (connected) => {
       const { cluster, connect, wait } = connected
       const db = await connect()
-      await (await db.collections.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
+      await (await db.tables.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
       const operator = new RedisClient(cluster.network.attach('operator', createSimClock(cluster.scheduler)))
       await operator.connect('n1', REDIS_PORT)
       const operate = async (line: string): Promise<void> => {
@@ -74,7 +74,7 @@ const beforeReturn = (step: () => Promise<unknown>) => async (run: () => Promise
 }
 
 const bump = (db: Database) => db.atomic().updateRows('rows', { where: KEY }, { n: increment(1) })
-const counter = async (db: Database) => (await db.collections.get('rows', PLAIN).getBy(KEY))?.n
+const counter = async (db: Database) => (await db.tables.get('rows', PLAIN).getBy(KEY))?.n
 const jobsOf = (db: Database, queue = 'q') => waitingJobs(db, queue)
 const dataOf = async (db: Database, queue = 'q') => (await jobsOf(db, queue)).map(({ data }) => data)
 
@@ -104,8 +104,8 @@ scenario(
 scenario('among conflicting transactions, only the committed attempt adds its job', async ({ db }) => {
   const next = () =>
     db.transaction(async (tx) => {
-      const n = Number((await tx.collection('rows').get([KEY]))[0]?.['n'])
-      await tx.collection('rows').update([KEY], { n: n + 1 })
+      const n = Number((await tx.table('rows').get([KEY]))[0]?.['n'])
+      await tx.table('rows').update([KEY], { n: n + 1 })
       tx.enqueue('q', n)
     })
   await Promise.all(Array.from({ length: 6 }, next))
@@ -149,7 +149,7 @@ scenario(
       .complete(await claim(db))
       .commit()
     await assert.rejects(late, { code: 'leaseLost' })
-    assert.deepEqual(await db.collections.get('rows').query({ limit: 9 }), [{ ...KEY, n: 1 }])
+    assert.deepEqual(await db.tables.get('rows').query({ limit: 9 }), [{ ...KEY, n: 1 }])
   },
 )
 
@@ -163,7 +163,7 @@ scenario(
     await bump(db).enqueue('other', 3).commit()
     assert.deepEqual([await dataOf(db, 'other'), await counter(db)], [[3], 2])
     await operate('HOLDFAST.PLACEMENT MOVEBUCKETS 8 15 1')
-    await db.collections.drop('rows')
+    await db.tables.drop('rows')
     await wait(60_000)
     assert(oldestMessageSeconds(cluster) > 60)
     await keys.delete('q')
@@ -179,13 +179,13 @@ for (const [verb, from, to] of [
   scenario(
     `a retried commit applies once if a rebuild ${verb} its table`,
     async ({ db, connect, loseNextReply }, t) => {
-      const { collections } = await connect(undefined, { onLog: () => {} })
-      await collections.rebuild('rows', from)
+      const { tables } = await connect(undefined, { onLog: () => {} })
+      await tables.rebuild('rows', from)
       intercept(
         t,
         ServiceClient.prototype,
         'commit',
-        beforeReturn(() => collections.rebuild('rows', to).then(loseNextReply)),
+        beforeReturn(() => tables.rebuild('rows', to).then(loseNextReply)),
       )
       for (const data of [1, 2]) {
         const result = await bump(db).enqueue('q', data).commit()
@@ -218,14 +218,14 @@ scenario(
       code: 'permissionDenied',
     })
     assert.deepEqual([await dataOf(db), await dataOf(db, 'secret'), await counter(db)], [[1], [], 1])
-    assert.deepEqual([await db.collections.list(), await db.keys.command('keys', '*')], [['rows'], ['q']])
+    assert.deepEqual([await db.tables.list(), await db.keys.command('keys', '*')], [['rows'], ['q']])
   },
 )
 
 scenario(
   "a handle sends one request for each Raft group, and keeps each tenant's order",
   async ({ db, operate }, t) => {
-    await db.collections.create('plain', PLAIN)
+    await db.tables.create('plain', PLAIN)
     const requests = t.mock.method(ServiceClient.prototype, 'commit').mock
     const commits = async (): Promise<void> => {
       const sent = [1, 2].flatMap((n) =>
@@ -245,14 +245,14 @@ scenario(
         results.map((result) => result.ok && jobs.get(result.replies[0])),
         sent,
       )
-      assert.equal(await db.collections.get('rows').count({ where: { n: 2 } }), TENANTS.length)
+      assert.equal(await db.tables.get('rows').count({ where: { n: 2 } }), TENANTS.length)
       assert.equal(await db.queues.get('q').clear('waiting'), sent.length)
     }
     const transactions = () =>
       Promise.all(
         TENANTS.map((tenant) =>
           db.transaction(async (tx) => {
-            await tx.collection('rows').upsert([{ tenant, id: 1, n: 0 }])
+            await tx.table('rows').upsert([{ tenant, id: 1, n: 0 }])
             tx.enqueue('other', tenant)
           }),
         ),
@@ -347,8 +347,8 @@ scenario('commits keep their order after their table has lost its shard key', as
       ),
     )
   await burst()
-  await db.collections.drop('rows')
-  await (await connect()).collections.create('rows', PLAIN)
+  await db.tables.drop('rows')
+  await (await connect()).tables.create('rows', PLAIN)
   await burst()
   assert.equal(await counter(db), 2)
 })
@@ -379,7 +379,7 @@ scenario(
 test('a cluster at version 7 refuses jobs in the commit of a tenant', () =>
   runConnected({ seed: 'held', nodes: 1, node: { holdClusterVersion: 7 } }, async ({ connect }) => {
     const db = await connect()
-    await (await db.collections.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
+    await (await db.tables.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
     const commit = () =>
       db
         .atomic()

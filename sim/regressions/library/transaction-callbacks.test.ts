@@ -6,17 +6,15 @@ import { increment } from '../../../src/api/increment.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 const NEVER = new Promise<never>(() => {})
-const add = (tx: Transaction, id: number, by: number) =>
-  tx.collection('rows').update([id], { n: increment(by) })
-const duplicate = (tx: Transaction) =>
-  tx.collection('rows').insert([{ id: 1, n: 0 }], { onConflict: 'error' })
+const add = (tx: Transaction, id: number, by: number) => tx.table('rows').update([id], { n: increment(by) })
+const duplicate = (tx: Transaction) => tx.table('rows').insert([{ id: 1, n: 0 }], { onConflict: 'error' })
 
 async function setUp({ connect, wait }: ConnectScenario, strict: boolean) {
   const warnings: string[] = []
   const db = await connect(undefined, { strict, onLog: ({ message }) => void warnings.push(message) })
-  const rows = await db.collections.create('rows', { schema: { n: 'integer' } })
+  const rows = await db.tables.create('rows', { schema: { n: 'integer' } })
   await rows.insert([1, 2].map((id) => ({ id, n: 0 })))
-  const other = (await connect()).collections.get('rows')
+  const other = (await connect()).tables.get('rows')
   const edit = () => other.update([1], { n: increment(1) })
   return { db, rows, wait, warnings, edit, values: async () => (await rows.get([1, 2])).map(({ n }) => n) }
 }
@@ -38,7 +36,7 @@ scenario(
     for (const stuckAttempt of [2, 4]) {
       const [stop, hung] = [new AbortController(), Promise.withResolvers<Transaction>()]
       const hang = async (tx: Transaction) => {
-        await tx.collection('rows').get([1])
+        await tx.table('rows').get([1])
         await add(tx, 1, 100)
         if (tx.attempt < stuckAttempt) return edit()
         hung.resolve(tx)
@@ -57,7 +55,7 @@ scenario(
 
 scenario('transactions that only read an edited row do not take turns', async ({ db, edit, wait }) => {
   const run = (id: number) => async (tx: Transaction) => {
-    const rows = tx.collection('rows')
+    const rows = tx.table('rows')
     await (id % 2 === 0 ? rows.get([1]) : rows.query({ where: { id: 1 } }))
     await wait(1_000)
     await rows.insert([{ id, n: 0 }])
@@ -78,7 +76,7 @@ scenario('an unawaited function commits whole', async ({ db, wait, values, warni
   await db.transaction((tx) => void pay(tx))
   await db.transaction(async (tx) => void pay(tx, 300))
   await db.transaction(async (tx) => {
-    await tx.collection('rows').get([1, 2])
+    await tx.table('rows').get([1, 2])
     for (const pauseMs of [0, 50]) void pay(tx, pauseMs)
   })
   await db.transaction((tx) => void pay(tx).then(() => NEVER))
@@ -146,7 +144,7 @@ scenario(
     assert.equal(warnings.length, 0)
     const debit = (tx: Transaction) =>
       tx
-        .collection(rows)
+        .table(rows)
         .get([1])
         .then(() => rows.update([1], { n: increment(1) }))
     const error = await db.transaction(debit, { deadlineMs: 500 }).catch(String)

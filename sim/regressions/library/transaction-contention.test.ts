@@ -19,7 +19,7 @@ for (const [callbackMs, rowCount] of [
   test(`a slow transaction on one tenant commits, and delays no other tenant (${callbackMs} ms)`, () =>
     runConnected({ seed: 'tenants', nodes: 1, node }, async ({ cluster: { scheduler }, connect, wait }) => {
       const db = await connect()
-      const rows = await db.collections.create('rows', { id: 'auto', schema: { tenant: 'string' } })
+      const rows = await db.tables.create('rows', { id: 'auto', schema: { tenant: 'string' } })
       await rows.insert(range(rowCount).map(() => ({ tenant: 'a' })))
       const stop = new AbortController()
       const longestInsertMs = async (tenant: string): Promise<number> => {
@@ -34,9 +34,9 @@ for (const [callbackMs, rowCount] of [
       const writers = Promise.all([longestInsertMs('a'), longestInsertMs('b')])
       await db.transaction(async (tx) => {
         assert(tx.attempt <= 4, 'the transaction starves')
-        await tx.collection(rows).count({ where: { tenant: 'a' } })
+        await tx.table(rows).count({ where: { tenant: 'a' } })
         await wait(callbackMs)
-        await tx.collection(rows).insert([{ tenant: 'a' }])
+        await tx.table(rows).insert([{ tenant: 'a' }])
       })
       stop.abort()
       const [ownMs, otherMs] = await writers
@@ -51,17 +51,17 @@ for (const nodes of [1, 3])
     runConnected({ seed: 'mixed', nodes, node }, async ({ cluster: { random }, connect, wait }) => {
       const handles = await Promise.all(range(8).map(() => connect()))
       const [first] = handles as [Database]
-      const rows = await first.collections.create('rows', { schema: { n: 'integer' } })
+      const rows = await first.tables.create('rows', { schema: { n: 'integer' } })
       await rows.insert([0, 1].map((id) => ({ id, n: 0 })))
       const run = async (db: Database): Promise<void> => {
         for (let round = 0; round < 10; round++) {
           const [id, key] = [random.below(2), `key${random.below(2)}`]
           const committed = db.transaction(
             async (tx) => {
-              await tx.collection(rows).get([id])
+              await tx.table(rows).get([id])
               await tx.keys.increment(key)
               await wait(1_000)
-              await tx.collection(rows).update([id], { n: increment(1) })
+              await tx.table(rows).update([id], { n: increment(1) })
             },
             { deadlineMs: 20_000 },
           )
@@ -98,14 +98,14 @@ const FILTERS: readonly (readonly [where: object, unrelated: object, matching: o
 test('a filter conflicts with a concurrent row only if the row can match it', ({ mock }) =>
   runConnected({ seed: 'predicates', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
-    await db.collections.create('rows', {
+    await db.tables.create('rows', {
       schema: { at: 'date?', name: 'string?', price: 'number?', plan: 'string' },
       defaults: { plan: 'free' },
     })
-    await db.collections.create('loose', {})
+    await db.tables.create('loose', {})
     const other = await connect()
     const race = async (where: object, row: object): Promise<{ count: number; plans: number }> => {
-      const rows = other.collections.get('extra' in row ? 'loose' : 'rows')
+      const rows = other.tables.get('extra' in row ? 'loose' : 'rows')
       await rows.delete([1, 2])
       const writes = mock.method(ShardAttempt.prototype, 'toWrite')
       writes.mock.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
@@ -115,8 +115,8 @@ test('a filter conflicts with a concurrent row only if the row can match it', ({
         return write
       })
       const count = await db.transaction(async (tx) => {
-        const found = await tx.collection(rows).count({ where: where as never })
-        await tx.collection(rows).upsert([{ id: 2 }])
+        const found = await tx.table(rows).count({ where: where as never })
+        await tx.table(rows).upsert([{ id: 2 }])
         return found
       })
       writes.mock.restore()
@@ -134,18 +134,18 @@ test('at cluster version 6, a contended transaction commits without claims, pred
   runConnected({ seed: 'held', nodes: 1, node: { ...node, holdClusterVersion: 6 } }, async ({ connect }) => {
     const call = mock.method(RemoteTransport.prototype, 'call')
     const [db, other] = [await connect(), await connect()]
-    const rows = await other.collections.create('rows', { schema: { n: 'integer' } })
+    const rows = await other.tables.create('rows', { schema: { n: 'integer' } })
     await rows.insert([{ id: 0, n: 0 }])
     await db.transaction(async (tx) => {
-      const n = await tx.collection(rows).count({ where: { n: { gt: 0 } } })
+      const n = await tx.table(rows).count({ where: { n: { gt: 0 } } })
       if (tx.attempt <= 3) await rows.insert([{ id: tx.attempt, n: 1 }])
-      await tx.collection(rows).update([0], { n })
+      await tx.table(rows).update([0], { n })
     })
     assert.deepEqual(await rows.get([0]), [{ id: 0, n: 3 }])
     call.mock.resetCalls()
     await db.transaction(async (tx) => {
-      await tx.collection(rows).get([0])
-      await tx.collection(rows).update([0], { n: 4 })
+      await tx.table(rows).get([0])
+      await tx.table(rows).update([0], { n: 4 })
     })
     assert.deepEqual(
       call.mock.calls.map((each) => each.arguments[0]),

@@ -54,9 +54,9 @@ function scenario(
           if (!hasViews) t.mock.method(ShardReader.prototype, 'run', async () => null)
           const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
           const db = await connectHandle(connected, t)
-          const outside = (await connected.connect()).collections.get('rows')
-          await db.collections.create('rows', TABLE)
-          const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.collection('rows'), tx))
+          const outside = (await connected.connect()).tables.get('rows')
+          await db.tables.create('rows', TABLE)
+          const run: Scenario['run'] = (body) => db.transaction((tx) => body(tx.table('rows'), tx))
           await run(async (rows) => {
             await rows.insert([0, 1, 2, 3, 4].map((id) => ({ id, n: 0 })))
             await rows.update([0], { n: 1 })
@@ -142,7 +142,7 @@ scenario(
     const run = async (id: number): Promise<unknown[]> => {
       sent()
       const results = await db.transaction(async (tx) => {
-        const rows = tx.collection('rows')
+        const rows = tx.table('rows')
         const updated = await rows.update([1, 9], { n: increment(1) }, { returning: ['n'] })
         return [updated, (await rows.get([id]))[0]?.['n']]
       })
@@ -161,14 +161,14 @@ scenario(
   async ({ db }) => {
     const findsUpdate = (table: string, changed: string, queried: string, value: number): Promise<unknown> =>
       db.transaction(async (tx) => {
-        await tx.collection(table).update([1], { [changed]: value })
-        return [(await tx.collection(table).query({ where: { [queried]: value } })).length, tx.attempt]
+        await tx.table(table).update([1], { [changed]: value })
+        return [(await tx.table(table).query({ where: { [queried]: value } })).length, tx.attempt]
       })
-    await (await db.collections.create('loose', {})).insert([{ id: 1 }])
-    await (await db.collections.create('typed', TABLE)).insert([{ id: 1, n: 0 }])
+    await (await db.tables.create('loose', {})).insert([{ id: 1 }])
+    await (await db.tables.create('typed', TABLE)).insert([{ id: 1, n: 0 }])
     for (const table of ['typed', 'loose'])
-      await db.transaction((tx) => tx.collection(table).update([1], { n: 1 }))
-    await db.collections.renameField('typed', 'ratio', 'share')
+      await db.transaction((tx) => tx.table(table).update([1], { n: 1 }))
+    await db.tables.renameField('typed', 'ratio', 'share')
     assert.deepEqual(
       [await findsUpdate('typed', 'ratio', 'share', 2), await findsUpdate('loose', 'a"b', 'a"b', 2)],
       [
@@ -189,13 +189,13 @@ scenario('a new receipt needs no read from the engine', async ({ outside }, t) =
 })
 
 scenario('later statements see staged writes, also through an alias', async ({ db, run, values }) => {
-  await db.collections.setAlias('alias', 'rows')
+  await db.tables.setAlias('alias', 'rows')
   await run(async (rows, tx) => {
     assert.equal(tx.attempt, 1)
     await rows.get([1, 2])
     await rows.update([1], { n: increment(2) })
     await rows.update([1], { n: increment(3) })
-    assert.deepEqual(await tx.collection('alias').get([1], { fields: ['n'] }), [{ id: 1, n: 5 }])
+    assert.deepEqual(await tx.table('alias').get([1], { fields: ['n'] }), [{ id: 1, n: 5 }])
     await rows.insert([{ id: 5, n: 5 }])
     await rows.delete([2])
     assert.deepEqual(
@@ -266,21 +266,21 @@ scenario('an invalid write fails in the first attempt, where the callback can ca
 scenario(
   'staged writes obey fields that were changed during the callback',
   async ({ connect, run, outside }) => {
-    const { collections } = await connect()
+    const { tables } = await connect()
     await run(async (rows, tx) => {
       await rows.get([1], { fields: ['name'] })
       await rows.update([1], { n: increment(2) })
       await rows.insert([{ id: 5, n: 5 }])
       assert.equal(tx.attempt, 1)
-      await collections.renameField('rows', 'n', 'total')
-      await collections.addField('rows', 'level', 'integer', { default: 7 })
+      await tables.renameField('rows', 'n', 'total')
+      await tables.addField('rows', 'level', 'integer', { default: 7 })
       await outside.update([1], { level: 8 })
     })
     assert.deepEqual(await outside.get([1, 5], { fields: ['total', 'level'] }), [
       { id: 1, total: 2, level: 8 },
       { id: 5, total: 5, level: 7 },
     ])
-    await collections.dropField('rows', 'ratio')
+    await tables.dropField('rows', 'ratio')
     const row = { id: 6, total: 0, ratio: 1 }
     assert.deepEqual(
       await run((rows) => rows.insert([row]).catch(codeOf)),
@@ -302,11 +302,11 @@ scenario(
   'a write that was staged under an outdated schema obeys the current one',
   async ({ db, run, values }) => {
     const insert: Body = (rows, tx) => rows.insert([{ id: 5, n: 5 }]).then(() => tx.attempt, codeOf)
-    await db.collections.drop('rows')
-    await db.collections.create('rows', TABLE)
+    await db.tables.drop('rows')
+    await db.tables.create('rows', TABLE)
     assert.deepEqual([await run(insert), await values()], [1, [5]])
-    await db.collections.drop('rows')
-    await db.collections.create('rows', { schema: { n: 'string' } })
+    await db.tables.drop('rows')
+    await db.tables.create('rows', { schema: { n: 'string' } })
     assert.deepEqual([await run(insert), await values()], ['parameterInvalid', []])
   },
 )
@@ -344,7 +344,7 @@ scenario('a read that has seen a row of the transaction has no guard', async ({ 
 scenario(
   'an equal value of a renamed field does not make a later member stale',
   async ({ db, group, outside }) => {
-    await db.collections.renameField('rows', 'ratio', 'share')
+    await db.tables.renameField('rows', 'ratio', 'share')
     await outside.update([1], { share: 1 })
     const reading: Body = (rows, tx) => rows.get([1]).then(() => tx.attempt)
     assert.deepEqual(await group([(rows) => rows.update([1], { share: 1 }), reading]), [1, 1])
@@ -358,18 +358,18 @@ scenario('the shard checks the watches of a skipped read', async ({ run, outside
 })
 
 scenario('a read guard fails if its name has moved to another collection', async ({ db }) => {
-  for (const n of [1, 2]) await (await db.collections.create(`rows${n}`, TABLE)).insert([{ id: 1, n }])
-  await db.collections.setAlias('alias', 'rows1')
+  for (const n of [1, 2]) await (await db.tables.create(`rows${n}`, TABLE)).insert([{ id: 1, n }])
+  await db.tables.setAlias('alias', 'rows1')
   const [row] = await db.transaction(async (tx) => {
-    const found = await tx.collection('alias').get([1])
-    if (tx.attempt === 1) await db.collections.setAlias('alias', 'rows2')
+    const found = await tx.table('alias').get([1])
+    if (tx.attempt === 1) await db.tables.setAlias('alias', 'rows2')
     return found
   })
   assert.equal(row?.['n'], 2)
 })
 
 scenario('a read of rows that can expire has no guard', async ({ cluster, db, wait }) => {
-  const rows = await db.collections.create('expiring', TABLE)
+  const rows = await db.tables.create('expiring', TABLE)
   await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
     db_name: '',
     delete_keys: [],
@@ -379,7 +379,7 @@ scenario('a read of rows that can expire has no guard', async ({ cluster, db, wa
   await rows.insert([{ id: 1, n: 1 }])
   const counts: number[] = []
   await db.transaction(async (tx) => {
-    counts.push((await tx.collection(rows).get([1])).length)
+    counts.push((await tx.table(rows).get([1])).length)
     await wait(3_100)
   })
   assert.deepEqual(counts, [1, 0])
@@ -453,7 +453,7 @@ scenario(
   async ({ connect, group, outside, values, wait }) => {
     const [reserved, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const starving = (await connect()).transaction(async (tx) => {
-      await addTo(1)(tx.collection('rows'), tx)
+      await addTo(1)(tx.table('rows'), tx)
       if (tx.attempt === 4) reserved.resolve()
       await (tx.attempt < 4 ? outside.update([1], { n: increment(1) }).then(() => wait(800)) : finish.promise)
     })
@@ -527,7 +527,7 @@ scenario(
 )
 
 scenario('a member does not see a row that an earlier member has expired', async ({ db, group, outside }) => {
-  await db.collections.setExpiry('rows', 'at')
+  await db.tables.setExpiry('rows', 'at')
   const redeem: Body = async (rows) =>
     (await rows.count({ where: { id: 1 } })) === 0 ? 0 : rows.update([1], { at: new Date(0) })
   assert.deepEqual(await group([redeem, redeem]), [1, 0])
@@ -538,7 +538,7 @@ scenario('a member does not see a row that an earlier member has expired', async
 })
 
 scenario('a transaction does not see a row that it has expired', async ({ db, run, values }) => {
-  await db.collections.setExpiry('rows', 'at')
+  await db.tables.setExpiry('rows', 'at')
   const seen = await run(async (rows) => {
     await rows.update([1], { name: 'token', at: new Date(0) })
     await rows.insert([{ id: 5, n: 5, name: 'token' }], { onConflict: 'error' })
@@ -558,9 +558,9 @@ scenario(
   async ({ db, outside }) => {
     await outside.update([1], { n: Number.MAX_SAFE_INTEGER })
     const overflow = async (tx: Transaction): Promise<unknown> => {
-      await tx.collection('rows').get([1])
+      await tx.table('rows').get([1])
       return tx
-        .collection('rows')
+        .table('rows')
         .update([1], { n: increment(1) })
         .catch(codeOf)
     }

@@ -12,21 +12,21 @@ const tableOf = (count: number) => ({ schema: fieldsOf(count - 1, () => 'integer
 test('every node serves a table of 512 fields, and refuses another field', () =>
   runConnected({ seed: 'wide', nodes: 3, node }, async ({ cluster, connect }) => {
     const db = await connect()
-    await assert.rejects(db.collections.create('wide', tableOf(513)), {
+    await assert.rejects(db.tables.create('wide', tableOf(513)), {
       code: 'parameterInvalid',
       message: /has 513 fields; it can have 512/,
     })
-    await db.collections.create('wide', { ...tableOf(511), unique: ['f300'] })
-    await db.collections.addField('wide', 'f510', 'integer?')
-    await assert.rejects(db.collections.addField('wide', 'f511', 'integer?'), /limit of 512 fields/)
-    const wide = db.collections.get('wide')
+    await db.tables.create('wide', { ...tableOf(511), unique: ['f300'] })
+    await db.tables.addField('wide', 'f510', 'integer?')
+    await assert.rejects(db.tables.addField('wide', 'f511', 'integer?'), /limit of 512 fields/)
+    const wide = db.tables.get('wide')
     const row = { id: 1, ...fieldsOf(511, (at) => (at % 7 === 0 ? null : at)) }
     await wide.insert([row])
     await assert.rejects(wide.insert([{ id: 2, f300: 300 }]), { code: 'uniqueViolation' })
-    await db.transaction((tx) => tx.collection(wide).update({ where: { f509: 509 } }, { f510: -1 }))
-    await db.collections.rebuild('wide', tableOf(512))
+    await db.transaction((tx) => tx.table(wide).update({ where: { f509: 509 } }, { f510: -1 }))
+    await db.tables.rebuild('wide', tableOf(512))
     for (const { host } of cluster.nodes)
-      assert.deepEqual(await (await connect(host)).collections.get('wide').get([1]), [{ ...row, f510: -1 }])
+      assert.deepEqual(await (await connect(host)).tables.get('wide').get([1]), [{ ...row, f510: -1 }])
   }))
 
 test('cluster version 7 refuses a 65th field, date periods and aggregates in a transaction', () =>
@@ -34,22 +34,22 @@ test('cluster version 7 refuses a 65th field, date periods and aggregates in a t
     { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
     async ({ connect }) => {
       const db = await connect()
-      const { collections } = db
-      await assert.rejects(collections.create('wide', tableOf(65)), /64 fields requires cluster version 8/)
-      await collections.create('sharded', {
+      const { tables } = db
+      await assert.rejects(tables.create('wide', tableOf(65)), /64 fields requires cluster version 8/)
+      await tables.create('sharded', {
         schema: { ...tableOf(63).schema, tenant: 'string' },
         shardBy: 'tenant',
       })
-      await collections.create('wide', tableOf(63))
-      await collections.addField('wide', 'at', 'date?')
-      await assert.rejects(collections.addField('wide', 'more', 'date?'), /limit of 64 fields/)
+      await tables.create('wide', tableOf(63))
+      await tables.addField('wide', 'at', 'date?')
+      await assert.rejects(tables.addField('wide', 'more', 'date?'), /limit of 64 fields/)
       await assert.rejects(
-        db.transaction((tx) => tx.collection('wide').aggregate()),
+        db.transaction((tx) => tx.table('wide').aggregate()),
         /requires cluster version 8/,
       )
-      await assert.rejects(collections.rebuild('wide', tableOf(65)), /requires cluster version 8/)
+      await assert.rejects(tables.rebuild('wide', tableOf(65)), /requires cluster version 8/)
       await assert.rejects(
-        collections.get('wide').aggregate({ groupBy: { field: 'at', unit: 'day' } }),
+        tables.get('wide').aggregate({ groupBy: { field: 'at', unit: 'day' } }),
         /requires cluster version 8/,
       )
     },

@@ -3,12 +3,20 @@
 import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
 import type { SnapshotRef } from '../../server/collections/snapshots/find-snapshots.ts'
 import type { RestoreMode, RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
-import type { ReplaceOptions, RestoreFrom, Snapshots } from '../api.ts'
+import type { ReplaceOptions, Snapshots } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { AdminContext } from './context.ts'
 
+/** The source of a restore as the node receives it, and as the journals of migrations record it. */
+export type RestoreSource =
+  | { readonly collection: string; readonly snapshot: string }
+  | { readonly url: string }
+  | { readonly url: string; readonly backup: string; readonly collection: string }
+
 export type SnapshotOperations = {
-  [Name in Exclude<keyof Snapshots, 'restore'> as `snapshots.${Name}`]: Snapshots[Name]
+  [Name in Exclude<keyof Snapshots, 'restore' | 'startRestore'> as `snapshots.${Name}`]: Snapshots[Name]
+} & {
+  'snapshots.startRestore'(from: RestoreSource, target: string, options?: ReplaceOptions): Promise<number>
 }
 
 export function snapshotOperations({ node, database, toStoreUrl }: AdminContext): SnapshotOperations {
@@ -45,7 +53,7 @@ export function snapshotOperations({ node, database, toStoreUrl }: AdminContext)
 
 export function originOf(
   database: string,
-  from: RestoreFrom,
+  from: RestoreSource,
   toStoreUrl: (url: string) => string,
 ): RestoreOrigin {
   const what = 'the source of a restore'

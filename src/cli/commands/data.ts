@@ -10,10 +10,7 @@ export function addDataCommands(
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  const tables = program
-    .command('tables')
-    .alias('collections')
-    .summary('inspect and search tables, and change their rows')
+  const tables = program.command('tables').summary('inspect and search tables, and change their rows')
   const keys = program.command('keys').summary('list keys and show their values')
   const queues = program.command('queues').summary('inspect, pause and resume queues, and retry failed jobs')
   const add = (parent: Command, name: string, usage: string, summary: string): Command => {

@@ -54,7 +54,7 @@ export class ApplicationLoad {
     for (let number = 1; number <= INSTANCES; number++) {
       const name = `instance-${number}`
       const db = await this.#library.connect(url, { strict: true })
-      const posts = await db.collections.create('posts', POSTS)
+      const posts = await db.tables.create('posts', POSTS)
       this.#instances.push({ name, db, posts, visits: new CheckedCounter(), views: new CheckedCounter() })
       await posts.insert([{ ...NEW_POST, slug: name }])
     }
@@ -94,9 +94,7 @@ export class ApplicationLoad {
     const worker = db.queues.get<{ slug: string }>(name).work(
       (job) =>
         db.transaction(async (tx) => {
-          await tx
-            .collection(posts)
-            .update({ where: job.data }, { announcements: this.#library.increment(1) })
+          await tx.table(posts).update({ where: job.data }, { announcements: this.#library.increment(1) })
           tx.complete(job)
         }),
       { onError: (error) => this.callers.recordFailure('worker', error) },
@@ -108,8 +106,8 @@ export class ApplicationLoad {
     const slug = `post-${this.#nextPost++}`
     await this.callers.time('transaction', async () => {
       await db.transaction(async (tx) => {
-        if (await tx.collection(posts).getBy({ slug })) return
-        await tx.collection(posts).insert([{ ...NEW_POST, slug }])
+        if (await tx.table(posts).getBy({ slug })) return
+        await tx.table(posts).insert([{ ...NEW_POST, slug }])
         tx.enqueue(db.queues.get(name), { slug }, { delayMs: JOB_DELAY_MS })
       })
       this.#published.set(slug, false)
@@ -124,7 +122,7 @@ export class ApplicationLoad {
 
   async #auditThrough(db: Database): Promise<Audit> {
     const rows: RowOf<typeof POSTS>[] = []
-    for await (const row of (await db.collections.create('posts', POSTS)).scan()) rows.push(row)
+    for await (const row of (await db.tables.create('posts', POSTS)).scan()) rows.push(row)
     const bySlug = new Map(rows.map((row) => [row.slug, row]))
     const audits: Audit[] = [{ lostWrites: 0, doubledWrites: rows.length - bySlug.size }]
     for (const { name, visits, views } of this.#instances)

@@ -115,7 +115,7 @@ async function backfill(
   const { record } = step
   checkOptions('backfill()', options, ['name', 'where'])
   const handle =
-    typeof collection === 'string' ? db.collections.get(collection) : (collection as Request['handle'] | null)
+    typeof collection === 'string' ? db.tables.get(collection) : (collection as Request['handle'] | null)
   if (typeof handle?.name !== 'string' || typeof change !== 'function')
     throw invalidArgument('backfill() takes a table and a function')
   const { name } = handle
@@ -123,7 +123,7 @@ async function backfill(
   const filter = toWideJson(conditions)
   const label = options.name
   if (label !== undefined) reserveName(step, 'backfill', label, name)
-  const table = 'get' in handle ? (handle as Collection) : db.collections.get(name)
+  const table = 'get' in handle ? (handle as Collection) : db.tables.get(name)
   const differsFrom = setsOtherFields.bind(null, table, change)
   const given = { call: 'backfill', name, label, code: String(change), options: filter, differsFrom } as const
   const [entry, isEdited] = await entryOf(step, given)
@@ -235,7 +235,7 @@ function reportMissed(step: RunningStep, name: string, sources: readonly string[
 /** Records a backfill as finished. A resumed one first catches up with the rows that it has missed, and reports the rest. */
 async function finish(context: Context, request: Request, entry: Entry, ending: Ending): Promise<void> {
   const [{ db, step }, { name, sample }] = [context, entry]
-  const table = db.collections.get(request.currentName)
+  const table = db.tables.get(request.currentName)
   const orZero = (count: Promise<number>): Promise<number> =>
     count.catch((error: Error) => (isUnreadable(error) ? 0 : Promise.reject(error)))
   // A catch-up must not convert a row twice, so it takes only the rows that still have the one value that `where` selects in a
@@ -339,7 +339,7 @@ class Backfill {
     this.#context = context
     this.#request = request
     this.#key = key
-    this.#untyped = context.db.collections.get(request.handle.name)
+    this.#untyped = context.db.tables.get(request.handle.name)
   }
 
   async run(from: Position): Promise<Position> {
@@ -450,10 +450,10 @@ class Backfill {
     const listed = {
       [shardBy === 'id' ? 'id' : COMPOSITE_KEY_NAME]: { in: found.map((row) => storedKey(row, shardBy)) },
     }
-    const untyped = tx.collection(this.#untyped)
+    const untyped = tx.table(this.#untyped)
     const stored = await untyped.get(ids)
     const byId = new Map(stored.map((row) => [storedKey(row, shardBy), row]))
-    const typed = tx.collection(handle as Collection)
+    const typed = tx.table(handle as Collection)
     const matching = await (conditions.length === 0
       ? typed.get(ids)
       : typed.query({ where: { and: [listed, ...conditions] } }))

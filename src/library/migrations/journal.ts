@@ -20,7 +20,7 @@ import { BUCKET_JOURNAL, bucketOf } from '../../collections/sharding.ts'
 import { outsideStep } from './running-step.ts'
 import { digestOf, type Entry, StepRecord } from './step-record.ts'
 
-export type MigratedDatabase = Pick<Database, 'collections' | 'transaction'>
+export type MigratedDatabase = Pick<Database, 'tables' | 'transaction'>
 /** `after` is the last key that a backfill has passed, and `rows` the number of rows up to it. */
 export type Position = {
   readonly after: Id | null
@@ -59,13 +59,13 @@ export class Journal {
   constructor(db: MigratedDatabase, env: ClientEnv, nodeId?: string) {
     this.#db = db
     this.#env = env
-    this.#rows = db.collections.get(MIGRATION_JOURNAL, OPTIONS)
+    this.#rows = db.tables.get(MIGRATION_JOURNAL, OPTIONS)
     this.#nodeId = nodeId
     this.#owner = nodeId === undefined ? env.uniqueId() : `${env.uniqueId()}@${nodeId}`
   }
 
   async create(): Promise<void> {
-    await this.#db.collections.create(MIGRATION_JOURNAL, OPTIONS)
+    await this.#db.tables.create(MIGRATION_JOURNAL, OPTIONS)
   }
 
   async pending<Step extends { readonly name: string }>(steps: readonly Step[]): Promise<Step[]> {
@@ -174,7 +174,7 @@ export class Journal {
 
   #writeLocked(saved: readonly JournalRow[], deleted: readonly string[]): Promise<boolean> {
     return this.#db.transaction(async (tx) => {
-      const rows = tx.collection(this.#rows)
+      const rows = tx.table(this.#rows)
       if ((await rows.get([LOCK], { fields: ['value'] }))[0]?.value !== this.#owner) return false
       if (saved.length > 0) await rows.upsert(saved)
       if (deleted.length > 0) await rows.delete(deleted)
@@ -195,16 +195,13 @@ export class Journal {
   ): Promise<boolean> {
     const key = { id, ...(tenant !== undefined && { tenant: String(tenant) }) }
     const { name } = await outsideStep(async () => {
-      if (tenant !== undefined) return this.#db.collections.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
+      if (tenant !== undefined) return this.#db.tables.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
       return hashTag === undefined ? this.#rows : this.#createTagged(hashTag)
     })
     const commit = async (tx: Transaction): Promise<boolean> => {
-      if ((await tx.collection(name).getBy(key)) !== null) return false
-      await tx.collection(name).upsert([{ ...key, value: '', count: 0 }])
-      await callback(
-        tx,
-        async (other) => (await tx.collection(name).count({ where: { ...key, id: other } })) > 0,
-      )
+      if ((await tx.table(name).getBy(key)) !== null) return false
+      await tx.table(name).upsert([{ ...key, value: '', count: 0 }])
+      await callback(tx, async (other) => (await tx.table(name).count({ where: { ...key, id: other } })) > 0)
       return true
     }
     return this.#db.transaction(commit, { signal })
@@ -213,7 +210,7 @@ export class Journal {
   #createTagged(hashTag: string): Promise<{ readonly name: string }> {
     // A hash tag may have characters that the name of a table cannot have.
     const suffix = /^\w{1,200}$/.test(hashTag) ? hashTag : digestOf(hashTag)
-    return this.#db.collections.create(`${MIGRATION_JOURNAL}_${suffix}`, { ...OPTIONS, hashTag })
+    return this.#db.tables.create(`${MIGRATION_JOURNAL}_${suffix}`, { ...OPTIONS, hashTag })
   }
 
   /** Whether a backfill has started: it has stored a position or, on a sharded table, the name of the shard key. */
@@ -229,8 +226,8 @@ export class Journal {
 
   /** Reads a backfill's position from the journal table that `known` names. Returns `known` if none is stored there. */
   async current(key: string, known: Position, tx?: Transaction): Promise<Position> {
-    const rows = this.#db.collections.get(known.journal ?? MIGRATION_JOURNAL, OPTIONS)
-    const [row] = await (tx?.collection(rows) ?? rows).get([key])
+    const rows = this.#db.tables.get(known.journal ?? MIGRATION_JOURNAL, OPTIONS)
+    const [row] = await (tx?.table(rows) ?? rows).get([key])
     return row === undefined ? known : (fromWideJson(row.value) as Position)
   }
 
@@ -240,7 +237,7 @@ export class Journal {
     tx: Transaction,
     name: string = position.journal ?? MIGRATION_JOURNAL,
   ): Promise<void> {
-    await tx.collection(name).upsert([{ id: key, value: toWideJson(position), count: position.rows }])
+    await tx.table(name).upsert([{ id: key, value: toWideJson(position), count: position.rows }])
   }
 
   /**
@@ -258,7 +255,7 @@ export class Journal {
   }
 
   async createBuckets(): Promise<void> {
-    await this.#db.collections.create(BUCKET_JOURNAL, { ...OPTIONS, shardBy: 'id' })
+    await this.#db.tables.create(BUCKET_JOURNAL, { ...OPTIONS, shardBy: 'id' })
   }
 
   /** Records that a backfill of a sharded table has passed all buckets. */

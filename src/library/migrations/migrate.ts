@@ -140,7 +140,7 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
     warn,
     record,
     rows: new StepRows(record, warn),
-    ownWrites: new OwnWrites(db.collections, record),
+    ownWrites: new OwnWrites(db.tables, record),
     calls,
     signal,
     report: (progress) => onProgress({ step: name, state: 'running', ...progress }),

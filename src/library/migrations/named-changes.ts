@@ -181,6 +181,6 @@ async function tablesUsedBy(callback: (tx: Transaction) => unknown, tx: Transact
     names.add(opened.name)
     return opened
   }
-  await callback({ ...tx, table, collection: table } as Transaction)
+  await callback({ ...tx, table } as Transaction)
   return [...names]
 }

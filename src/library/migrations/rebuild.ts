@@ -1,5 +1,5 @@
 /**
- * `collections.rebuild()`: some changes, such as a field's type, cannot be made in place. A rebuild freezes the table against
+ * `tables.rebuild()`: some changes, such as a field's type, cannot be made in place. A rebuild freezes the table against
  * writes, copies its rows through the application's transform into a staging table, and switches to the copy atomically
  * (docs/internals/design/collections/rebuilds.md).
  *

@@ -58,7 +58,6 @@ export async function runReadOnly(
   const tx = {
     attempt: 1,
     table,
-    collection: table,
     // The type omits these, but JavaScript callers need an explanation.
     keys: new Proxy({}, { get: () => refuse }),
     ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),

@@ -10,7 +10,7 @@ const { execute } = await suites.testAdapter({
   adapter: () => adapter,
   // The suites change the types of IDs and fields, so they expect new tables.
   runMigrations: async () => {
-    for (const name of await db.collections.list()) await db.collections.drop(name)
+    for (const name of await db.tables.list()) await db.tables.drop(name)
     adapter = holdfastAdapter(db)
   },
   tests: [

@@ -30,7 +30,7 @@ const [adapter] = adapters
 
 const race = (run) => Promise.all(Array.from({ length: RACERS }, (_, at) => run(at % 2, at)))
 const request = (email) => ({ body: { email, name: email, password: 'long enough' }, asResponse: true })
-const count = (name, where = {}) => db.collections.get(name).count({ where })
+const count = (name, where = {}) => db.tables.get(name).count({ where })
 
 test('of racing sign-ups with one email, one succeeds and the others get a client error', async () => {
   for (let round = 1; round <= 5; round++) {
@@ -114,7 +114,7 @@ test('plugins extend existing collections, and deleting a user deletes the rows 
 test('an administrator filters users by a date without a time', async () => {
   const signedUp = await instances[0].api.signUpEmail(request('admin@example.com'))
   const { user } = await signedUp.json()
-  await db.collections.get('user').update([user.id], { createdAt: new Date('2019-12-31') })
+  await db.tables.get('user').update([user.id], { createdAt: new Date('2019-12-31') })
   const { users } = await authOn(db, [admin({ adminUserIds: [user.id] })]).api.listUsers({
     headers: { cookie: signedUp.headers.get('set-cookie').split(';')[0] },
     query: { filterField: 'createdAt', filterOperator: 'lt', filterValue: '2020-01-01' },
@@ -125,7 +125,7 @@ test('an administrator filters users by a date without a time', async () => {
 test('lists page beyond the window of one query', async () => {
   await adapter.count({ model: 'user' })
   const emails = Array.from({ length: 17_000 }, (_, at) => `${99_999 - at}@example.org`)
-  await db.collections.get('user').insert(emails.map((email) => ({ id: email, name: 'bulk', email })))
+  await db.tables.get('user').insert(emails.map((email) => ({ id: email, name: 'bulk', email })))
   const list = {
     model: 'user',
     where: [{ field: 'name', value: 'bulk' }],

@@ -157,31 +157,31 @@ test('the adapter leaves a table unchanged that it cannot use', async () => {
   const db = await open({ dataDir: ':memory:' })
   context.after(() => db.close())
   const adapter = holdfastAdapter(db)(optionsOf())
-  await db.collections.create('account', { id: 'string', schema: { balance: 'integer' } })
+  await db.tables.create('account', { id: 'string', schema: { balance: 'integer' } })
   await expect(adapter.count({ model: 'account' })).rejects.toThrow(/'account': it has no field .*modelName/)
-  expect(await db.collections.describe('account')).toEqual({
+  expect(await db.tables.describe('account')).toEqual({
     fields: { id: 'string', balance: 'integer' },
     hashTag: null,
   })
-  await db.collections.create('user', {
+  await db.tables.create('user', {
     id: 'string',
     schema: { name: 'string', email: 'string', createdAt: 'string' },
   })
   await expect(adapter.count({ model: 'user' })).rejects.toThrow(
     /'createdAt' is 'string', not 'date'.*--type/,
   )
-  await db.collections.create('two_factor', { schema: { note: 'string' } })
+  await db.tables.create('two_factor', { schema: { note: 'string' } })
   expect(await adapter.count({ model: 'twoFactor' })).toBe(0)
-  expect((await db.collections.describe('twoFactor')).hashTag).toBe('auth')
+  expect((await db.tables.describe('twoFactor')).hashTag).toBe('auth')
 })
 
 test('an adopted table stays usable after a rebuild gives it the hash tag', async () => {
   const db = await open({ dataDir: ':memory:' })
   context.after(() => db.close())
   const options = { id: 'string', schema: { name: 'string', email: 'string', email_verified: 'integer' } }
-  const users = await db.collections.create('user', options)
+  const users = await db.tables.create('user', options)
   await users.insert([{ id: 'a', name: 'Sales', email: LOGIN.email, email_verified: 1 }])
-  await db.collections.rebuild('user', { ...options, hashTag: 'auth' })
+  await db.tables.rebuild('user', { ...options, hashTag: 'auth' })
   const find = (hashTag) => holdfastAdapter(db, { hashTag })(optionsOf()).findMany({ model: 'user' })
   expect(await find('auth')).toMatchObject([{ id: 'a', emailVerified: true }])
   await expect(find('other')).rejects.toThrow(/hashTag auth, not other/)
@@ -191,14 +191,14 @@ test('the unit of Unix times survives a distant date and an empty table', async 
   const db = await open({ dataDir: ':memory:' })
   context.after(() => db.close())
   const [now, never] = [new Date('2024-03-01'), new Date('9999-12-31')]
-  const users = await db.collections.create('user', {
+  const users = await db.tables.create('user', {
     id: 'string',
     schema: { name: 'string', email: 'string', created_at: 'integer', ban_expires: 'integer?' },
   })
   await users.insert([
     { id: 'a', name: 'Sales', email: LOGIN.email, created_at: now / 1000, ban_expires: never / 1000 },
   ])
-  const tokens = await db.collections.create('verification', {
+  const tokens = await db.tables.create('verification', {
     id: 'string',
     schema: { identifier: 'string', value: 'string', expires_at: 'integer' },
   })

@@ -9,8 +9,8 @@ const initializer = {
   checkpointerName: 'holdfast',
   createCheckpointer: () => new HoldfastSaver(db),
   destroyCheckpointer: async () => {
-    for (const name of await db.collections.list())
-      await db.collections.get(name).delete({ where: { id: { ne: null } } })
+    for (const name of await db.tables.list())
+      await db.tables.get(name).delete({ where: { id: { ne: null } } })
   },
 }
 validate(initializer)

@@ -48,14 +48,14 @@ test('a chat of 500 turns keeps every message and its history, without a copy fo
 
   let bytes = 0
   const rows = { where: { thread: 'long' } }
-  for await (const { value } of db.collections.get('langgraph_blocks').scan(rows)) bytes += value.length
+  for await (const { value } of db.tables.get('langgraph_blocks').scan(rows)) bytes += value.length
   await annotate(`${bytes} bytes of blocks`)
   // A copy for each message would take 500 times the size of the chat.
   expect(bytes).toBeLessThan(20 * texts.join('').length)
 
   await chats[0].invoke(say(texts[0]), threadOf('other'))
   await new HoldfastSaver(db).deleteThread('long')
-  for (const name of await db.collections.list()) expect(await db.collections.get(name).count(rows)).toBe(0)
+  for (const name of await db.tables.list()) expect(await db.tables.get(name).count(rows)).toBe(0)
   expect(await textsAt(threadOf('other'))).toEqual(texts.slice(0, 2))
 })
 
@@ -95,7 +95,7 @@ test('a state can outgrow the limit of one value', async () => {
 })
 
 const saver = new HoldfastSaver(db)
-const countOf = (table, thread) => db.collections.get(`langgraph_${table}`).count({ where: { thread } })
+const countOf = (table, thread) => db.tables.get(`langgraph_${table}`).count({ where: { thread } })
 
 test('prune keeps the latest state of a trimmed chat, also while it runs', async () => {
   const lines = Annotation({ reducer: (all, more) => all.concat(more).slice(-40), default: () => [] })

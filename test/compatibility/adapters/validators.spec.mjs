@@ -16,13 +16,12 @@ test.each(
   Object.entries({
     single: (users, values) => users.insert([{ id: 1, ...values }]),
     commit: async (users, values) => db.atomic().updateRows(users, [1], values).commit(),
-    transaction: (users, values) =>
-      db.transaction((tx) => tx.collection(users).upsert([{ id: 1, ...values }])),
+    transaction: (users, values) => db.transaction((tx) => tx.table(users).upsert([{ id: 1, ...values }])),
     backfill: (users, values) =>
       db.migrate([{ name: 'emails', run: ({ backfill }) => backfill(users, () => values) }]),
   }),
 )('Valibot converts and refuses values: %s', async (name, write) => {
-  const users = await db.collections.create(name, USERS)
+  const users = await db.tables.create(name, USERS)
   const before = await users.insert([{ id: 1, email: 'old@example.com' }], { returning: true })
   await expect(write(users, { email: 'ada' })).rejects.toMatchObject({
     code: 'parameterInvalid',

@@ -126,7 +126,7 @@ function rowWriter(addresses: readonly string[]): Writer {
     },
     read: async (db) => {
       const ids = Array.from({ length: ROW_IDS }, (_, id) => id)
-      const rows = await db.collections.get(COLLECTION).get(ids)
+      const rows = await db.tables.get(COLLECTION).get(ids)
       const found = ascending(rows.map((row) => Number(row['step'])))
       const steps = found.at(-1) ?? 0
       assert.deepEqual(found, latestSteps(steps, ROW_IDS))

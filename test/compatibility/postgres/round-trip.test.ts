@@ -56,10 +56,10 @@ test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
   await untilStaged(first, killed, 'orders')
   killed.kill('SIGKILL')
   await killed.exited
-  assert((await first.db.collections.list()).every((name) => name.startsWith('_import_')))
+  assert((await first.db.tables.list()).every((name) => name.startsWith('_import_')))
   // The second run must see the first of these changes, and not the second.
   await sql.query('DELETE FROM orders WHERE id = 3')
-  const leftovers = await first.db.collections.list()
+  const leftovers = await first.db.tables.list()
   const again = start(t, first, words)
   await untilStaged(first, again, 'docs', leftovers)
   await sql.query('DELETE FROM types')
@@ -89,7 +89,7 @@ test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
         before,
         'the declarations change nothing',
       )
-      assert.deepEqual((await db.collections.list()).sort(), Object.keys(tables).sort())
+      assert.deepEqual((await db.tables.list()).sort(), Object.keys(tables).sort())
       await checkTables(tables)
       await checkOrders(db, sql)
     })
@@ -132,9 +132,7 @@ async function untilStaged(
   for (; ; await sleep(5)) {
     assert.doesNotMatch(err(), /peak \d+/)
     if (
-      (await db.collections.list()).some(
-        (name) => name.startsWith(`_import_${table}_`) && !known.includes(name),
-      )
+      (await db.tables.list()).some((name) => name.startsWith(`_import_${table}_`) && !known.includes(name))
     )
       return
   }
@@ -155,7 +153,7 @@ async function checkDryRun({ db, run }: CliNode, url: string): Promise<void> {
   ])
     assert.match(err, note)
   assert.doesNotMatch(err, /lower_mail|FOREIGN KEY/)
-  assert.deepEqual(await db.collections.list(), [])
+  assert.deepEqual(await db.tables.list(), [])
 }
 
 async function checkPasswords({ run }: CliNode, url: string): Promise<void> {
@@ -221,7 +219,7 @@ async function checkTables({ types, user, docs, log, shop_Order_Lines: lines }: 
 
 /** Compares every row with PostgreSQL's own JSON of it, to the microsecond. */
 async function checkOrders(db: Database, sql: Client): Promise<void> {
-  const orders = db.collections.get('orders')
+  const orders = db.tables.get('orders')
   assert.equal(await orders.count(), ROWS - 1)
   assert.deepEqual(await orders.listIndexes(), ['(customer, created)', 'reference'])
   for (let gt = 0; gt < ROWS; gt += 10_000) {

@@ -252,6 +252,6 @@ test('PostgreSQL schemas and settings', async (t) => {
     await sql.connect()
     await t.test(name, () => check({ node, sql, url }))
     await sql.end()
-    for (const table of await node.db.collections.list()) await node.db.collections.drop(table)
+    for (const table of await node.db.tables.list()) await node.db.tables.drop(table)
   }
 })

@@ -34,7 +34,7 @@ export class LibraryLoad {
   }
 
   async #run(db: Database, name: string): Promise<void> {
-    const rows = await db.collections.create(name, { dimension: 2, metric: 'L2', hashTag: name })
+    const rows = await db.tables.create(name, { dimension: 2, metric: 'L2', hashTag: name })
     const [counter, jobs] = [`{${name}}:counter`, `{${name}}:jobs`]
     while (!this.#isStopped) {
       const id = this.#rounds + 1

@@ -10,25 +10,25 @@ import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 const STOPS = [0, 1, 2, 3, 4, 5, 6, 7, 8, 'backfill'] as const
 
 function migrate(db: current.Database, name: string, stop?: (typeof STOPS)[number]): Promise<string[]> {
-  const { collections } = db
+  const { tables } = db
   const options = {
     schema: { price: 'integer', copy: 'integer?', until: 'date?' },
     ...(name.startsWith('sharded') && { shardBy: 'id' }),
   } as const
   const run: current.Migration['run'] = async ({ backfill }) => {
     const calls = [
-      () => collections.create(name, options),
-      () => collections.rebuild(name, options, ({ price }) => ({ price: Number(price) + 1 })),
+      () => tables.create(name, options),
+      () => tables.rebuild(name, options, ({ price }) => ({ price: Number(price) + 1 })),
       () =>
         backfill(name, ({ id, price }) =>
           stop === 'backfill' && id === 30 ? assert.fail('interrupted') : { price: Number(price) * 100 },
         ),
       () => backfill(name, ({ price }) => ({ copy: price })),
-      () => collections.dropField(name, 'price'),
-      () => collections.addField(name, 'price', 'string?'),
+      () => tables.dropField(name, 'price'),
+      () => tables.addField(name, 'price', 'string?'),
       () => backfill(name, ({ copy }) => ({ price: String(copy) })),
-      () => collections.setExpiry(name, 'until'),
-      () => collections.dropField(name, 'copy'),
+      () => tables.setExpiry(name, 'until'),
+      () => tables.dropField(name, 'copy'),
     ]
     for (const [at, call] of calls.entries()) {
       await call()
@@ -48,7 +48,7 @@ for (const release of [RELEASE_0_7, RELEASE_0_8])
     await using old = await previous.connect(url)
     const interrupt = async (by: current.Database, kind: string): Promise<void> => {
       for (const stop of STOPS) {
-        const table = await by.collections.create(kind + stop, {
+        const table = await by.tables.create(kind + stop, {
           schema: { price: 'integer' },
           ...(kind === 'sharded' && { shardBy: 'id' }),
         })
@@ -59,13 +59,13 @@ for (const release of [RELEASE_0_7, RELEASE_0_8])
     const resume = async (by: current.Database, kind: string): Promise<void> => {
       for (const name of STOPS.map((stop) => kind + stop)) {
         assert.deepEqual(await migrate(by, name), [name])
-        assert.deepEqual(await by.collections.get(name).countBy('price'), [{ value: '600', count: 40 }], name)
+        assert.deepEqual(await by.tables.get(name).countBy('price'), [{ value: '600', count: 40 }], name)
       }
     }
     await interrupt(db, 'rollback')
     await resume(old, 'rollback')
     if (release === RELEASE_0_7)
-      await assert.rejects(db.collections.rebuild('rollback0', {}, undefined, { allowLoss: [] }), {
+      await assert.rejects(db.tables.rebuild('rollback0', {}, undefined, { allowLoss: [] }), {
         code: 'unimplemented',
       })
     for (const kind of ['early', 'plain', 'sharded']) await interrupt(old, kind)
@@ -133,7 +133,7 @@ test('0.8.0: either release recognizes a function that calls table() on an objec
   ] as const) {
     const table = await db.tables.create(name, options)
     await table.insert([{ id: 1, price: 5 }])
-    for (const by of [first, second]) await by.collections.rebuild(name, options, cents)
+    for (const by of [first, second]) await by.tables.rebuild(name, options, cents)
     assert.deepEqual(await table.countBy('price'), [{ value: 500, count: 1 }], name)
 
     const deploy = (by: current.Database) =>

@@ -65,9 +65,9 @@ for (const release of releasesSince(RELEASE_0_7))
       await using db = await current.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`)
       previews.resetCalls()
       for (const [name, options] of Object.entries(TABLES)) {
-        await db.collections.create(name, options as object)
-        await db.collections.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
-        await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.collection(name)) : undefined))
+        await db.tables.create(name, options as object)
+        await db.tables.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
+        await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.table(name)) : undefined))
       }
       return previews.calls.map(
         ({ arguments: [statement, { observed }] }) => `${observed.digest} ${JSON.stringify(statement)}`,

@@ -115,7 +115,7 @@ for (let seed = SEED; seed < SEED + SEEDS; seed++)
     const sides: Side[] = []
     for (const library of [current, released])
       sides.push(await startSide(stack, library, await temporaryDirectory(t)))
-    const catalogs = sides.map(({ lenient }) => lenient['open()'].collections)
+    const catalogs = sides.map(({ lenient }) => lenient['open()'].tables)
     const random = createSimRandom(seed)
     const generator = new StatementGenerator(random.fork('statements'))
     const tables = [...TABLES]

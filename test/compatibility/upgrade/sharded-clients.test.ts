@@ -14,18 +14,18 @@ test('neither a client of release 0.6.0 nor a Milvus client confuses tenants tha
   await node.start('current')
   const url = `holdfast://127.0.0.1:${node.ports.redis}`
   await using db = await current.connect(url)
-  const table = await db.collections.create('notes', { ...OPTIONS, shardBy: 'tenant' })
+  const table = await db.tables.create('notes', { ...OPTIONS, shardBy: 'tenant' })
 
   await using old = await ((await importFromRelease(RELEASE_0_6, 'src/index.ts')) as typeof current).connect(
     url,
   )
-  const notes = await old.collections.create('notes', OPTIONS)
+  const notes = await old.tables.create('notes', OPTIONS)
   assert.deepEqual(await notes.insert([row('a'), row('b'), row('c')]), [1, 1, 1])
   for (const call of [() => notes.get([1]), () => notes.update([1], { n: 9 }), () => notes.delete([1])])
     await assert.rejects(call, { code: 'parameterInvalid', message: /sharded by 'tenant'/ })
   const change = (n: number, ...tenants: string[]) =>
     old.transaction(async (tx) => {
-      for (const tenant of tenants) await tx.collection(notes).update({ where: { tenant, id: 1 } }, { n })
+      for (const tenant of tenants) await tx.table(notes).update({ where: { tenant, id: 1 } }, { n })
     })
   await change(1, 'a', 'a')
   await assert.rejects(change(9, 'a', 'b'), { code: 'crossShard' })

@@ -80,7 +80,7 @@ for (const release of releasesToUpgrade(RELEASE_0_6))
     const dataDir = await temporaryDirectory(t)
     const owner = await startReleased(t, release, dataDir)
     await using db = await open({ dataDir, shared: true, onLog: () => {} })
-    const table = await db.collections.create('rows', { schema: { text: 'string' } })
+    const table = await db.tables.create('rows', { schema: { text: 'string' } })
     const rows = [{ id: 1, text: 'a' }]
     await table.insert(rows)
     assert.deepEqual(await Promise.all([table.get([1]), table.count()]), [rows, 1])

@@ -30,10 +30,8 @@ const ROWS_MAX = 16_384
 
 const toFailure = (error: unknown): Failure => new Failure(error)
 
-const handleOf = ({ collections }: Database, { table, isTyped }: Statement): Collection =>
-  isTyped
-    ? (collections.get(table.name, table.options as never) as unknown as Collection)
-    : collections.get(table.name)
+const handleOf = ({ tables }: Database, { table, isTyped }: Statement): Collection =>
+  isTyped ? (tables.get(table.name, table.options as never) as unknown as Collection) : tables.get(table.name)
 
 const invoke = (target: object, method: string, args: readonly unknown[]): unknown =>
   Reflect.apply(Reflect.get(target, method) as () => unknown, target, args)
@@ -64,7 +62,7 @@ export class StatementRunner {
           results: await inOrder(statements, (one) => this.#call(handleOf(db, one), one).catch(toFailure)),
         }
       const callback = async (tx: Transaction): Promise<Outcome> => {
-        const call = (one: Statement) => this.#call(tx.collection(handleOf(db, one)), one)
+        const call = (one: Statement) => this.#call(tx.table(handleOf(db, one)), one)
         const caught = (one: Statement) => call(one).catch(toFailure)
         const results = await (run === 'pipelined'
           ? Promise.all(statements.map(caught))
@@ -92,7 +90,7 @@ export class StatementRunner {
   }
 
   async rowsOf(db: Database, table: Table): Promise<Row[]> {
-    const rows = await db.collections.get(table.name).query({ limit: ROWS_MAX })
+    const rows = await db.tables.get(table.name).query({ limit: ROWS_MAX })
     return this.#renamed(table, rows, true) as Row[]
   }
 

@@ -160,7 +160,7 @@ export async function createTables(db: Database): Promise<void> {
   try {
     for (const { name, origin, options } of TABLES)
       if (origin === 'milvus') await createWithMilvus(milvus, name)
-      else await db.collections.create(name, origin === 'dynamic' ? {} : (options as object))
+      else await db.tables.create(name, origin === 'dynamic' ? {} : (options as object))
   } finally {
     await milvus.closeConnection()
   }

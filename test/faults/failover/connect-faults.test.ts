@@ -61,7 +61,7 @@ async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<
   const resubscribed = Promise.withResolvers<void>()
   const subscription = await db.subscribe(name, { onResubscribe: resubscribed.resolve })
   const idle = db.keys.command('BLPOP', `${name}:idle`, 0)
-  const rows = await db.collections.create(name, { dimension: 2, id: 'auto' })
+  const rows = await db.tables.create(name, { dimension: 2, id: 'auto' })
   const insert: Step = async (count) => {
     await rows.insert([{ vector: [1, count], count }])
     assert.equal(await rows.count({ filter: 'count == {count}', values: { count } }), 1)

@@ -30,7 +30,7 @@ export function createDocumentWorkload(): Workload {
     async connect({ endpoints: { redis } }) {
       await db?.close()
       db = await connect(`holdfast://${redis.host}:${redis.port}`)
-      rows = await db.collections.create('documents', OPTIONS)
+      rows = await db.tables.create('documents', OPTIONS)
     },
     async write(item) {
       await rows.upsert([rowOf(item)]).catch((cause: unknown) => {

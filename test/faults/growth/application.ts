@@ -22,8 +22,8 @@ const noteOf = (serial: number, edits = 0) => ({
 })
 
 async function declare(db: Database) {
-  const accounts = await db.collections.create('accounts', ACCOUNTS)
-  const notes = await db.collections.create('notes', NOTES)
+  const accounts = await db.tables.create('accounts', ACCOUNTS)
+  const notes = await db.tables.create('notes', NOTES)
   return { db, accounts, notes, uploads: db.queues.get<number>('uploads') }
 }
 type Handles = Awaited<ReturnType<typeof declare>>
@@ -103,7 +103,7 @@ export class Application {
   async #upload({ db, accounts, uploads }: Handles): Promise<void> {
     const serial = this.#initialRows + this.#uploads++
     await db.transaction(async (tx) => {
-      await tx.collection(accounts).update([tenantOf(serial)], { uploads: increment(1) })
+      await tx.table(accounts).update([tenantOf(serial)], { uploads: increment(1) })
       tx.command('INCR', 'accepted')
       tx.enqueue(uploads, serial)
     })
@@ -113,8 +113,8 @@ export class Application {
     const serial = randomInt(this.#initialRows)
     const [key, edits] = [keyOf(serial), this.#edits.get(serial) ?? 0]
     await db.transaction(async (tx) => {
-      assert.deepEqual(await tx.collection(notes).get([key]), [noteOf(serial, edits)])
-      await tx.collection(notes).update([key], { edits: increment(1) })
+      assert.deepEqual(await tx.table(notes).get([key]), [noteOf(serial, edits)])
+      await tx.table(notes).update([key], { edits: increment(1) })
     })
     await db
       .atomic()

@@ -51,11 +51,11 @@ const cluster = await startCluster({ nodes: 3 })
 const nodes = [...cluster.nodes]
 const first = cluster.node('n1')
 const db = await connect(`holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`)
-const orders = await db.collections.create('orders', {
+const orders = await db.tables.create('orders', {
   schema: { tenant: 'string', created: 'integer', note: 'string', credits: 'integer', views: 'integer' },
   indexes: [['tenant', 'created']],
 })
-const articles = await db.collections.create('articles', { analyzer: 'english' })
+const articles = await db.tables.create('articles', { analyzer: 'english' })
 
 const written = { orders: rowCount, articles: textCount, views: 0 }
 const failures: unknown[] = []
@@ -110,7 +110,7 @@ const CALLS: Readonly<Record<string, () => Promise<void>>> = {
   },
   transaction: () =>
     db.transaction(async (tx) => {
-      const table = tx.collection(orders)
+      const table = tx.table(orders)
       const id = randomInt(rowCount - 1)
       const [payer, payee] = await table.get([id, id + 1])
       assert(payer && payee, 'a row is missing')

@@ -13,7 +13,7 @@ import { NodeThread } from '../../../src/library/node-thread.ts'
 import { createCollections } from '../../../src/library/tables/collections.ts'
 import { EXIT_CODE, FAULT_CHANNEL, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
 
-type Opened = Pick<Database, 'collections' | 'close'>
+type Opened = Pick<Database, 'close'> & { readonly tables: Omit<Database['tables'], 'relate'> }
 
 const BATCH_ROWS = 20
 const SEARCHERS = 8
@@ -77,13 +77,13 @@ async function openFaulty(dataDir: string): Promise<Opened> {
   })
   await thread.call('start', { dataDir })
   return {
-    collections: createCollections(Object.assign(thread, { policy: createPolicy({}) })),
+    tables: createCollections(Object.assign(thread, { policy: createPolicy({}) })),
     close: () => thread.close(),
   }
 }
 
 async function work(db: Opened, number: number): Promise<void> {
-  const collection = db.collections.get('rows')
+  const collection = db.tables.get('rows')
   const insert = async (batch: number): Promise<void> => {
     const first = LOADED_ROWS + batch * BATCH_ROWS
     await collection.insert(rowsFrom(first, BATCH_ROWS))

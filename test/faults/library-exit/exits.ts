@@ -65,7 +65,7 @@ process.exitCode = exitTimesMs.length === count ? 0 : 1
 
 async function createTemplate(): Promise<void> {
   const db = await open({ dataDir: template })
-  await (await db.collections.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))
+  await (await db.tables.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))
   const indexes = join(template, 'indexes')
   while (!existsSync(indexes) || !readdirSync(indexes).some((name) => name.endsWith('.index')))
     await sleep(50)
@@ -134,7 +134,7 @@ async function run(plan: Plan): Promise<number> {
 async function verify(dataDir: string, rows: number): Promise<void> {
   const db = await open({ dataDir })
   try {
-    const collection = db.collections.get('rows')
+    const collection = db.tables.get('rows')
     assert.equal(await collection.count({ filter: `id < ${rows}` }), rows, 'acknowledged rows are missing')
     const [last] = await collection.query({ filter: `id == ${rows - 1}`, fields: ['vector'] })
     assert.deepEqual(Float32Array.from(last?.['vector'] as number[]), vectorOf(rows - 1))

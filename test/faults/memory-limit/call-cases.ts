@@ -31,8 +31,8 @@ const SUM_OF_LENGTHS =
 const NESTED = Array.from({ length: 2_000 }, () => ({ a: [] }))
 
 const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, at) => first + at)
-const rows = ({ db }: Caller) => db.collections.get('rows')
-const documents = ({ db }: Caller) => db.collections.get('documents')
+const rows = ({ db }: Caller) => db.tables.get('rows')
+const documents = ({ db }: Caller) => db.tables.get('documents')
 const largeKeys = (count: number): string[] => range(count).map((at) => `large:${at}`)
 const hasLength = async (result: Promise<unknown>, length: number): Promise<void> =>
   assert.equal(((await result) as unknown[]).length, length)
@@ -54,18 +54,18 @@ export async function createCollections({ db, grpc }: Caller): Promise<void> {
     schema: { rank: 'integer' },
     vectorIndex: { efConstruction: 16 },
   } as const
-  for (const name of ['rows', 'released']) await db.collections.create(name, vectors)
-  await db.collections.create('narrow', {})
+  for (const name of ['rows', 'released']) await db.tables.create(name, vectors)
+  await db.tables.create('narrow', {})
   for (const collection_name of ['released', 'narrow'])
     await grpc.call('ReleaseCollection', { collection_name })
-  for (const name of ['nested', 'documents']) await db.collections.create(name, {})
+  for (const name of ['nested', 'documents']) await db.tables.create(name, {})
 }
 
 /** Matches the cases that read the data of `writeLargeValues`. */
 export const READS_LARGE_VALUES: RegExp = /documents|JSON|large value|GET|LRANGE|LPOP|KEYS/
 
 export async function writeLargeValues({ db }: Caller): Promise<void> {
-  const [nested, texts] = [db.collections.get('nested'), db.collections.get('documents')]
+  const [nested, texts] = [db.tables.get('nested'), db.tables.get('documents')]
   for (let first = 0; first < 1_024; first += 16)
     await nested.insert(range(16, first).map((id) => ({ id, list: NESTED })))
   // The many small rows hide the large ones from an average.
@@ -115,7 +115,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   'library query of nested JSON': [
     32,
     1_024,
-    ({ db }, limit) => hasLength(db.collections.get('nested').query({ limit }), limit),
+    ({ db }, limit) => hasLength(db.tables.get('nested').query({ limit }), limit),
   ],
   'library sort by documents': [
     64,
@@ -146,11 +146,11 @@ export const CASES: Readonly<Record<string, Case>> = {
     (c, n) =>
       documents(c).update(range(n, DOCUMENTS + 2_048 * c.number), { body: 'u'.repeat(DOCUMENT_BYTES) }),
   ],
-  'library upsert': [1_024, 40_000, ({ db }, n) => db.collections.get('released').upsert(copies(n))],
+  'library upsert': [1_024, 40_000, ({ db }, n) => db.tables.get('released').upsert(copies(n))],
   'library upsert of small rows': [
     16_384,
     1_000_000,
-    ({ db }, n) => db.collections.get('narrow').upsert(range(n).map((id) => ({ id, a: 1 }))),
+    ({ db }, n) => db.tables.get('narrow').upsert(range(n).map((id) => ({ id, a: 1 }))),
   ],
   'library delete by IDs': [16_384, 1_000_000, (c, n) => rows(c).delete(range(n, 1e6))],
   'library commit': [
@@ -161,8 +161,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   'library transaction': [
     1,
     24_000,
-    (c, n) =>
-      c.db.transaction((tx) => tx.collection(rows(c)).update(range(n, 4_096 * c.number), { rank: 2 })),
+    (c, n) => c.db.transaction((tx) => tx.table(rows(c)).update(range(n, 4_096 * c.number), { rank: 2 })),
   ],
   'library commit of keys': [
     4_096,

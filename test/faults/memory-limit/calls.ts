@@ -75,7 +75,7 @@ async function openCaller(cluster: LimitedCluster, number: number): Promise<Call
 }
 
 async function untilIndexed(cluster: LimitedCluster, { db, grpc }: Caller): Promise<void> {
-  for (const name of ['nested', 'documents']) await db.collections.get(name).count()
+  for (const name of ['nested', 'documents']) await db.tables.get(name).count()
   const request = { collection_name: 'rows' }
   await cluster.until('the rows are loaded and indexed', async () => {
     const { progress } = await grpc.retry<{ progress: string }>('GetLoadingProgress', request)
@@ -95,7 +95,7 @@ async function fill(cluster: LimitedCluster, caller: Caller): Promise<void> {
   await isAnswered(fillRows(caller))
   await untilIndexed(cluster, caller)
   const { usedBytes = 0, budgetBytes = 0 } = (await cluster.status()).storage.collectionMemory ?? {}
-  const count = await caller.db.collections.get('rows').count()
+  const count = await caller.db.tables.get('rows').count()
   console.log(
     `${count} rows; ${Math.round(usedBytes / MIB)} MiB used of a budget of ${Math.round(budgetBytes / MIB)}`,
   )

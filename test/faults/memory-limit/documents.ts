@@ -80,7 +80,7 @@ function report(step: string): void {
 async function start() {
   await node.start()
   const db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`, { deadlineMs: 540_000 })
-  return { db, rows: await db.collections.create('documents', OPTIONS) }
+  return { db, rows: await db.tables.create('documents', OPTIONS) }
 }
 
 async function writeAll(keys: readonly number[], version: number): Promise<void> {

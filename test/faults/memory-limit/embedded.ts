@@ -32,7 +32,7 @@ const { values } = parseArgs({
 
 async function runApplication(directory: string): Promise<void> {
   const db = await open({ dataDir: directory })
-  for (const name of ['nested', 'documents', 'rows']) await db.collections.get(name).count()
+  for (const name of ['nested', 'documents', 'rows']) await db.tables.get(name).count()
   const callers = Array.from({ length: 8 }, (_, number) => ({ number, db }) as unknown as Caller)
   const usedBytes = (): number =>
     1024 * Number(/RssAnon:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1])

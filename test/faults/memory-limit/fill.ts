@@ -86,7 +86,7 @@ function rowOf(id: number) {
 async function start() {
   await node.start()
   const db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`, { deadlineMs: 120_000 })
-  return { db, rows: db.collections.get('rows', OPTIONS) }
+  return { db, rows: db.tables.get('rows', OPTIONS) }
 }
 
 async function restart(mib: number): Promise<void> {
@@ -205,7 +205,7 @@ async function deleteMostRows(): Promise<void> {
 let client!: Awaited<ReturnType<typeof start>>
 try {
   client = await start()
-  await client.db.collections.create('rows', OPTIONS)
+  await client.db.tables.create('rows', OPTIONS)
   await fill()
   const capacity = live.length
   checkDoctor(/no memory for more rows.*cgroup/)

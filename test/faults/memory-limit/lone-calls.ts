@@ -28,7 +28,7 @@ export const LONE_CALLS: Readonly<Record<string, (db: Database) => Promise<void>
     assert.equal(await db.keys.command('STRLEN', 'large'), 24 * MIB)
   },
   async 'insert of 7,000, query of 9,000 and update of 6,000 rows of 768 dimensions'(db) {
-    const rows = await db.collections.create('rows', { dimension: 768, schema: { rank: 'integer' } })
+    const rows = await db.tables.create('rows', { dimension: 768, schema: { rank: 'integer' } })
     await rows.insert(rowsOf(range(7_000)))
     await rows.insert(rowsOf(range(2_000, 7_000)))
     assert.equal((await rows.query({ limit: 9_000 })).length, 9_000)

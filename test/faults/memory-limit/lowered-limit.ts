@@ -39,31 +39,30 @@ function isShortage(error: HoldfastError): false {
 }
 
 try {
-  await withLimit(2_048, async ({ collections }) => {
-    await writeReleased(await collections.create('rows', { dimension: 768 }), 45_000, withVector(768))
-    await writeReleased(await collections.create('vectors', { dimension: 7_500 }), 10_000, withVector(7_500))
-    await writeReleased(await collections.create('texts', {}), 10_000, (id) => ({
+  await withLimit(2_048, async ({ tables }) => {
+    await writeReleased(await tables.create('rows', { dimension: 768 }), 45_000, withVector(768))
+    await writeReleased(await tables.create('vectors', { dimension: 7_500 }), 10_000, withVector(7_500))
+    await writeReleased(await tables.create('texts', {}), 10_000, (id) => ({
       id,
       body: 'b'.repeat(30_000),
     }))
-    await (await collections.create('small', {})).insert([{ id: 1 }])
+    await (await tables.create('small', {})).insert([{ id: 1 }])
   })
-  await withLimit(512, async ({ collections }) => {
-    const rows = collections.get('rows')
+  await withLimit(512, async ({ tables }) => {
+    const rows = tables.get('rows')
     await rows.load()
     assert.equal(await rows.count(), 45_000)
     await cluster.until(
       'the rows exceed the planned budget',
       async () => ((await cluster.status()).storage.collectionMemory?.usedBytes ?? 0) > 160 * MIB,
     )
-    for (const name of ['rows', 'small'])
-      assert.equal(await collections.get(name).update([1], { seen: true }), 1)
+    for (const name of ['rows', 'small']) assert.equal(await tables.get(name).update([1], { seen: true }), 1)
     console.log('45,000 rows of 768 dimensions accept updates in 512 MiB')
     await rows.release()
   })
-  await withLimit(420, async ({ collections }) => {
+  await withLimit(420, async ({ tables }) => {
     for (const name of ['vectors', 'texts']) {
-      const rows = collections.get(name)
+      const rows = tables.get(name)
       await rows.load()
       if (name === 'vectors') await assert.rejects(rows.count(), { code: 'memoryExhausted' })
       await rows.delete(range(10_000).filter((id) => id % 100 >= 3))

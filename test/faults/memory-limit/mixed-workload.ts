@@ -98,7 +98,7 @@ type Accessor = {
 }
 
 async function openClient(db: Database): Promise<Record<Item['kind'], Accessor>> {
-  const rows = await db.collections.create('documents', { schema: { body: 'string' } })
+  const rows = await db.tables.create('documents', { schema: { body: 'string' } })
   const queue = db.queues.get<string>('jobs')
   const jobIds = new Map<string, string>()
   return {

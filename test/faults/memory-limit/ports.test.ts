@@ -25,7 +25,7 @@ test('with 128 MiB free, every port answers or refuses large calls', {
     }
     const query = (expr: string) =>
       grpc.call('Query', { collection_name: 'rows', expr, output_fields: ['*'] })
-    const rows = await db.collections.create('rows', {})
+    const rows = await db.tables.create('rows', {})
     const keys = Array.from({ length: 12 }, (_, at) => String(at))
     for (const key of keys) await db.keys.set(key, 'v'.repeat(8 * MIB))
     for (let id = 0; id < 48; id++) await rows.insert([{ id, body: 'b'.repeat(MIB) }])

@@ -66,11 +66,10 @@ test('a node serves more columns of long values than it may open files', {
   try {
     await using db = await connect(`holdfast://${node.redis.host}:${node.redis.port}`)
     for (let id = 0; id < 27; id++) {
-      await db.collections.create(`table${id}`, { schema })
-      await db.collections.get(`table${id}`).insert([rowOf(id)])
+      await db.tables.create(`table${id}`, { schema })
+      await db.tables.get(`table${id}`).insert([rowOf(id)])
     }
-    for (let id = 0; id < 27; id++)
-      assert.deepEqual(await db.collections.get(`table${id}`).get([id]), [rowOf(id)])
+    for (let id = 0; id < 27; id++) assert.deepEqual(await db.tables.get(`table${id}`).get([id]), [rowOf(id)])
     assert.equal(globSync(join(directory, 'indexes', '*.vectors')).length, 270)
   } finally {
     await node.kill()

@@ -64,7 +64,7 @@ function measure(): Usage {
 
 let db = await open({ dataDir })
 try {
-  const table = await db.collections.create('table', TABLE)
+  const table = await db.tables.create('table', TABLE)
   await table.insert(rows)
   const periods: Usage[] = []
   let round = 0
@@ -90,7 +90,7 @@ try {
   }
   await db.close()
   db = await open({ dataDir })
-  const reopened = await db.collections.create('table', TABLE)
+  const reopened = await db.tables.create('table', TABLE)
   assert.deepEqual(
     await reopened.query({ fields: ['round', 'text'], limit: 2 * ROWS }),
     rows.map(({ id, text }) => ({ id, round, text })),

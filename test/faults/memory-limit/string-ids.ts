@@ -41,7 +41,7 @@ const idOf = (number: number) => rowOf('uuids', number).id
 
 /** Deleting the oldest rows also makes the view compact their segment. */
 async function replaceOldest(db: Database): Promise<void> {
-  const table = db.collections.get('uuids')
+  const table = db.tables.get('uuids')
   for (let from = 0; from < replaced; from += BATCH_ROWS) {
     const numbers = Array.from({ length: Math.min(BATCH_ROWS, replaced - from) }, (_, at) => from + at)
     assert.equal(await table.delete(numbers.map(idOf)), numbers.length)
@@ -52,7 +52,7 @@ async function replaceOldest(db: Database): Promise<void> {
 /** Checks that the table has the rows from `first` on, and that the views' thread has survived under the limit. */
 async function verify(phase: string, first: number): Promise<void> {
   await withDatabase(node, async (db) => {
-    const table = db.collections.get('uuids')
+    const table = db.tables.get('uuids')
     const sample = Array.from({ length: BATCH_ROWS }, (_, at) =>
       Math.floor((at * (rows + replaced)) / BATCH_ROWS),
     )

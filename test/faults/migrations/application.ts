@@ -15,7 +15,7 @@ const SWITCHED_PAUSE_MS = 1_000
 
 if (import.meta.main) {
   await using db = await connect(process.argv[2] as string, DEADLINE)
-  const { collections } = db
+  const { tables } = db
   // Neither function is idempotent, so a row that passes one of them twice is detected.
   const toCents = (row: RowOf<typeof FIRST>): RowOf<typeof LAST> => ({
     ...row,
@@ -25,14 +25,14 @@ if (import.meta.main) {
     {
       name: 'rebuild',
       async run() {
-        await collections.rebuild(NAME, LAST, toCents)
+        await tables.rebuild(NAME, LAST, toCents)
         process.send?.({ step: 'switched', rows: 1, total: 1 })
         await sleep(SWITCHED_PAUSE_MS)
       },
     },
     {
       name: 'backfill',
-      run: ({ backfill }) => backfill(collections.get(NAME, LAST), ({ points }) => ({ points: points * 2 })),
+      run: ({ backfill }) => backfill(tables.get(NAME, LAST), ({ points }) => ({ points: points * 2 })),
     },
   ]
   await db.migrate(steps, { onProgress: (progress) => process.send?.(progress) })

@@ -45,7 +45,7 @@ let restarts = Promise.resolve()
 const cluster = await startCluster({ nodes: 3 })
 const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
 const db = await connect(url, DEADLINE)
-const orders = await db.collections.create(NAME, FIRST)
+const orders = await db.tables.create(NAME, FIRST)
 
 async function killLeader(): Promise<void> {
   const leader = await cluster.leader()
@@ -112,7 +112,7 @@ async function verify(): Promise<void> {
   assert.deepEqual(faults, [], 'the migration ended before its faults')
   assert(counts.applied > 0 && counts.refused > 0, 'no write overlapped the migration')
   const found = new Uint8Array(ids.length)
-  for await (const row of (await db.collections.create(NAME, LAST)).scan()) {
+  for await (const row of (await db.tables.create(NAME, LAST)).scan()) {
     const { id, serial, price, points } = row
     assert(found[serial] === 0 && id === (ids[serial] ?? id), `row ${id} is a duplicate, or was refused`)
     found[serial] = 1

@@ -21,7 +21,7 @@ export class LibraryWriter {
 
   static async start(endpoints: readonly Endpoint[]): Promise<LibraryWriter> {
     const db = await connect(`holdfast://${endpoints.map(({ host, port }) => `${host}:${port}`).join()}`)
-    const table = await db.collections.create(NAME, { schema: { n: 'integer' } })
+    const table = await db.tables.create(NAME, { schema: { n: 'integer' } })
     await table.insert([{ id: 1, n: 0 }])
     return new LibraryWriter(db)
   }
@@ -37,7 +37,7 @@ export class LibraryWriter {
     await Promise.all(this.#loops)
     await using db = this.#db
     const list = ((await db.keys.command('LRANGE', NAME, 0, -1)) as readonly unknown[]).map(Number)
-    const count = Number((await db.collections.get(NAME).get([1]))[0]?.['n'])
+    const count = Number((await db.tables.get(NAME).get([1]))[0]?.['n'])
     const stored = new Set(list)
     const { acknowledged, failed } = this.#updates
     const violations = [
@@ -71,7 +71,7 @@ export class LibraryWriter {
 
   async #update(): Promise<void> {
     const [{ status }] = await Promise.allSettled([
-      this.#db.collections.get(NAME).update([1], { n: increment(1) }),
+      this.#db.tables.get(NAME).update([1], { n: increment(1) }),
     ])
     this.#updates[status === 'fulfilled' ? 'acknowledged' : 'failed'] += 1
   }

@@ -66,9 +66,7 @@ async function checkRounds(db: Database, acknowledged: number): Promise<void> {
   const rounds = Number(await db.keys.get('rounds'))
   assert(rounds >= acknowledged, `${rounds} of ${acknowledged} rounds`)
   for (let id = 0; id < rounds; id++)
-    assert.deepEqual(await db.collections.get('rows').get([id]), [
-      { id, body: String(id).padEnd(100_000, '.') },
-    ])
+    assert.deepEqual(await db.tables.get('rows').get([id]), [{ id, body: String(id).padEnd(100_000, '.') }])
 }
 
 test('the API suite', (t) => runSuite(t, () => open({ dataDir: 'api' })))
@@ -141,15 +139,15 @@ test('a vector index is built, reopened and removed', async (t) => {
   const hasIndex = (): boolean =>
     existsSync('vectors/indexes') && readdirSync('vectors/indexes').some((name) => /\d.*\.index$/.test(name))
   const first = await openDuring(t, options)
-  const points = await first.collections.create('points', { dimension: 512 })
+  const points = await first.tables.create('points', { dimension: 512 })
   await points.insert(Array.from({ length: 2_000 }, (_, at) => ({ id: at + 1, vector: vectorOf(at + 1) })))
   await waitFor('an index file', hasIndex)
   await first.close()
   assert(hasIndex(), 'closing the database removed the index')
-  const { collections } = await openDuring(t, options)
-  assert.equal((await collections.get('points').search(vectorOf(7), { limit: 1 }))[0]?.row.id, 7)
+  const { tables } = await openDuring(t, options)
+  assert.equal((await tables.get('points').search(vectorOf(7), { limit: 1 }))[0]?.row.id, 7)
   assert(hasIndex())
-  await collections.drop('points')
+  await tables.drop('points')
   await waitFor('the removal of the index file', () => !hasIndex())
 })
 

@@ -28,7 +28,7 @@ const cluster = await startCluster({ nodes: 3, flags: ['--groups=2'] })
 const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
 const db = await connect(url, { deadlineMs: 60_000 })
 const queue = db.queues.get<Work>('{b}:jobs')
-const rows = await db.collections.create('rows', { dimension: 2, hashTag: 'b' })
+const rows = await db.tables.create('rows', { dimension: 2, hashTag: 'b' })
 const workers: ChildProcess[] = []
 const errors: Record<string, number> = {}
 const fenced = new Set<string | undefined>()

@@ -16,7 +16,7 @@ let load: Promise<void> | undefined
 
 async function runLoad(): Promise<void> {
   const queue = db.queues.get<string>('jobs')
-  const rows = await db.collections.create('rows', { id: 'auto', dimension: 2, schema: { name: 'string' } })
+  const rows = await db.tables.create('rows', { id: 'auto', dimension: 2, schema: { name: 'string' } })
   queue.work((job) => db.atomic().command('HINCRBY', 'done', job.data, 1).complete(job).commit(), {
     concurrency: 2,
     leaseMs: 5_000,

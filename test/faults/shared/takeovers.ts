@@ -60,7 +60,7 @@ async function verify(dataDir: string, members: readonly Member[], kills: number
   assert.deepEqual(new Set(Object.values(done)), new Set(['1']))
   assert.deepEqual([stats.completed, stats.failed], [Object.keys(done).length, 0])
   const rows: unknown[] = []
-  for await (const row of db.collections.get('rows').scan()) rows.push(row['name'])
+  for await (const row of db.tables.get('rows').scan()) rows.push(row['name'])
   const names = new Set(rows)
   assert.equal(names.size, rows.length)
   for (const [, name = ''] of rounds) assert(name in done && names.has(name), `${name} was lost`)

@@ -46,13 +46,13 @@ const handles = await Promise.all(
   hosts.map((_, at) => connect(`holdfast://${[...hosts.slice(at), ...hosts.slice(0, at)].join()}`, DEADLINE)),
 )
 const handle = (number = randomInt(handles.length)): Database => handles[number % handles.length] as Database
-const users = await handle().collections.create('users', USERS)
-const accounts = await handle().collections.create('accounts', ACCOUNTS)
-const savings = await handle().collections.create('savings', ACCOUNTS)
+const users = await handle().tables.create('users', USERS)
+const accounts = await handle().tables.create('accounts', ACCOUNTS)
+const savings = await handle().tables.create('savings', ACCOUNTS)
 /** The first three accounts are in a table of their own. */
 const tableOf = (id: number): typeof accounts => (id < 3 ? savings : accounts)
-const guests = await handle().collections.create('guests', { id: 'auto', schema: USERS.schema })
-const documents = await handle().collections.create('documents', DOCUMENTS)
+const guests = await handle().tables.create('guests', { id: 'auto', schema: USERS.schema })
+const documents = await handle().tables.create('documents', DOCUMENTS)
 const queue = handle(0).queues.get<number>('embed')
 
 /** Races alternate between a unique constraint, and a transaction that checks before it inserts. */
@@ -61,7 +61,7 @@ async function raceSignUps(): Promise<void> {
   const isConstrained = counts.races % 2 === 0
   const signUp = (db: Database): Promise<number[]> =>
     isConstrained
-      ? db.collections
+      ? db.tables
           .get(users.name, USERS)
           .insert([{ email }])
           .catch((error: unknown) => {
@@ -69,7 +69,7 @@ async function raceSignUps(): Promise<void> {
             throw error
           })
       : db.transaction(async (tx) => {
-          const rows = tx.collection(guests)
+          const rows = tx.table(guests)
           return (await rows.count({ where: { email } })) === 0 ? rows.insert([{ email }]) : []
         }, DEADLINE)
   const winners = (await Promise.all(range(SIGN_UPS).map((at) => signUp(handle(at))))).flat()
@@ -85,12 +85,12 @@ async function transfer(): Promise<void> {
   const [from, amount] = [randomInt(ACCOUNT_COUNT), 1 + randomInt(60)]
   const to = (from + 1 + randomInt(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT
   const isPaid = await handle().transaction(async (tx) => {
-    const rows = tx.collection(tableOf(from))
+    const rows = tx.table(tableOf(from))
     const [payer] = await rows.get([from])
     assert(payer !== undefined && payer.balance >= 0)
     if (payer.balance < amount) return false
     await rows.update([from], { balance: payer.balance - amount })
-    await tx.collection(tableOf(to)).update([to], { balance: increment(amount) })
+    await tx.table(tableOf(to)).update([to], { balance: increment(amount) })
     tx.command('INCR', 'transfers')
     return true
   }, DEADLINE)
@@ -103,11 +103,8 @@ async function transfer(): Promise<void> {
 /** Uses two reads, so that a transfer between them would change the total. */
 async function audit(): Promise<void> {
   const rows = await handle().transaction(async (tx) => {
-    const table = tx.collection(accounts)
-    return [
-      ...(await tx.collection(savings).get([0, 1, 2])),
-      ...(await table.query({ where: { id: { gt: 2 } } })),
-    ]
+    const table = tx.table(accounts)
+    return [...(await tx.table(savings).get([0, 1, 2])), ...(await table.query({ where: { id: { gt: 2 } } }))]
   }, DEADLINE)
   assert.equal(
     rows.reduce((sum, { balance }) => sum + balance, 0),
@@ -122,11 +119,11 @@ async function report(durationMs: number): Promise<void> {
     async (tx) => {
       const [found, scanned]: [number[], number[]] = [[], []]
       for (const id of range(ACCOUNT_COUNT)) {
-        for (const { balance } of await tx.collection(tableOf(id)).get([id])) found.push(balance)
+        for (const { balance } of await tx.table(tableOf(id)).get([id])) found.push(balance)
         await sleep(durationMs / ACCOUNT_COUNT)
       }
       for (const table of [savings, accounts])
-        for await (const { balance } of tx.collection(table).scan()) scanned.push(balance)
+        for await (const { balance } of tx.table(table).scan()) scanned.push(balance)
       assert.deepEqual(scanned, found)
       assert.equal(
         found.reduce((sum, balance) => sum + balance),
@@ -155,7 +152,7 @@ function hang(): Promise<void> {
     handle(0)
       .transaction(async (tx) => {
         await tx.keys.get(marker)
-        await tx.collection(tableOf(id)).update([id], { balance: increment(-1) }, { returning: true })
+        await tx.table(tableOf(id)).update([id], { balance: increment(-1) }, { returning: true })
         if (tx.attempt < stuckAttempt) return handle(1).keys.increment(marker)
         counts.stuck += 1
         return new Promise(() => resolve())
@@ -186,11 +183,11 @@ function startWorker(): void {
     async (job) => {
       await handle(0).transaction(async (tx) => {
         if (tx.attempt > 1) counts.jobConflicts += 1
-        const [row] = await tx.collection(documents).get([job.data])
+        const [row] = await tx.table(documents).get([job.data])
         await sleep(randomInt(100))
         // The job writes back the whole row that it read, which would undo a newer edit.
         if (row !== undefined && row.vector[0] === 0)
-          await tx.collection(documents).upsert([{ ...row, vector: [row.edit, 0] }])
+          await tx.table(documents).upsert([{ ...row, vector: [row.edit, 0] }])
         tx.complete(job)
       }, DEADLINE)
       counts.jobs += 1

@@ -7,7 +7,7 @@ const NONE = { sum: {}, avg: {}, min: {}, max: {} }
 
 export const AGGREGATE_CASES: Cases = {
   async 'aggregate skips nulls, orders groups and returns the declared types'(db) {
-    const sales = await db.collections.create('aggregated_sales', {
+    const sales = await db.tables.create('aggregated_sales', {
       schema: { shop: 'string?', isPaid: 'boolean', cents: 'integer?', kilos: 'number', at: 'date' },
     })
     assert.deepEqual(await sales.aggregate({ sum: 'cents', avg: 'cents', min: 'at' }), {
@@ -53,9 +53,9 @@ export const AGGREGATE_CASES: Cases = {
     assert.deepEqual(await sales.aggregate({ where: { isPaid: false }, groupBy: 'at' }), [
       { group: { at: day(2) }, count: 1, ...NONE },
     ])
-    await db.collections.addField(sales.name, 'fee', 'integer', { default: 2 })
-    await db.collections.addField(sales.name, 'tip', 'integer?')
-    assert.deepEqual((await db.collections.get(sales.name).aggregate({ sum: ['fee', 'tip'] })).sum, {
+    await db.tables.addField(sales.name, 'fee', 'integer', { default: 2 })
+    await db.tables.addField(sales.name, 'tip', 'integer?')
+    assert.deepEqual((await db.tables.get(sales.name).aggregate({ sum: ['fee', 'tip'] })).sum, {
       fee: 8,
       tip: 0,
     })
@@ -68,7 +68,7 @@ export const AGGREGATE_CASES: Cases = {
   },
 
   async 'aggregate groups dates by the periods of a time zone, across shards'(db) {
-    const sales = await db.collections.create('dated_sales', {
+    const sales = await db.tables.create('dated_sales', {
       schema: { shop: 'string', cents: 'integer', at: 'date?' },
       shardBy: 'shop',
       id: 'auto',
@@ -112,8 +112,8 @@ export const AGGREGATE_CASES: Cases = {
     const schema = { shop: 'string', kilos: 'number?', at: 'date', meta: 'json' } as const
     for (const shardBy of [undefined, 'shop'] as const) {
       const name = `aggregated_own_${shardBy}`
-      await db.collections.create(name, { schema, ...(shardBy && { shardBy }) })
-      const sales = db.collections.get(name)
+      await db.tables.create(name, { schema, ...(shardBy && { shardBy }) })
+      const sales = db.tables.get(name)
       const sale = (id: number) => ({ id, shop: 'a', kilos: 0.5, at: day(1 + (id % 40)), meta: { id } })
       await sales.insert(Array.from({ length: 5_000 }, (_, id) => sale(id)))
       const where = { shop: 'a' }
@@ -125,7 +125,7 @@ export const AGGREGATE_CASES: Cases = {
       } as const
       const seen = await db.transaction(async (tx) => {
         assert.equal(tx.attempt, 1)
-        const own = tx.collection(sales)
+        const own = tx.table(sales)
         for (let id = 5_012; id > 5_000; id--) await own.insert([sale(id)])
         await own.update({ where: { ...where, id: 0 } }, { kilos: null, at: day(70) })
         await own.delete({ where: { ...where, id: { in: [1, 5_012] } } })
@@ -141,16 +141,16 @@ export const AGGREGATE_CASES: Cases = {
   },
 
   async 'a commit reproduces a floating-point sum whose rows were rewritten'(db) {
-    const terms = await db.collections.create('aggregated_terms', {
+    const terms = await db.tables.create('aggregated_terms', {
       schema: { value: 'number', note: 'string?' },
     })
     await terms.insert([1, 1e17, -1e17].map((value, id) => ({ id, value })))
     const [read, rewritten] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const attempts = db.transaction(async (tx) => {
-      const { sum } = await tx.collection(terms).aggregate({ sum: 'value' })
+      const { sum } = await tx.table(terms).aggregate({ sum: 'value' })
       read.resolve()
       await rewritten.promise
-      await tx.collection(terms).insert([{ id: 3, value: sum.value }])
+      await tx.table(terms).insert([{ id: 3, value: sum.value }])
       return tx.attempt
     })
     await Promise.race([read.promise, attempts])
@@ -160,19 +160,19 @@ export const AGGREGATE_CASES: Cases = {
   },
 
   async 'concurrent transactions keep a sum within its budget'(db) {
-    const costs = await db.collections.create('aggregated_costs', { schema: { cents: 'integer' } })
+    const costs = await db.tables.create('aggregated_costs', { schema: { cents: 'integer' } })
     await costs.insert([0, 2, 4, 6].map((id) => ({ id, cents: 0 })))
     const spend = (id: number) =>
       db.transaction(async (tx) => {
-        const { sum } = await tx.collection(costs).aggregate({ sum: 'cents' })
-        if (sum.cents + 30 <= 100) await tx.collection(costs).upsert([{ id, cents: 30 }])
+        const { sum } = await tx.table(costs).aggregate({ sum: 'cents' })
+        if (sum.cents + 30 <= 100) await tx.table(costs).upsert([{ id, cents: 30 }])
       })
     await Promise.all(Array.from({ length: 8 }, (_, id) => spend(id)))
     assert.equal((await costs.aggregate({ sum: 'cents' })).sum.cents, 90)
   },
 
   async 'integer sums are exact beyond 64 bits'(db) {
-    const ledger = await db.collections.create('aggregated_ledger', {
+    const ledger = await db.tables.create('aggregated_ledger', {
       schema: { wide: 'bigint', safe: 'integer' },
     })
     const rows = Array.from({ length: 9_000 }, (_, id) => ({
@@ -188,12 +188,12 @@ export const AGGREGATE_CASES: Cases = {
     )
     assert.deepEqual((await ledger.aggregate({ groupBy: 'safe', sum: 'wide' }))[0]?.sum, sum)
     await assert.rejects(ledger.aggregate({ sum: 'safe' }), { code: 'schemaMismatch', hint: /bigint/ })
-    const untyped = await db.collections.get(ledger.name).aggregate({ sum: 'safe' })
+    const untyped = await db.tables.get(ledger.name).aggregate({ sum: 'safe' })
     assert.equal(untyped.sum.safe, 9_000n * BigInt(Number.MAX_SAFE_INTEGER))
   },
 
   async 'a sum over a JSON path skips the values that are not numbers'(db) {
-    const events = await db.collections.create('aggregated_events', {})
+    const events = await db.tables.create('aggregated_events', {})
     await events.insert(
       [-3, 2n ** 60n, 'many', null, [1]].map((size, id) => ({ id, size, meta: { half: id / 2 } })),
     )
@@ -203,7 +203,7 @@ export const AGGREGATE_CASES: Cases = {
   },
 
   async 'a uniqueViolation names the fields of its constraint'(db) {
-    const members = await db.collections.create('violated_members', {
+    const members = await db.tables.create('violated_members', {
       schema: { email: 'string', team: 'string', seat: 'integer' },
       unique: ['email', ['team', 'seat']],
     })
@@ -217,7 +217,7 @@ export const AGGREGATE_CASES: Cases = {
     await violates(members.insert([{ ...row, email: 'c', seat: 3 }], { onConflict: 'error' }), 'id')
     await violates(db.atomic().upsertRows(members, sameEmail).commit(), 'email')
     await violates(
-      db.transaction((tx) => tx.collection(members).insert(sameEmail)),
+      db.transaction((tx) => tx.table(members).insert(sameEmail)),
       'email',
     )
     await violates(members.createIndex('team', { unique: true }), 'team')

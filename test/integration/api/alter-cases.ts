@@ -18,19 +18,19 @@ export const ALTER_CASES: Cases = {
       unique: ['name'],
       indexes: [['hits', 'name'], 'meta["a"]'],
     } as const
-    const old = await db.collections.create('al_renamed', options)
+    const old = await db.tables.create('al_renamed', options)
     const row = { id: 1, vector: [1, 0], name: 'a', hits: 1, meta: { a: 1 } }
     await old.insert([row])
     await twice(async () => {
-      await db.collections.renameField(old.name, 'name', 'label')
-      await db.collections.renameField(old.name, 'label', 'title')
-      await db.collections.renameField(old.name, 'hits', 'views')
-      await db.collections.renameField(old.name, 'meta', 'extra')
+      await db.tables.renameField(old.name, 'name', 'label')
+      await db.tables.renameField(old.name, 'label', 'title')
+      await db.tables.renameField(old.name, 'hits', 'views')
+      await db.tables.renameField(old.name, 'meta', 'extra')
     })
-    const plain = db.collections.get(old.name)
+    const plain = db.tables.get(old.name)
     assert.deepEqual(await plain.get([1]), [{ id: 1, vector: [1, 0], title: 'a', views: 1, extra: { a: 1 } }])
-    for (const handle of [old, await db.collections.create(old.name, options)]) {
-      assert.deepEqual(await db.transaction((tx) => tx.collection(handle).get([1])), [row])
+    for (const handle of [old, await db.tables.create(old.name, options)]) {
+      assert.deepEqual(await db.transaction((tx) => tx.table(handle).get([1])), [row])
       assert.deepEqual(
         await handle.query({ where: { name: 'a' }, filter: 'hits == 1', orderBy: { hits: 'asc' } }),
         [row],
@@ -45,36 +45,36 @@ export const ALTER_CASES: Cases = {
       await assert.rejects(handle.insert([{ ...row, id: 2 }]), { code: 'uniqueViolation' })
     }
     const staged = await db.transaction(async (tx) => {
-      await tx.collection(old).update([1], { hits: 2 })
-      await tx.collection(old).update([1], { name: 'b' })
-      return tx.collection(old).query({ where: { hits: 2 } })
+      await tx.table(old).update([1], { hits: 2 })
+      await tx.table(old).update([1], { name: 'b' })
+      return tx.table(old).query({ where: { hits: 2 } })
     })
     assert.deepEqual(staged, [{ ...row, hits: 2, name: 'b' }])
     assert.deepEqual(await old.listIndexes(), ['extra["a"]', '(views, title)', 'title'])
     assert.deepEqual((await old.explain({ filter: 'meta["a"] == 1' })).indexes, ['extra["a"]'])
     await assert.rejects(plain.update([1], { name: 'x', title: 'y' }), invalid(/same field/))
-    await assert.rejects(db.collections.dropField(old.name, 'name'), invalid(/former name/))
-    await assert.rejects(db.collections.renameField(old.name, 'views', 'name'), invalid(/another field/))
-    await assert.rejects(db.collections.renameField(old.name, 'id', 'key'), invalid(/rebuild/))
+    await assert.rejects(db.tables.dropField(old.name, 'name'), invalid(/former name/))
+    await assert.rejects(db.tables.renameField(old.name, 'views', 'name'), invalid(/another field/))
+    await assert.rejects(db.tables.renameField(old.name, 'id', 'key'), invalid(/rebuild/))
   },
 
   async 'existing nulls read the first default, and a later null stays null'(db) {
-    const { collections } = db
-    const users = await collections.create('al_default', { schema: { role: 'string?' }, indexes: ['role'] })
+    const { tables } = db
+    const users = await tables.create('al_default', { schema: { role: 'string?' }, indexes: ['role'] })
     await users.insert([{ id: 1 }, { id: 2, role: 'admin' }])
     await users.insert([{ id: 3 }])
     assert.equal(await users.count({ where: { role: 'user' } }), 0)
-    await twice(() => collections.alterField(users.name, 'role', { default: 'user' }))
+    await twice(() => tables.alterField(users.name, 'role', { default: 'user' }))
     await users.insert([{ id: 4 }, { id: 5, role: null }])
     await users.update([2], { role: null })
-    await collections.alterField(users.name, 'role', { default: 'guest' })
+    await tables.alterField(users.name, 'role', { default: 'guest' })
     const own = await db.transaction(async (tx) => {
-      await tx.collection(users).insert([{ id: 6 }])
-      return tx.collection(users).get([6])
+      await tx.table(users).insert([{ id: 6 }])
+      return tx.table(users).get([6])
     })
     assert.deepEqual(own, [{ id: 6, role: 'guest' }])
-    await collections.alterField(users.name, 'role', { default: null })
-    await collections.create(users.name, { schema: { role: 'string?' }, defaults: { role: 'user' } })
+    await tables.alterField(users.name, 'role', { default: null })
+    await tables.create(users.name, { schema: { role: 'string?' }, defaults: { role: 'user' } })
     await users.insert([{ id: 7 }])
     await twice(async () => {
       assert.deepEqual(
@@ -87,8 +87,8 @@ export const ALTER_CASES: Cases = {
     })
   },
 
-  async 'create() adds required fields of every type with their defaults'({ collections }) {
-    const old = await collections.create('al_types', { schema: { list: 'integer[]?' } })
+  async 'create() adds required fields of every type with their defaults'({ tables }) {
+    const old = await tables.create('al_types', { schema: { list: 'integer[]?' } })
     await old.insert([{ id: 1 }, { id: 2, list: [9] }])
     const schema = {
       list: 'integer[]?',
@@ -113,8 +113,8 @@ export const ALTER_CASES: Cases = {
       t: [],
     }
     const [next] = await Promise.all([
-      collections.create(old.name, { schema, defaults }),
-      collections.create(old.name, { schema, defaults }),
+      tables.create(old.name, { schema, defaults }),
+      tables.create(old.name, { schema, defaults }),
     ])
     await old.insert([{ id: 3 }])
     await next.insert([{ id: 4 }, { id: 5, t: ['x'], list: null }])
@@ -123,68 +123,65 @@ export const ALTER_CASES: Cases = {
       await next.query(ALL),
       given.map((values, at) => ({ id: at + 1, ...defaults, ...values })),
     )
-    await assert.rejects(collections.alterField(old.name, 'i', { default: 'x' }), invalid(/default of 'i'/))
-    await assert.rejects(
-      collections.alterField(old.name, 's', { default: 'x'.repeat(257) }),
-      invalid(/256 bytes/),
-    )
-    await assert.rejects(collections.create(old.name, { schema, defaults: { z: 1 } }), invalid(/'z'/))
+    await assert.rejects(tables.alterField(old.name, 'i', { default: 'x' }), invalid(/default of 'i'/))
+    await assert.rejects(tables.alterField(old.name, 's', { default: 'x'.repeat(257) }), invalid(/256 bytes/))
+    await assert.rejects(tables.create(old.name, { schema, defaults: { z: 1 } }), invalid(/'z'/))
   },
 
-  async 'a field becomes optional, and required once no row lacks it'({ collections }) {
+  async 'a field becomes optional, and required once no row lacks it'({ tables }) {
     const [required, optional] = [{ schema: { bio: 'string' } }, { schema: { bio: 'string?' } }] as const
-    const old = await collections.create('al_relaxed', required)
-    await assert.rejects(collections.create(old.name, optional), {
+    const old = await tables.create('al_relaxed', required)
+    await assert.rejects(tables.create(old.name, optional), {
       code: 'collectionExists',
       message: /is 'string', but schema declares 'string\?'/,
       hint: /alterField\('al_relaxed', 'bio', \{ optional: true \}\)/,
     })
-    await twice(() => collections.alterField(old.name, 'bio', { optional: true }))
-    const next = await collections.create(old.name, optional)
-    await collections.create(old.name, required)
+    await twice(() => tables.alterField(old.name, 'bio', { optional: true }))
+    const next = await tables.create(old.name, optional)
+    await tables.create(old.name, required)
     await next.insert([{ id: 1 }])
     assert.deepEqual(await old.get([1]), [{ id: 1, bio: null }])
     await assert.rejects(
-      collections.alterField(old.name, 'bio', { optional: false }),
+      tables.alterField(old.name, 'bio', { optional: false }),
       invalid(/null in 1 of the rows/),
     )
     await next.insert([{ id: 2 }])
     await next.update([1, 2], { bio: 'b' })
-    await twice(() => collections.alterField(old.name, 'bio', { optional: false }))
+    await twice(() => tables.alterField(old.name, 'bio', { optional: false }))
     await assert.rejects(next.insert([{ id: 3 }]), invalid(/'bio'/))
     await assert.rejects(next.update([1], { bio: null }), invalid(/'bio' cannot be null/))
     assert.equal(await next.count(), 2)
   },
 
-  async 'create() restores no dropped field, and no permanently dropped constraint'({ collections }) {
+  async 'create() restores no dropped field, and no permanently dropped constraint'({ tables }) {
     const options = {
       schema: { email: 'string', fax: 'string?' },
       unique: ['email', 'fax'],
       indexes: [['email', 'fax']],
     } as const
-    const old = await collections.create('al_dropped', options)
+    const old = await tables.create('al_dropped', options)
     await old.insert([{ id: 1, email: 'a', fax: '1' }])
-    await assert.rejects(collections.alterField(old.name, 'fax', { default: '' }), invalid(/unique/))
+    await assert.rejects(tables.alterField(old.name, 'fax', { default: '' }), invalid(/unique/))
     await old.dropIndex('email')
-    await collections.create(old.name, options)
+    await tables.create(old.name, options)
     await assert.rejects(old.insert([{ id: 2, email: 'a' }]), { code: 'uniqueViolation' })
     await twice(async () => {
       await old.dropIndex('email', { permanent: true })
       await old.dropIndex('fax')
-      await collections.dropField(old.name, 'fax')
+      await tables.dropField(old.name, 'fax')
     })
-    await collections.create(old.name, options)
+    await tables.create(old.name, options)
     assert.deepEqual(await old.listIndexes(), [])
-    assert.deepEqual(await collections.get(old.name).get([1]), [{ id: 1, email: 'a' }])
+    assert.deepEqual(await tables.get(old.name).get([1]), [{ id: 1, email: 'a' }])
     await old.insert([{ id: 2, email: 'a', fax: null }])
     await assert.rejects(old.insert([{ id: 3, email: 'c', fax: '3' }]), invalid(/dropped/))
-    await assert.rejects(collections.renameField(old.name, 'email', 'fax'), invalid(/dropped field/))
-    await twice(() => collections.addField(old.name, 'fax', 'integer?'))
-    assert.deepEqual(await collections.get(old.name).get([1]), [{ id: 1, email: 'a', fax: null }])
+    await assert.rejects(tables.renameField(old.name, 'email', 'fax'), invalid(/dropped field/))
+    await twice(() => tables.addField(old.name, 'fax', 'integer?'))
+    assert.deepEqual(await tables.get(old.name).get([1]), [{ id: 1, email: 'a', fax: null }])
   },
 
   async 'a transaction and a cursor continue across changes to fields'(db) {
-    const rows = await db.collections.create('al_open', { schema: { n: 'integer', unused: 'string?' } })
+    const rows = await db.tables.create('al_open', { schema: { n: 'integer', unused: 'string?' } })
     await rows.insert([1, 2].map((id) => ({ id, n: id, unused: 'x' })))
     const order = { orderBy: { n: 'asc' }, limit: 1, fields: ['n'] } as const
     const { next } = await rows.page(order)
@@ -192,49 +189,49 @@ export const ALTER_CASES: Cases = {
     const migrated = new Promise<void>((resolve) => {
       onUpdated = resolve
     }).then(async () => {
-      await db.collections.dropField(rows.name, 'unused')
-      await db.collections.renameField(rows.name, 'n', 'm')
+      await db.tables.dropField(rows.name, 'unused')
+      await db.tables.renameField(rows.name, 'n', 'm')
     })
     const count = await db.transaction(async (tx) => {
-      await tx.collection(rows).update([2], { n: 3 })
+      await tx.table(rows).update([2], { n: 3 })
       onUpdated()
       await migrated
-      return tx.collection(rows).count({ where: { n: 3 } })
+      return tx.table(rows).count({ where: { n: 3 } })
     })
     assert.equal(count, 1)
     assert.deepEqual((await rows.page({ ...order, after: next })).rows, [{ id: 2, n: 3 }])
   },
 
-  async 'rows expire by a date field, also after its rename'({ collections }) {
+  async 'rows expire by a date field, also after its rename'({ tables }) {
     const options = { schema: { until: 'date?' }, expiryField: 'until' } as const
-    const sessions = await collections.create('al_expiry', options)
-    await collections.renameField(sessions.name, 'until', 'expiresAt')
+    const sessions = await tables.create('al_expiry', options)
+    await tables.renameField(sessions.name, 'until', 'expiresAt')
     await sessions.insert([
       { id: 1, until: new Date(0) },
       { id: 2, until: new Date('9000-01-01') },
       { id: 3 },
     ])
     assert.deepEqual(await sessions.query({ ...ALL, fields: [] }), [{ id: 2 }, { id: 3 }])
-    await collections.setExpiry(sessions.name, null)
-    await collections.create(sessions.name, options)
+    await tables.setExpiry(sessions.name, null)
+    await tables.create(sessions.name, options)
     await sessions.insert([{ id: 4, until: new Date(0) }])
     assert.equal((await sessions.get([4])).length, 1)
-    await assert.rejects(collections.setExpiry(sessions.name, 'id'), invalid(/date field/))
+    await assert.rejects(tables.setExpiry(sessions.name, 'id'), invalid(/date field/))
   },
 
-  async 'a snapshot keeps the schema and the values of its time'({ collections, snapshots }) {
-    const rows = await collections.create('al_snapshot', {
+  async 'a snapshot keeps the schema and the values of its time'({ tables, snapshots }) {
+    const rows = await tables.create('al_snapshot', {
       schema: { a: 'string', b: 'string', c: 'integer?' },
     })
     await rows.insert([{ id: 1, a: 'a', b: 'b' }])
     await snapshots.create(rows.name, 'before')
-    await collections.dropField(rows.name, 'a')
-    await collections.renameField(rows.name, 'b', 'd')
-    await collections.alterField(rows.name, 'c', { default: 7 })
-    await collections.get(rows.name).insert([{ id: 2, b: 'e', c: null }])
+    await tables.dropField(rows.name, 'a')
+    await tables.renameField(rows.name, 'b', 'd')
+    await tables.alterField(rows.name, 'c', { default: 7 })
+    await tables.get(rows.name).insert([{ id: 2, b: 'e', c: null }])
     await snapshots.create(rows.name, 'after')
     const restored = async (snapshot: string): Promise<unknown> =>
-      (await snapshots.restore({ collection: rows.name, snapshot }, `al_${snapshot}`)).query(ALL)
+      (await snapshots.restore({ table: rows.name, snapshot }, `al_${snapshot}`)).query(ALL)
     assert.deepEqual(await restored('before'), [{ id: 1, a: 'a', b: 'b', c: null }])
     assert.deepEqual(await restored('after'), [
       { id: 1, d: 'b', c: 7 },

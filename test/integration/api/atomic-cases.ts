@@ -8,12 +8,12 @@ const CHUNKS = { dimension: 2, hashTag: 'atomic', schema: { doc: 'integer', adde
 const chunk = (id: number, doc = 7) => ({ id, doc, vector: [1, id] })
 
 async function idsIn(db: Database, name: string): Promise<unknown[]> {
-  return (await db.collections.get(name).query({ limit: 1_000 })).map(({ id }) => id)
+  return (await db.tables.get(name).query({ limit: 1_000 })).map(({ id }) => id)
 }
 
 export const ATOMIC_CASES: Cases = {
   'a commit replaces rows, writes keys and queues a job': async (db) => {
-    const chunks = await db.collections.create('atomic_replace', CHUNKS)
+    const chunks = await db.tables.create('atomic_replace', CHUNKS)
     await chunks.insert([chunk(1), chunk(2), chunk(3, 8), chunk(4, 8)])
     await db.keys.set('{atomic}:old', 'x')
     const added = new Date(1_000)
@@ -40,13 +40,13 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'a commit without effect succeeds': async (db) => {
-    const chunks = await db.collections.create('atomic_empty', CHUNKS)
+    const chunks = await db.tables.create('atomic_empty', CHUNKS)
     for (const empty of [db.atomic(), db.atomic().upsertRows(chunks, []), db.atomic().deleteRows(chunks, [])])
       assert.deepEqual(await empty.commit(), { ok: true, replies: [] })
   },
 
   'the arguments of a commit can be reused before it is sent': async (db) => {
-    const chunks = await db.collections.create('atomic_reuse', CHUNKS)
+    const chunks = await db.tables.create('atomic_reuse', CHUNKS)
     await chunks.insert([chunk(8), chunk(9)])
     const [vector, added, ids] = [Float32Array.of(1, 0), new Date(0), [8]]
     const operation = db.atomic().deleteRows(chunks, ids)
@@ -65,7 +65,7 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'a commit whose checks fail names their keys and writes nothing': async (db) => {
-    const chunks = await db.collections.create('atomic_checks', CHUNKS)
+    const chunks = await db.tables.create('atomic_checks', CHUNKS)
     const [hash, absent, taken] = ['{atomic}:hash', '{atomic}:absent', '{atomic}:taken']
     assert.equal(await db.keys.revision(hash), null)
     await db.keys.setFields(hash, { a: 1 })
@@ -93,7 +93,7 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'a commit that rejects writes nothing': async (db) => {
-    const chunks = await db.collections.create('atomic_rejects', CHUNKS)
+    const chunks = await db.tables.create('atomic_rejects', CHUNKS)
     const key = '{atomic}:rejected'
     const write = () =>
       db
@@ -120,7 +120,7 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'concurrent replacements from two handles leave one whole version': async (db, reopen) => {
-    await db.collections.create('atomic_races', CHUNKS)
+    await db.tables.create('atomic_races', CHUNKS)
     const key = '{atomic}:version'
     const replace = async (handle: Database): Promise<void> => {
       for (let ok = false; !ok; ) {
@@ -145,7 +145,7 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'a commit keeps its place among key calls, and close waits for it': async (db, reopen) => {
-    await db.collections.create('atomic_order', CHUNKS)
+    await db.tables.create('atomic_order', CHUNKS)
     const key = '{atomic}:order'
     const handle = await reopen()
     const row = chunk(0)
@@ -168,11 +168,11 @@ export const ATOMIC_CASES: Cases = {
     await assert.rejects(handle.keys.get(key), { code: 'closed' })
     await Promise.all([closed, ...calls])
     assert.equal(await read, 'abcd')
-    assert.deepEqual((await db.collections.get('atomic_order').get([0]))[0]?.['vector'], [1, 0])
+    assert.deepEqual((await db.tables.get('atomic_order').get([0]))[0]?.['vector'], [1, 0])
   },
 
   'a commit can have more than 16,384 commands': async (db) => {
-    const chunks = await db.collections.create('atomic_large', CHUNKS)
+    const chunks = await db.tables.create('atomic_large', CHUNKS)
     const operation = db.atomic().upsertRows(chunks, [chunk(1)])
     for (let at = 0; at < 16_385; at++) operation.command('INCR', '{atomic}:large')
     const result = await operation.commit()
@@ -180,15 +180,12 @@ export const ATOMIC_CASES: Cases = {
   },
 
   'create() checks the hash tag': async (db) => {
-    await db.collections.create('atomic_tag', CHUNKS)
-    await db.collections.create('atomic_tag', CHUNKS)
-    await assert.rejects(db.collections.create('atomic_tag', { ...CHUNKS, hashTag: 'other' }), {
+    await db.tables.create('atomic_tag', CHUNKS)
+    await db.tables.create('atomic_tag', CHUNKS)
+    await assert.rejects(db.tables.create('atomic_tag', { ...CHUNKS, hashTag: 'other' }), {
       code: 'collectionExists',
       message: /hashTag atomic, not other/,
     })
-    await assert.rejects(
-      db.collections.create('atomic_braces', { ...CHUNKS, hashTag: '{a}' }),
-      /without braces/,
-    )
+    await assert.rejects(db.tables.create('atomic_braces', { ...CHUNKS, hashTag: '{a}' }), /without braces/)
   },
 }

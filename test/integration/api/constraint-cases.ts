@@ -14,7 +14,7 @@ const times = <Result>(length: number, make: (at: number) => Result): Result[] =
 
 export const CONSTRAINT_CASES: Cases = {
   async 'of concurrent sign-ups with one email, one succeeds'(db) {
-    const users = await db.collections.create('unique_race', USERS)
+    const users = await db.tables.create('unique_race', USERS)
     const codes = await Promise.all(
       times(20, () =>
         users.insert([{ email: 'ada' }]).then(
@@ -31,7 +31,7 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'every kind of write obeys unique constraints, and a violation writes nothing'(db) {
-    const users = await db.collections.create('unique_writes', USERS)
+    const users = await db.tables.create('unique_writes', USERS)
     const [ada = 0, bob = 0] = await users.insert([
       { email: 'ada', tenant: 1, slug: 'a' },
       { email: 'bob', tenant: 2, slug: 'a' },
@@ -71,7 +71,7 @@ export const CONSTRAINT_CASES: Cases = {
 
   async 'dates, numbers, booleans and bigints can be unique'(db) {
     const schema = { at: 'date?', size: 'number?', flag: 'boolean?', big: 'bigint?' } as const
-    const rows = await db.collections.create('unique_types', {
+    const rows = await db.tables.create('unique_types', {
       id: 'auto',
       schema,
       unique: ['at', 'size', 'flag', 'big'],
@@ -92,7 +92,7 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'a constraint is added only over distinct rows, and can be dropped'(db) {
-    const rows = await db.collections.create('unique_later', { schema: { email: 'string', meta: 'json?' } })
+    const rows = await db.tables.create('unique_later', { schema: { email: 'string', meta: 'json?' } })
     await rows.insert(times(1_500, (id) => ({ id, email: `u${id % 1_499}` })))
     await assert.rejects(rows.createIndex('email', { unique: true }), {
       ...VIOLATION,
@@ -104,7 +104,7 @@ export const CONSTRAINT_CASES: Cases = {
     await assert.rejects(rows.insert([{ id: 0, email: 'u0' }]), VIOLATION)
     await db.snapshots.create(rows.name, 'constrained')
     const restored = await db.snapshots.restore(
-      { collection: rows.name, snapshot: 'constrained' },
+      { table: rows.name, snapshot: 'constrained' },
       'unique_restored',
     )
     await assert.rejects(restored.insert([{ id: 0, email: 'u0' }]), VIOLATION)
@@ -113,14 +113,14 @@ export const CONSTRAINT_CASES: Cases = {
     await rows.insert([{ id: 0, email: 'u0' }])
     await assert.rejects(rows.createIndex('meta', { unique: true }), { code: 'parameterInvalid' })
     await assert.rejects(
-      db.collections.create('unique_dynamic', { unique: ['email'] }),
+      db.tables.create('unique_dynamic', { unique: ['email'] }),
       /declare each field in schema/,
     )
-    assert(!(await db.collections.list()).includes('unique_dynamic'))
+    assert(!(await db.tables.list()).includes('unique_dynamic'))
   },
 
   async 'onConflict refuses, skips or replaces'(db) {
-    const rows = await db.collections.create('on_conflict', {
+    const rows = await db.tables.create('on_conflict', {
       schema: { email: 'string' },
       unique: ['email'],
     })
@@ -143,7 +143,7 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'concurrent increments all count, and writes return their rows'(db) {
-    const posts = await db.collections.create('returning', {
+    const posts = await db.tables.create('returning', {
       id: 'auto',
       schema: { views: 'integer?', at: 'date' },
     })
@@ -163,7 +163,7 @@ export const CONSTRAINT_CASES: Cases = {
     await assert.rejects(posts.upsert([{ id, at }], { returning: ['likes'] }), /no field 'likes'/)
     assert.deepEqual(await posts.delete([id, -1], { returning: true }), [{ id, views: 20, at }])
     assert.deepEqual(await posts.update([id], { views: increment(1) }, { returning: true }), [])
-    const loose = await db.collections.create('returning_dynamic', {})
+    const loose = await db.tables.create('returning_dynamic', {})
     await loose.insert([{ id: 1, a: 1.5, text: 'x' }])
     assert.deepEqual(
       await loose.update([1], { a: increment(1), b: increment(2), c: { increment: 1 } }, { returning: true }),
@@ -173,7 +173,7 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'a commit inserts and updates in call order'(db) {
-    const rows = await db.collections.create('commit_rows', { id: 'auto', schema: { n: 'integer' } })
+    const rows = await db.tables.create('commit_rows', { id: 'auto', schema: { n: 'integer' } })
     const result = await db
       .atomic()
       .insertRows(rows, [{ n: 1 }, { n: 5 }])
@@ -191,7 +191,7 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'a generated key never names an existing row'(db) {
-    const rows = await db.collections.create('generated', { id: 'auto', schema: { n: 'integer' } })
+    const rows = await db.tables.create('generated', { id: 'auto', schema: { n: 'integer' } })
     const [first = 0] = await rows.insert([{ n: 0 }])
     await rows.upsert(times(300, (at) => ({ id: first + 2 + at, n: 1 })))
     const [, last = 0] = await rows.insert([{ n: 2 }, { n: 2 }])
@@ -204,7 +204,7 @@ export const CONSTRAINT_CASES: Cases = {
     await rows.upsert([{ id: last + 5_000_000, n: 3 }])
     await db.snapshots.create(rows.name, 'chosen')
     const restored = await db.snapshots.restore(
-      { collection: rows.name, snapshot: 'chosen' },
+      { table: rows.name, snapshot: 'chosen' },
       'generated_restored',
     )
     assert(Number((await restored.insert([{ n: 4 }]))[0]) > last + 5_000_000)
@@ -212,10 +212,10 @@ export const CONSTRAINT_CASES: Cases = {
   },
 
   async 'updates in progress keep a field that is added meanwhile'(db) {
-    const before = await db.collections.create('added_field', { schema: { views: 'integer' } })
+    const before = await db.tables.create('added_field', { schema: { views: 'integer' } })
     await before.insert([{ id: 1, views: 0 }])
     const updates = Promise.all(times(60, (views) => before.update([1], { views })))
-    const after = await db.collections.create('added_field', {
+    const after = await db.tables.create('added_field', {
       schema: { views: 'integer', note: 'string?' },
     })
     await after.upsert([{ id: 1, views: 0, note: 'kept' }])

@@ -20,7 +20,7 @@ function assertNested(value: unknown, depth: number): void {
 
 export const DEEP_CASES: Cases = {
   async 'every call reads the deep JSON that a write has accepted'(db) {
-    const rows = await db.collections.create('deep', {
+    const rows = await db.tables.create('deep', {
       dimension: 2,
       schema: { meta: 'json', n: 'integer?' },
     })
@@ -36,8 +36,8 @@ export const DEEP_CASES: Cases = {
         (await rows.search([1, 0])).map((hit) => hit.row),
         (await rows.hybridSearch([[1, 0]])).map((hit) => hit.row),
         await db.transaction(async (tx) => {
-          await tx.collection(rows).update([1], { n: 2 })
-          return tx.collection(rows).query({ where: { n: 2 } })
+          await tx.table(rows).update([1], { n: 2 })
+          return tx.table(rows).query({ where: { n: 2 } })
         }),
         await rows.delete([1], { returning: true }),
       ])
@@ -51,8 +51,8 @@ export const DEEP_CASES: Cases = {
   },
 
   async 'a write whose returned rows do not fit the schema says that it was executed'(db) {
-    await (await db.collections.create('deep_mismatch', {})).insert([{ id: 1, n: 'text' }])
-    const typed = db.collections.get('deep_mismatch', { schema: { n: 'integer' } })
+    await (await db.tables.create('deep_mismatch', {})).insert([{ id: 1, n: 'text' }])
+    const typed = db.tables.get('deep_mismatch', { schema: { n: 'integer' } })
     await assert.rejects(typed.delete([1], { returning: true }), {
       code: 'schemaMismatch',
       message: /^the write was executed/,
@@ -61,12 +61,12 @@ export const DEEP_CASES: Cases = {
   },
 
   async 'a Proxy is accepted whatever the load and the size of the call'(db) {
-    const rows = await db.collections.create('deep_proxies', { dimension: 2, schema: { tags: 'string[]' } })
+    const rows = await db.tables.create('deep_proxies', { dimension: 2, schema: { tags: 'string[]' } })
     const [vector, tags] = [new Proxy([1, 0], {}), new Proxy(['a'], {})]
     const all = Array.from({ length: 3_000 }, (_, id) => ({ id, vector, tags }))
     await Promise.all(all.map((row) => rows.insert([row])))
     assert.equal(await rows.count({ where: { tags } }), all.length)
     await rows.upsert(all)
-    assert.equal(await db.transaction((tx) => tx.collection(rows).update(vector, { tags })), 2)
+    assert.equal(await db.transaction((tx) => tx.table(rows).update(vector, { tags })), 2)
   },
 }

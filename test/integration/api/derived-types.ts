@@ -17,21 +17,21 @@ type AllTrue<Checks extends true[]> = Checks
 
 declare const db: Database
 declare const notes: TypedCollection<Options>
-declare const create: typeof db.collections.create<Options>
-declare const get: typeof db.collections.get<Options>
+declare const create: typeof db.tables.create<Options>
+declare const get: typeof db.tables.get<Options>
 
 const instantiated = async (options: Options) => [await create('t', options), get('t', options)]
 const generic = async <O extends TypedOptions>(options: O): Promise<TypedCollection<O>[]> => [
-  await db.collections.create('t', options),
-  db.collections.get('t', options),
+  await db.tables.create('t', options),
+  db.tables.get('t', options),
 ]
 
 export type SinceRelease6 = AllTrue<
   [
     Same<Awaited<ReturnType<typeof instantiated>>, TypedCollection<Options>[]>,
     Same<Awaited<ReturnType<typeof generic<Options>>>, TypedCollection<Options>[]>,
-    Same<ReturnType<typeof db.collections.create>, Promise<Collection<object>>>,
-    Same<Parameters<typeof db.collections.get>, [name: string]>,
+    Same<ReturnType<typeof db.tables.create>, Promise<Collection<object>>>,
+    Same<Parameters<typeof db.tables.get>, [name: string]>,
     Same<ReturnType<typeof db.transaction<number>>, Promise<number>>,
     Same<Parameters<ReturnType<typeof db.queues.get<Note>>['add']>[0], Note>,
     Same<ReturnType<typeof notes.insert>, Promise<number[]>>,
@@ -44,15 +44,15 @@ export type SinceRelease6 = AllTrue<
 
 const sharded = async (options: Sharded) =>
   [
-    await db.collections.create('t', options),
-    await db.collections.create<Sharded>('t', options),
-    db.collections.get<Sharded>('t', options),
+    await db.tables.create('t', options),
+    await db.tables.create<Sharded>('t', options),
+    db.tables.get<Sharded>('t', options),
   ] as const
-const widened = (options: ShardedOptions) => db.collections.get('t', options)
-const inline = () => db.collections.get('t', { schema: { title: 'string' }, shardBy: 'title' })
+const widened = (options: ShardedOptions) => db.tables.get('t', options)
+const inline = () => db.tables.get('t', { schema: { title: 'string' }, shardBy: 'title' })
 const genericSharded = async <O extends ShardedOptions>(options: O): Promise<ShardedCollection<O>[]> => [
-  await db.collections.create('t', options),
-  db.collections.get('t', options),
+  await db.tables.create('t', options),
+  db.tables.get('t', options),
 ]
 
 export type SinceRelease7 = AllTrue<

@@ -7,9 +7,9 @@ const LIMIT = 16 * 1024 * 1024
 const INVALID = { code: 'parameterInvalid' }
 
 export const DOCUMENT_CASES: Cases = {
-  async 'large values are stored, filtered and updated, and larger ones are refused'({ collections }) {
+  async 'large values are stored, filtered and updated, and larger ones are refused'({ tables }) {
     const schema = { body: 'string?', meta: 'json?', file: 'bytes?' } as const
-    const rows = await collections.create('d_large', { schema })
+    const rows = await tables.create('d_large', { schema })
     const body = `${'é'.repeat(200_000)} needle`
     const row = { id: 1, body, meta: { body, n: 7 }, file: new Uint8Array(300_000).fill(255) }
     await rows.insert([row, { id: 2, body: 'short' }])
@@ -20,21 +20,21 @@ export const DOCUMENT_CASES: Cases = {
       await assert.rejects(rows.upsert([{ id: 1, ...value }]), { ...INVALID, message: /16777216/ })
     assert.deepEqual(await rows.get([1]), [{ ...row, body: 'replaced' }])
 
-    const dynamic = await collections.create('d_dynamic', {})
+    const dynamic = await tables.create('d_dynamic', {})
     await dynamic.insert([{ id: 1, body }])
     await dynamic.update([1], { n: 1 })
     assert.deepEqual(await dynamic.get([1]), [{ id: 1, body, n: 1 }])
   },
 
-  async 'bytes keep every value, and filters test them only for null'({ collections }) {
-    const files = await collections.create('d_bytes', { schema: { data: 'bytes?' } })
+  async 'bytes keep every value, and filters test them only for null'({ tables }) {
+    const files = await tables.create('d_bytes', { schema: { data: 'bytes?' } })
     const all = Uint8Array.from({ length: 256 }, (_, byte) => byte)
     const given = [all, Buffer.from(all).subarray(254), new Uint8Array(), null]
     await files.insert(given.map((data, id) => ({ id, data })))
     const expected = given.map((data, id) => ({ id, data: data && new Uint8Array(data) }))
     assert.deepEqual(await files.query({ limit: 9 }), expected)
     assert.equal(await files.count({ filter: 'data is null' }), 1)
-    const untyped = collections.get('d_bytes')
+    const untyped = tables.get('d_bytes')
     assert.deepEqual(await untyped.query({ limit: 9 }), expected)
     for (const data of ['text', [1], Float32Array.of(1)])
       await assert.rejects(untyped.insert([{ id: 9, data }]), /must be a Uint8Array/)
@@ -43,11 +43,11 @@ export const DOCUMENT_CASES: Cases = {
     await assert.rejects(untyped.createIndex('data'), INVALID)
   },
 
-  async 'an optional vector is added to a table, filled in later and removed'({ collections }) {
+  async 'an optional vector is added to a table, filled in later and removed'({ tables }) {
     const schema = { title: 'string' } as const
-    await (await collections.create('d_later', { schema })).insert([{ id: 1, title: 'old' }])
-    const notes = await collections.create('d_later', { schema, dimension: 2, optionalVector: true })
-    await collections.create('d_later', { schema })
+    await (await tables.create('d_later', { schema })).insert([{ id: 1, title: 'old' }])
+    const notes = await tables.create('d_later', { schema, dimension: 2, optionalVector: true })
+    await tables.create('d_later', { schema })
     const found = async (): Promise<number[]> => (await notes.search([1, 0])).map(({ id }) => id)
     assert.deepEqual(await found(), [])
     await notes.insert([
@@ -63,15 +63,15 @@ export const DOCUMENT_CASES: Cases = {
     await notes.update([1], { vector: null })
     assert.deepEqual(await found(), [3])
 
-    await collections.create('d_required', { dimension: 2 })
-    await assert.rejects(collections.create('d_required', { dimension: 2, optionalVector: true }), {
+    await tables.create('d_required', { dimension: 2 })
+    await assert.rejects(tables.create('d_required', { dimension: 2, optionalVector: true }), {
       code: 'collectionExists',
     })
-    await assert.rejects(collections.create('d_none', { optionalVector: true }), INVALID)
+    await assert.rejects(tables.create('d_none', { optionalVector: true }), INVALID)
   },
 
-  async 'a released collection accepts inserts, and has all rows after load()'({ collections }) {
-    const rows = await collections.create('d_released', {})
+  async 'a released collection accepts inserts, and has all rows after load()'({ tables }) {
+    const rows = await tables.create('d_released', {})
     await rows.insert([{ id: 1 }])
     await rows.release()
     await rows.insert([{ id: 2 }])

@@ -16,10 +16,10 @@ const ROWS = Array.from({ length: 5_000 }, (_, id) => ({
 const IN_TENANT = { filter: 'tenant == {tenant}', values: { tenant: 't7' } }
 
 export const INDEX_CASES: Cases = {
-  async 'indexes on columns and on dynamic fields serve queries and searches'({ collections }) {
-    await collections.create('x_columns', { dimension: 2, schema: SCHEMA, indexes: INDEXES })
-    await collections.create('x_dynamic', { dimension: 2, indexes: INDEXES })
-    for (const rows of [collections.get('x_columns'), collections.get('x_dynamic')]) {
+  async 'indexes on columns and on dynamic fields serve queries and searches'({ tables }) {
+    await tables.create('x_columns', { dimension: 2, schema: SCHEMA, indexes: INDEXES })
+    await tables.create('x_dynamic', { dimension: 2, indexes: INDEXES })
+    for (const rows of [tables.get('x_columns'), tables.get('x_dynamic')]) {
       await rows.insert(ROWS)
       assert.deepEqual(await rows.listIndexes(), INDEXES)
       for (const [index, options] of [
@@ -51,10 +51,10 @@ export const INDEX_CASES: Cases = {
     }
   },
 
-  async 'a compound index serves the pages of a tenant'({ collections }) {
+  async 'a compound index serves the pages of a tenant'({ tables }) {
     const indexes = [['tenant', 'created']]
-    await collections.create('x_paged', { dimension: 2, schema: SCHEMA, indexes })
-    await collections.create('x_paged_dynamic', { dimension: 2, indexes })
+    await tables.create('x_paged', { dimension: 2, schema: SCHEMA, indexes })
+    await tables.create('x_paged_dynamic', { dimension: 2, indexes })
     const stored = ROWS.map((row) => ({
       ...row,
       tenant: row.id < 2_000 ? 't7' : 'other',
@@ -62,7 +62,7 @@ export const INDEX_CASES: Cases = {
     }))
     const expected = stored.slice(0, 2_000).sort((left, right) => right.created - left.created)
     const options = { ...IN_TENANT, orderBy: { created: 'desc' }, limit: 500, fields: [] } as const
-    for (const rows of [collections.get('x_paged'), collections.get('x_paged_dynamic')]) {
+    for (const rows of [tables.get('x_paged'), tables.get('x_paged_dynamic')]) {
       await rows.insert(stored)
       let after: string | null = null
       for (let from = 0; from < 2_000; from += 500) {
@@ -82,10 +82,8 @@ export const INDEX_CASES: Cases = {
     }
   },
 
-  async 'pages follow nulls, dates and JSON values of mixed types, and a bad cursor is refused'({
-    collections,
-  }) {
-    const rows = await collections.create('x_cursors', {
+  async 'pages follow nulls, dates and JSON values of mixed types, and a bad cursor is refused'({ tables }) {
+    const rows = await tables.create('x_cursors', {
       id: 'string',
       schema: { due: 'date?', meta: 'json' },
     })
@@ -131,8 +129,8 @@ export const INDEX_CASES: Cases = {
       })
   },
 
-  async 'compound indexes are created, listed and dropped by their fields or name'({ collections }) {
-    const rows = await collections.create('x_lists', { schema: { ...SCHEMA, tags: 'string[]' } })
+  async 'compound indexes are created, listed and dropped by their fields or name'({ tables }) {
+    const rows = await tables.create('x_lists', { schema: { ...SCHEMA, tags: 'string[]' } })
     const lists = [['tenant'], ['tenant', 'id'], ['meta["a, b)"]', `meta['"']`]] as const
     for (const fields of lists) await Promise.all([rows.createIndex(fields), rows.createIndex(fields)])
     const names = ['tenant', '(tenant, id)', '(meta["a, b)"], meta["\\""])']
@@ -152,14 +150,14 @@ export const INDEX_CASES: Cases = {
     assert.deepEqual(await rows.listIndexes(), ['tenant'])
   },
 
-  async 'create() adds missing indexes and keeps others, and index changes can be repeated'({ collections }) {
-    const rows = await collections.create('x_later', { dimension: 2, schema: SCHEMA, indexes: ['tenant'] })
+  async 'create() adds missing indexes and keeps others, and index changes can be repeated'({ tables }) {
+    const rows = await tables.create('x_later', { dimension: 2, schema: SCHEMA, indexes: ['tenant'] })
     const next = {
       dimension: 2,
       schema: { ...SCHEMA, tags: 'string[]?' },
       indexes: ['tags', 'meta["a"]["b"]'],
     } as const
-    await Promise.all([collections.create('x_later', next), collections.create('x_later', next)])
+    await Promise.all([tables.create('x_later', next), tables.create('x_later', next)])
     for (const path of ["meta['a']['b']", 'meta["a/b"]', `meta['"']`] as const) await rows.createIndex(path)
     const all = await rows.listIndexes()
     assert.deepEqual(all, ['tenant', ...next.indexes, 'meta["a/b"]', 'meta["\\""]'])
@@ -170,12 +168,12 @@ export const INDEX_CASES: Cases = {
     await assert.rejects(rows.dropIndex('vector'), { code: 'parameterInvalid' })
   },
 
-  async 'an invalid index is refused before the collection is created'({ collections }) {
+  async 'an invalid index is refused before the collection is created'({ tables }) {
     for (const indexes of [['tenat'], ['vector'], ['meta'], ['tenant["a"]'], ['a == 1'], [''], [7], 'tenant'])
       await assert.rejects(
-        collections.create('x_bad', { dimension: 2, schema: SCHEMA, indexes: indexes as never }),
+        tables.create('x_bad', { dimension: 2, schema: SCHEMA, indexes: indexes as never }),
         { code: 'parameterInvalid', message: /index/ },
       )
-    assert(!(await collections.list()).includes('x_bad'))
+    assert(!(await tables.list()).includes('x_bad'))
   },
 }

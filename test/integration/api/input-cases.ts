@@ -19,7 +19,7 @@ class Money {
 
 export const INPUT_CASES: Cases = {
   async 'every row write applies toJSON() as setJson does'(db) {
-    const rows = await db.collections.create('i_json', { dimension: 2 })
+    const rows = await db.tables.create('i_json', { dimension: 2 })
     const value = {
       price: new Money(150),
       deep: [{ url: new URL('https://example.com/a') }, { toJSON: (key: string) => [key, new Money(1)] }],
@@ -55,10 +55,10 @@ export const INPUT_CASES: Cases = {
 
   async 'a typed handle refuses a value that its reads would reject'(db) {
     const options = { dimension: 2, schema: { n: 'integer?', list: 'integer[]?', at: 'date?' } } as const
-    await db.collections.create('i_columns', options)
-    await db.collections.create('i_dynamic', { dimension: 2 })
+    await db.tables.create('i_columns', options)
+    await db.tables.create('i_dynamic', { dimension: 2 })
     for (const name of ['i_columns', 'i_dynamic']) {
-      const rows = db.collections.get(name, options)
+      const rows = db.tables.get(name, options)
       await rows.insert([{ id: 1, vector, n: 5n, list: [6n] } as never])
       for (const bad of [
         { n: 2n ** 60n },
@@ -80,8 +80,8 @@ export const INPUT_CASES: Cases = {
   },
 
   async 'errors name the options that the caller wrote'(db) {
-    const { collections, keys } = db
-    const rows = await collections.create('i_errors', { dimension: 2 })
+    const { tables, keys } = db
+    const rows = await tables.create('i_errors', { dimension: 2 })
     const cases: readonly (readonly [() => Promise<unknown>, RegExp, string?])[] = [
       [() => rows.search(vector, { limit: 0 }), /^limit must be an integer from 1 to 16384, not 0/],
       [() => rows.query({ limit: 0 }), /^limit must/],
@@ -96,9 +96,9 @@ export const INPUT_CASES: Cases = {
       [() => rows.get(['x']), /^ids\[0\] must be an integer.* not "x"/],
       [() => rows.delete([1, 'x']), /^ids\[1\] must/],
       [() => rows.update(['x'], {}), /^ids\[0\] must/],
-      [() => collections.create('i_bad', { dimension: 0 }), /^dimension must/],
-      [() => collections.create('i_bad', { dimension: 2, hashTag: '{a}' }), /^hashTag must/],
-      [() => collections.create('i_bad', { analyzer: { type: 'none' } }), /^analyzer: /],
+      [() => tables.create('i_bad', { dimension: 0 }), /^dimension must/],
+      [() => tables.create('i_bad', { dimension: 2, hashTag: '{a}' }), /^hashTag must/],
+      [() => tables.create('i_bad', { analyzer: { type: 'none' } }), /^analyzer: /],
       [() => keys.set('i:ttl', 'v', { ttlMs: 1.5 }), /^ttlMs must/, 'ERR'],
       [() => keys.setJson('i:ttl', 1, { ttlMs: 0 }), /^ttlMs must be positive/, 'ERR'],
       [() => keys.set('i:ttl', 'v', { ttlMs: '1h' as never }), /^ttlMs must be an integer/, 'ERR'],
@@ -106,7 +106,7 @@ export const INPUT_CASES: Cases = {
       [() => keys.increment('i:ttl', 0.5), /^the increment must/, 'ERR'],
       [() => db.atomic().set('i:ttl', 'v', { ttlMs: 1.5 }).commit(), /^ttlMs must be an integer/, 'ERR'],
       [() => db.atomic().setJson('i:ttl', 1, { ttlMs: -1 }).commit(), /^ttlMs must be positive/, 'ERR'],
-      [() => collections.create('i_bad', { metric: 'L2' }), /^dimension must/],
+      [() => tables.create('i_bad', { metric: 'L2' }), /^dimension must/],
       [() => keys.expire('i:ttl', 1.5), /^ttlMs must/, 'ERR'],
     ]
     for (const [call, message, code = 'parameterInvalid'] of cases)

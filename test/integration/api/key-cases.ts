@@ -100,7 +100,7 @@ export const KEY_CASES: Cases = {
     assert.equal(await written, true)
     assert.equal(await db.keys.get('k:closing'), 'v')
     await assert.rejects(other.keys.get('k:closing'), { code: 'closed' })
-    await assert.rejects(other.collections.list(), { code: 'closed' })
+    await assert.rejects(other.tables.list(), { code: 'closed' })
     await assert.rejects(other.subscribe('news'), { code: 'closed' })
   },
 }

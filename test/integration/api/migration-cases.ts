@@ -1,4 +1,4 @@
-/** `collections.rebuild()` and `db.migrate()`. */
+/** `tables.rebuild()` and `db.migrate()`. */
 import assert from 'node:assert/strict'
 import type { Migration, RowOf } from 'holdfast'
 import type { Cases } from './suite.ts'
@@ -14,43 +14,43 @@ const range = (length: number): number[] => Array.from({ length }, (_, at) => at
 
 export const MIGRATION_CASES: Cases = {
   async 'a rebuild keeps IDs, the ID floor, aliases, indexes, constraints and snapshots'({
-    collections,
+    tables,
     snapshots,
   }) {
     const name = 'rebuilt_items'
-    const old = await collections.create(name, {
+    const old = await tables.create(name, {
       ...BEFORE,
       unique: ['slug'],
       indexes: ['at', ['price', 'at']],
     })
     const ids = await old.insert(range(300).map((at) => ({ slug: `s${at}`, price: String(at) })))
     const precise = '2026-01-01T00:00:00.123456Z'
-    await collections.get(name).update(ids, { at: precise })
+    await tables.get(name).update(ids, { at: precise })
     const deleted = Math.max(...ids) + 1
     await old.upsert([{ id: deleted, slug: 'deleted', price: '0' }])
     await old.delete([deleted])
-    await collections.setAlias('rebuilt_alias', name)
+    await tables.setAlias('rebuilt_alias', name)
     await snapshots.create(name, 'before')
-    const [rows, names, indexes] = [await old.get(ids), await collections.list(), await old.listIndexes()]
+    const [rows, names, indexes] = [await old.get(ids), await tables.list(), await old.listIndexes()]
     const progress: number[] = []
-    const items = await collections.rebuild('rebuilt_alias', AFTER, toCents, {
+    const items = await tables.rebuild('rebuilt_alias', AFTER, toCents, {
       onProgress: (one) => progress.push(one.rows / one.total),
     })
-    await collections.rebuild(name, AFTER, toCents)
+    await tables.rebuild(name, AFTER, toCents)
     assert.deepEqual(await items.get(ids), rows.map(toCents))
     assert(progress.length > 1 && progress.at(-1) === 1)
-    assert.equal((await collections.get(name).get(ids))[0]?.['at'], precise)
-    assert.deepEqual([(await collections.list()).sort(), await items.listIndexes()], [names.sort(), indexes])
+    assert.equal((await tables.get(name).get(ids))[0]?.['at'], precise)
+    assert.deepEqual([(await tables.list()).sort(), await items.listIndexes()], [names.sort(), indexes])
     assert(((await items.insert([{ slug: 'new', price: 1 }]))[0] as number) > deleted)
     await assert.rejects(items.insert([{ slug: 's1', price: 1 }]), { code: 'uniqueViolation' })
-    await snapshots.restore({ collection: name, snapshot: 'before' }, 'rebuilt_restored')
-    assert.deepEqual(await (await collections.create('rebuilt_restored', BEFORE)).get(ids), rows)
-    await collections.dropAlias('rebuilt_alias')
+    await snapshots.restore({ table: name, snapshot: 'before' }, 'rebuilt_restored')
+    assert.deepEqual(await (await tables.create('rebuilt_restored', BEFORE)).get(ids), rows)
+    await tables.dropAlias('rebuilt_alias')
     await snapshots.drop(name, 'before')
   },
 
-  async 'a rebuild changes the analyzer, the hash tag and the type of the IDs'({ collections }) {
-    const old = await collections.create('rebuilt_texts', { analyzer: 'standard', dimension: 2 })
+  async 'a rebuild changes the analyzer, the hash tag and the type of the IDs'({ tables }) {
+    const old = await tables.create('rebuilt_texts', { analyzer: 'standard', dimension: 2 })
     await old.insert([{ id: 7, text: 'electing leaders', vector: [1, 0], year: 2014 }])
     assert.deepEqual(await old.search('elect'), [])
     const options = {
@@ -60,8 +60,8 @@ export const MIGRATION_CASES: Cases = {
       hashTag: 'app',
       schema: { year: 'integer' },
     } as const
-    await collections.rebuild(old.name, options, (row) => ({ id: String(row['id']) }))
-    const texts = await collections.create(old.name, options)
+    await tables.rebuild(old.name, options, (row) => ({ id: String(row['id']) }))
+    const texts = await tables.create(old.name, options)
     assert.deepEqual((await texts.search('elect'))[0]?.row, {
       id: '7',
       text: 'electing leaders',
@@ -71,23 +71,23 @@ export const MIGRATION_CASES: Cases = {
   },
 
   async 'during a rebuild reads continue and writes are refused; a failure leaves the original writable'(db) {
-    const { collections } = db
-    const old = await collections.create('rebuilt_badly', BEFORE)
+    const { tables } = db
+    const old = await tables.create('rebuilt_badly', BEFORE)
     const { name } = old
     const rows = range(100).map((id) => ({ id, slug: 'same', price: id === 77 ? 'free' : '1', at: null }))
     await old.upsert(rows)
     const failure = new Error('the transform failed')
     const probe = async (): Promise<never> => {
       assert.equal(await old.count(), 100)
-      assert.equal(await db.transaction((tx) => tx.collection(old).count()), 100)
-      await collections.create(name, BEFORE)
+      assert.equal(await db.transaction((tx) => tx.table(old).count()), 100)
+      await tables.create(name, BEFORE)
       const writes = [
         old.upsert(rows),
         old.delete([1]),
         old.update([2], { slug: 'x' }),
         old.createIndex('slug'),
         ...range(5).map((id) => db.atomic().deleteRows(old, [id]).commit()),
-        ...range(5).map((id) => db.transaction((tx) => tx.collection(old).delete([10 + id]))),
+        ...range(5).map((id) => db.transaction((tx) => tx.table(old).delete([10 + id]))),
       ]
       const unrelated = db.atomic().set('rebuilt:unrelated', 1).commit()
       await Promise.all([
@@ -96,25 +96,25 @@ export const MIGRATION_CASES: Cases = {
       ])
       throw failure
     }
-    await assert.rejects(collections.rebuild(name, AFTER, probe), failure)
-    await assert.rejects(collections.rebuild(name, AFTER, toCents), /'rebuilt_badly' at ID 77: .*'price'/)
+    await assert.rejects(tables.rebuild(name, AFTER, probe), failure)
+    await assert.rejects(tables.rebuild(name, AFTER, toCents), /'rebuilt_badly' at ID 77: .*'price'/)
     await assert.rejects(
-      collections.rebuild(name, { schema: { slug: 'string', at: 'date?' } }),
+      tables.rebuild(name, { schema: { slug: 'string', at: 'date?' } }),
       /at ID 0: .*price/,
     )
     await assert.rejects(
-      collections.rebuild(name, BEFORE, (row) => ({ ...row, id: 1 })),
+      tables.rebuild(name, BEFORE, (row) => ({ ...row, id: 1 })),
       /keep the ID/,
     )
-    await assert.rejects(collections.rebuild(name, { ...BEFORE, unique: ['slug'] }), {
+    await assert.rejects(tables.rebuild(name, { ...BEFORE, unique: ['slug'] }), {
       fields: ['slug'],
       message: /'rebuilt_badly'/,
     })
-    await assert.rejects(collections.rebuild(name, { ...BEFORE, indexes: ['slag'] }), /slag/)
-    await assert.rejects(collections.rebuild('rebuilt_absent', BEFORE), { code: 'collectionNotFound' })
+    await assert.rejects(tables.rebuild(name, { ...BEFORE, indexes: ['slag'] }), /slag/)
+    await assert.rejects(tables.rebuild('rebuilt_absent', BEFORE), { code: 'collectionNotFound' })
     const stop = new AbortController()
     await assert.rejects(
-      collections.rebuild(name, BEFORE, undefined, {
+      tables.rebuild(name, BEFORE, undefined, {
         signal: stop.signal,
         onProgress: () => stop.abort(failure),
       }),
@@ -122,33 +122,33 @@ export const MIGRATION_CASES: Cases = {
     )
     assert.deepEqual(await old.query({ limit: 200 }), rows)
     assert.equal(await old.delete([77]), 1)
-    assert.equal(await (await collections.rebuild(name, AFTER, toCents)).count(), 99)
+    assert.equal(await (await tables.rebuild(name, AFTER, toCents)).count(), 99)
   },
 
   async 'the previous deployment starts after a rename, a dropped constraint and a rebuild'(db) {
-    const { collections } = db
+    const { tables } = db
     const name = 'migrated_sessions'
     const first = {
       schema: { user: 'string', until: 'date?' },
       unique: ['user'],
       expiryField: 'until',
     } as const
-    await (await collections.create(name, first)).insert([{ id: 1, user: 'a' }])
+    await (await tables.create(name, first)).insert([{ id: 1, user: 'a' }])
     const last = {
       schema: { owner: 'string', until: 'date?', role: 'string' },
       defaults: { role: 'guest' },
     } as const
     await db.migrate([
-      { name: 'allow duplicates', run: () => collections.get(name).dropIndex('user') },
-      { name: 'rename', run: () => collections.renameField(name, 'user', 'owner') },
-      { name: 'add roles', run: () => collections.rebuild(name, last) },
+      { name: 'allow duplicates', run: () => tables.get(name).dropIndex('user') },
+      { name: 'rename', run: () => tables.renameField(name, 'user', 'owner') },
+      { name: 'add roles', run: () => tables.rebuild(name, last) },
     ])
-    await (await collections.create(name, first)).insert([
+    await (await tables.create(name, first)).insert([
       { id: 2, user: 'a' },
       { id: 3, user: 'b', until: new Date(0) },
     ])
     assert.deepEqual(
-      await (await collections.create(name, last)).query({ limit: 9 }),
+      await (await tables.create(name, last)).query({ limit: 9 }),
       [1, 2].map((id) => ({ id, owner: 'a', until: null, role: 'guest' })),
     )
   },
@@ -177,7 +177,7 @@ export const MIGRATION_CASES: Cases = {
 
   async 'a step that is interrupted after a rebuild and within a backfill changes each row once'(db, reopen) {
     const other = await reopen()
-    const counters = await db.collections.create('migrated_counters', COUNTERS)
+    const counters = await db.tables.create('migrated_counters', COUNTERS)
     await counters.insert(range(400).map((id) => ({ id, value: 1 })))
     const double = ({ value }: { value: number }): { value: number } => ({ value: 2 * value })
     const failing = new Set([100, 399])
@@ -185,14 +185,14 @@ export const MIGRATION_CASES: Cases = {
       {
         name: 'multiply',
         async run({ backfill }) {
-          await db.collections.rebuild(counters.name, COUNTERS, double)
-          await db.collections.rebuild(counters.name, COUNTERS, double)
+          await db.tables.rebuild(counters.name, COUNTERS, double)
+          await db.tables.rebuild(counters.name, COUNTERS, double)
           await backfill(
             counters,
             async (row) => {
               if (failing.delete(row.id)) throw new Error('interrupted')
               if (row.id === 3 && row.value === 4)
-                await other.collections.get(counters.name).update([3], { value: 50 })
+                await other.tables.get(counters.name).update([3], { value: 50 })
               return row.id === 1 ? null : double(row)
             },
             { where: { id: { ne: 2 } } },

@@ -45,7 +45,7 @@ function manualWorker(queue: Queue, options?: WorkOptions) {
 
 export const QUEUE_CASES: Cases = {
   'a job commits its effects, its completion and the next job together': async (db) => {
-    const rows = await db.collections.create('queue_rows', { dimension: 2, hashTag: 'q' })
+    const rows = await db.tables.create('queue_rows', { dimension: 2, hashTag: 'q' })
     const queue = db.queues.get<{ id: number; text: string }>('{q}:embed')
     const worker = queue.work((job) =>
       db

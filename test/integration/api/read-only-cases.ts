@@ -14,8 +14,8 @@ async function listOf<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
 
 export const READ_ONLY_CASES: Cases = {
   async 'every read of a read-only transaction sees one moment, through writes and compactions'(db) {
-    const first = await db.collections.create('ro_first', { schema: { n: 'integer' } })
-    const notes = await db.collections.create('ro_notes', {
+    const first = await db.tables.create('ro_first', { schema: { n: 'integer' } })
+    const notes = await db.tables.create('ro_notes', {
       dimension: 2,
       analyzer: 'english',
       schema: { n: 'integer', body: 'string' },
@@ -46,33 +46,33 @@ export const READ_ONLY_CASES: Cases = {
     await notes.insert(version(0))
     const expected = await read(notes)
     await db.transaction(async (tx) => {
-      assert.equal(await tx.collection(first).count(), 0)
+      assert.equal(await tx.table(first).count(), 0)
       await first.insert([{ id: 1, n: 1 }])
       for (let round = 1; round <= 3; round++) {
         await notes.update({ where: { n: round } }, { n: increment(1) })
         await notes.delete([round - 1])
         if (round > 1) await notes.upsert(version(round))
         assert.deepEqual(
-          await db.transaction((newer) => read(newer.collection(notes)), READ_ONLY),
+          await db.transaction((newer) => read(newer.table(notes)), READ_ONLY),
           await read(notes),
         )
-        assert.deepEqual(await read(tx.collection(notes)), expected)
+        assert.deepEqual(await read(tx.table(notes)), expected)
       }
-      assert.deepEqual(await tx.collection(first).get([1]), [])
+      assert.deepEqual(await tx.table(first).get([1]), [])
     }, READ_ONLY)
   },
 
   async 'a read-only transaction refuses writes and late calls, and ends at its deadline'(db) {
-    const rows = await db.collections.create('ro_refusals', { schema: { n: 'integer' } })
+    const rows = await db.tables.create('ro_refusals', { schema: { n: 'integer' } })
     const ended = await db.transaction(async (tx) => {
       const untyped = tx as unknown as Transaction
-      await assert.rejects(untyped.collection(rows).insert([{ id: 1, n: 1 }]), /can only read/)
+      await assert.rejects(untyped.table(rows).insert([{ id: 1, n: 1 }]), /can only read/)
       assert.throws(() => untyped.keys.get('key'), /can only read/)
-      await assert.rejects(tx.collection('ro_missing').count(), { code: 'collectionNotFound' })
-      assert.equal(await tx.collection(rows).count(), 0)
+      await assert.rejects(tx.table('ro_missing').count(), { code: 'collectionNotFound' })
+      assert.equal(await tx.table(rows).count(), 0)
       return tx
     }, READ_ONLY)
-    await assert.rejects(ended.collection(rows).count(), { code: 'closed' })
+    await assert.rejects(ended.table(rows).count(), { code: 'closed' })
     await assert.rejects(
       db.transaction(() => new Promise(() => {}), { readOnly: true, deadlineMs: 1 }),
       { code: 'transactionExpired' },

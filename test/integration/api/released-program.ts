@@ -30,11 +30,11 @@ function ensure<R extends object>(
   name: string,
   options: CollectionOptions,
 ): Promise<Collection<R>> {
-  return db.collections.create<R>(name, options)
+  return db.tables.create<R>(name, options)
 }
 
 function reopen<R extends object>(db: Database, name: string): Collection<R> {
-  return db.collections.get<R>(name)
+  return db.tables.get<R>(name)
 }
 
 async function first<R extends object>(rows: Collection<R>, options: QueryOptions): Promise<R | undefined> {
@@ -43,9 +43,9 @@ async function first<R extends object>(rows: Collection<R>, options: QueryOption
 
 export async function runReleasedProgram(db: Database): Promise<void> {
   const options: CollectionOptions = { dimension: 2, metric: 'L2' }
-  const notes: Collection<Note> = await db.collections.create('released', options)
+  const notes: Collection<Note> = await db.tables.create('released', options)
   const ids: Id[] = await notes.insert([{ id: 1, vector: [1, 2], title: 'one' }])
-  const untyped: Collection = await db.collections.create('released', { dimension: 2, metric: 'L2' })
+  const untyped: Collection = await db.tables.create('released', { dimension: 2, metric: 'L2' })
   const rows: Row[] = [{ id: 2n, vector: Float32Array.of(3, 4), title: 'two', unlisted: true }]
   await untyped.upsert(rows)
   const fields: string[] = ['title', 'unlisted']
@@ -57,12 +57,12 @@ export async function runReleasedProgram(db: Database): Promise<void> {
     fields,
   })
   assert.equal(row?.title, 'two')
-  const widened: Collection = db.collections.get<{ id: number; title: string }>('released')
-  const [named] = ['released'].map((name) => db.collections.get<Note>(name))
+  const widened: Collection = db.tables.get<{ id: number; title: string }>('released')
+  const [named] = ['released'].map((name) => db.tables.get<Note>(name))
   assert.deepEqual<Note[] | undefined>(await named?.get(ids), [{ id: 1, vector: [1, 2], title: 'one' }])
-  const dated: Collection<Dated> = await db.collections.create<Dated>('released', options)
+  const dated: Collection<Dated> = await db.tables.create<Dated>('released', options)
   await dated.insert([{ id: 3, vector: [0, 0], at: new Date(0) }])
-  const events: Dated[] = await db.collections.get<Dated>('released').get([3])
+  const events: Dated[] = await db.tables.get<Dated>('released').get([3])
   assert.deepEqual(
     events.map(({ at }) => new Date(at)),
     [new Date(0)],

@@ -3,11 +3,9 @@ import assert from 'node:assert/strict'
 import type { Cases } from './suite.ts'
 
 export const ROW_CASES: Cases = {
-  async 'get() returns each row once in key order, and results of any size have the same form'({
-    collections,
-  }) {
+  async 'get() returns each row once in key order, and results of any size have the same form'({ tables }) {
     const schema = { at: 'date', text: 'string' } as const
-    const texts = await collections.create('r_texts', { id: 'string', dimension: 2, metric: 'L2', schema })
+    const texts = await tables.create('r_texts', { id: 'string', dimension: 2, metric: 'L2', schema })
     // Keys sort by their UTF-8 bytes, which put an emoji after U+FF21.
     const ids = ['a', 'ab', 'é', 'Ａ', '😀']
     for (const length of [1, 1_000, 20_000]) {
@@ -23,11 +21,11 @@ export const ROW_CASES: Cases = {
         rows,
       )
     }
-    await collections.drop('r_texts')
+    await tables.drop('r_texts')
   },
 
-  async 'rows keep their values, and every form of vector is accepted'({ collections }) {
-    const points = await collections.create('r_points', { dimension: 8, metric: 'L2' })
+  async 'rows keep their values, and every form of vector is accepted'({ tables }) {
+    const points = await tables.create('r_points', { dimension: 8, metric: 'L2' })
     const matrix = Float32Array.from({ length: 24 }, (_, at) => at / 2)
     const extra = JSON.parse('{"text":"é値😀","list":[1,[2.5,null],{"__proto__":true}]}') as object
     const ids = await points.insert([
@@ -44,17 +42,17 @@ export const ROW_CASES: Cases = {
     ])
     await points.delete({ filter: 'id < {id}', values: { id: 3 } })
     assert.equal(await points.count(), 1)
-    await collections.drop('r_points')
-    assert(!(await collections.list()).includes('r_points'))
+    await tables.drop('r_points')
+    assert(!(await tables.list()).includes('r_points'))
   },
 
-  async 'invalid row calls reject with their code'({ collections }) {
-    await assert.rejects(collections.get('r_none').count(), {
+  async 'invalid row calls reject with their code'({ tables }) {
+    await assert.rejects(tables.get('r_none').count(), {
       name: 'HoldfastError',
       code: 'collectionNotFound',
     })
-    const points = await collections.create('r_invalid', { dimension: 2 })
-    await assert.rejects(collections.create('r_invalid', { dimension: 3 }), { code: 'collectionExists' })
+    const points = await tables.create('r_invalid', { dimension: 2 })
+    await assert.rejects(tables.create('r_invalid', { dimension: 3 }), { code: 'collectionExists' })
     await assert.rejects(points.search([1, 2, 3]), { code: 'parameterInvalid' })
     await assert.rejects(points.insert([{ id: 1, vector: [1, 2], run: () => 1 }]), {
       code: 'parameterInvalid',
@@ -63,8 +61,8 @@ export const ROW_CASES: Cases = {
     await assert.rejects(points.query({ limt: 1 }), { code: 'parameterInvalid' })
   },
 
-  async 'a burst of inserts and searches waits, and equal inserts are not merged'({ collections }) {
-    const points = await collections.create('r_burst', { dimension: 2, id: 'auto' })
+  async 'a burst of inserts and searches waits, and equal inserts are not merged'({ tables }) {
+    const points = await tables.create('r_burst', { dimension: 2, id: 'auto' })
     const inserted = await Promise.all(Array.from({ length: 400 }, () => points.insert([{ vector: [1, 2] }])))
     assert.equal(new Set(inserted.flat()).size, 400)
     assert.equal(await points.count(), 400)
@@ -72,12 +70,12 @@ export const ROW_CASES: Cases = {
     assert(found.every((hits) => hits.length === 1))
   },
 
-  async 'a snapshot is created, restored and dropped'({ collections, snapshots }) {
-    const source = await collections.create('r_source', { dimension: 2 })
+  async 'a snapshot is created, restored and dropped'({ tables, snapshots }) {
+    const source = await tables.create('r_source', { dimension: 2 })
     await source.insert([{ id: 1, vector: [1, 2] }])
     assert.equal((await snapshots.create('r_source', 'first')).name, 'first')
     await source.delete([1])
-    const copy = await snapshots.restore({ collection: 'r_source', snapshot: 'first' }, 'r_copy')
+    const copy = await snapshots.restore({ table: 'r_source', snapshot: 'first' }, 'r_copy')
     assert.deepEqual(await copy.get([1]), [{ id: 1, vector: [1, 2] }])
     assert.equal(await snapshots.drop('r_source', 'first'), true)
   },

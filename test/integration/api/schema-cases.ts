@@ -6,9 +6,9 @@ const USERS = { schema: { email: 'string', age: 'integer?' }, indexes: ['email']
 const rowsOf = (...ids: number[]): { id: number }[] => ids.map((id) => ({ id }))
 
 export const SCHEMA_CASES: Cases = {
-  async 'a collection needs no vector or text field'({ collections, snapshots }) {
-    await collections.create('s_users', USERS)
-    const users = await collections.create('s_users', USERS)
+  async 'a collection needs no vector or text field'({ tables, snapshots }) {
+    await tables.create('s_users', USERS)
+    const users = await tables.create('s_users', USERS)
     await users.insert([
       { id: 1, email: 'a' },
       { id: 2, email: 'b' },
@@ -18,16 +18,16 @@ export const SCHEMA_CASES: Cases = {
     for (const search of [() => users.search([1]), () => users.hybridSearch(['a'])])
       await assert.rejects(search(), { code: 'parameterInvalid', message: /no vector or full-text field/ })
     await snapshots.create('s_users', 'all')
-    const copy = await snapshots.restore({ collection: 's_users', snapshot: 'all' }, 's_copy')
+    const copy = await snapshots.restore({ table: 's_users', snapshot: 'all' }, 's_copy')
     assert.deepEqual(await copy.query({ filter: 'age > 0' }), [{ id: 2, email: 'b', age: 7 }])
-    const bare = await collections.create('s_bare', { id: 'auto', schema: {} })
+    const bare = await tables.create('s_bare', { id: 'auto', schema: {} })
     const ids = await bare.insert([{}, {}])
     assert.deepEqual(await bare.query({ limit: 5 }), rowsOf(...ids))
   },
 
-  async 'an insert names the required column that its schema omits'({ collections }) {
-    await (await collections.create('s_omitted', USERS)).insert([{ id: 1, email: 'a' }])
-    const partial = await collections.create('s_omitted', { schema: { age: 'integer?' } })
+  async 'an insert names the required column that its schema omits'({ tables }) {
+    await (await tables.create('s_omitted', USERS)).insert([{ id: 1, email: 'a' }])
+    const partial = await tables.create('s_omitted', { schema: { age: 'integer?' } })
     await assert.rejects(partial.insert([{ id: 2 }]), {
       code: 'parameterInvalid',
       message: /'email'.*schema of this handle omits it/,
@@ -36,41 +36,41 @@ export const SCHEMA_CASES: Cases = {
   },
 
   async 'handles and commits follow renames and alias switches'(db) {
-    const { collections } = db
-    const live = await collections.create('s_live', {})
-    const next = await collections.create('s_next', {})
-    await collections.rename('s_live', 's_v1', { keepAlias: true })
+    const { tables } = db
+    const live = await tables.create('s_live', {})
+    const next = await tables.create('s_next', {})
+    await tables.rename('s_live', 's_v1', { keepAlias: true })
     await live.insert(rowsOf(1))
     const commit = db.atomic().upsertRows(live, rowsOf(2))
-    await collections.setAlias('s_live', 's_next')
+    await tables.setAlias('s_live', 's_next')
     await commit.commit()
-    await collections.rename('s_next', 's_v2')
+    await tables.rename('s_next', 's_v2')
     await live.insert(rowsOf(3))
     assert.deepEqual(await live.query({ limit: 5 }), rowsOf(2, 3))
-    assert.deepEqual(await collections.get('s_v1').query({ limit: 5 }), rowsOf(1))
-    assert.equal((await collections.aliases())['s_live'], 's_v2')
+    assert.deepEqual(await tables.get('s_v1').query({ limit: 5 }), rowsOf(1))
+    assert.equal((await tables.aliases())['s_live'], 's_v2')
     for (const [call, code] of [
       [() => next.count(), 'collectionNotFound'],
-      [() => collections.rename('s_next', 's_v3'), 'collectionNotFound'],
-      [() => collections.rename('s_v1', 's_v2'), 'collectionExists'],
-      [() => collections.rename('s_v2', 's_live'), 'collectionExists'],
-      [() => collections.rename('s_live', 's_v3'), 'parameterInvalid'],
-      [() => collections.rename('s_v1', 'no name'), 'parameterInvalid'],
-      [() => collections.setAlias('s_v1', 's_v2'), 'aliasIsCollection'],
-      [() => collections.setAlias('s_live', 's_none'), 'collectionNotFound'],
-      [() => collections.drop('s_v2'), 'parameterInvalid'],
+      [() => tables.rename('s_next', 's_v3'), 'collectionNotFound'],
+      [() => tables.rename('s_v1', 's_v2'), 'collectionExists'],
+      [() => tables.rename('s_v2', 's_live'), 'collectionExists'],
+      [() => tables.rename('s_live', 's_v3'), 'parameterInvalid'],
+      [() => tables.rename('s_v1', 'no name'), 'parameterInvalid'],
+      [() => tables.setAlias('s_v1', 's_v2'), 'aliasIsCollection'],
+      [() => tables.setAlias('s_live', 's_none'), 'collectionNotFound'],
+      [() => tables.drop('s_v2'), 'parameterInvalid'],
     ] as const)
       await assert.rejects(call(), { code })
-    await collections.drop('s_v1')
+    await tables.drop('s_v1')
     assert.equal(await live.delete([2]), 1)
-    await collections.dropAlias('s_live')
-    await collections.dropAlias('s_live')
+    await tables.dropAlias('s_live')
+    await tables.dropAlias('s_live')
     await assert.rejects(live.count(), { code: 'collectionNotFound' })
-    assert.equal(await collections.get('s_v2').count(), 1)
+    assert.equal(await tables.get('s_v2').count(), 1)
   },
 
-  async 'delete counts each deleted row once'({ collections }) {
-    const rows = await collections.create('s_deleted', {})
+  async 'delete counts each deleted row once'({ tables }) {
+    const rows = await tables.create('s_deleted', {})
     await rows.insert(rowsOf(1, 2, 3, 4, 5, 6))
     assert.deepEqual(
       [await rows.delete([1, 1, 99]), await rows.delete([1]), await rows.delete([])],
@@ -85,13 +85,13 @@ export const SCHEMA_CASES: Cases = {
     )
   },
 
-  async 'a read rejects with the reason of its signal'({ collections, keys, queues, snapshots }) {
-    const rows = await collections.create('s_signal', { dimension: 1 })
+  async 'a read rejects with the reason of its signal'({ tables, keys, queues, snapshots }) {
+    const rows = await tables.create('s_signal', { dimension: 1 })
     await rows.insert([1, 2].map((id) => ({ id, vector: [id] })))
     const queue = queues.get('s:signal')
     const id = await queue.add(1)
     await snapshots.create('s_signal', 'all')
-    await snapshots.restore({ collection: 's_signal', snapshot: 'all' }, 's_signal_copy')
+    await snapshots.restore({ table: 's_signal', snapshot: 'all' }, 's_signal_copy')
     const job = (await snapshots.jobs())[0]?.id ?? assert.fail('the restore has no job')
     const start = (options: { signal: AbortSignal }): Promise<unknown>[] => [
       rows.get([1], options),
@@ -111,8 +111,8 @@ export const SCHEMA_CASES: Cases = {
       snapshots.describe('s_signal', 'all', options),
       snapshots.job(job, options),
       snapshots.jobs(options),
-      collections.list(options),
-      collections.aliases(options),
+      tables.list(options),
+      tables.aliases(options),
       keys.get('s:key', options),
       keys.getBytes('s:key', options),
       keys.getJson('s:key', options),

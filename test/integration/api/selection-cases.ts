@@ -34,7 +34,7 @@ export const SELECTION_CASES: Cases = {
   },
 
   async 'getBy returns one row or null, and accepts only plain values'(db) {
-    const users = await db.collections.create('sel_users', { schema: { email: 'string?', at: 'date' } })
+    const users = await db.tables.create('sel_users', { schema: { email: 'string?', at: 'date' } })
     const at = new Date(5)
     await users.insert([
       { id: 2, email: 'a', at },
@@ -49,14 +49,14 @@ export const SELECTION_CASES: Cases = {
     // @ts-expect-error null is not a plain value.
     await assert.rejects(users.getBy({ email: null }), INVALID)
     await db.transaction(async (tx) => {
-      await tx.collection(users).update([2], { email: 'b' })
-      assert.equal(await tx.collection(users).getBy({ email: 'a' }), null)
-      assert.equal((await tx.collection(users).getBy({ email: 'b' }))?.id, 2)
+      await tx.table(users).update([2], { email: 'b' })
+      assert.equal(await tx.table(users).getBy({ email: 'a' }), null)
+      assert.equal((await tx.table(users).getBy({ email: 'b' }))?.id, 2)
     })
   },
 
   async 'limit restricts an update or delete to the rows with the lowest keys'(db) {
-    const tasks = await db.collections.create('sel_limit', TASKS)
+    const tasks = await db.tables.create('sel_limit', TASKS)
     await tasks.insert(descending(10))
     for (const limit of [0, -1, 1.5, null, '1', Number.NaN] as number[])
       await assert.rejects(tasks.delete(FREE, { limit }), INVALID)
@@ -69,17 +69,17 @@ export const SELECTION_CASES: Cases = {
       .updateRows(tasks, FREE, { owner: 2 }, { limit: 1 })
       .commit()
     await db.transaction(async (tx) => {
-      assert.equal(await tx.collection(tasks).update([8, 7], { owner: 3 }, { limit: 1 }), 1)
-      assert.deepEqual(await tx.collection(tasks).delete(FREE, { limit: 1, returning: [] }), [{ id: 8 }])
-      await tx.collection(tasks).get([9, 10])
-      assert.equal(await tx.collection(tasks).delete([9, 10], { limit: 1 }), 1)
+      assert.equal(await tx.table(tasks).update([8, 7], { owner: 3 }, { limit: 1 }), 1)
+      assert.deepEqual(await tx.table(tasks).delete(FREE, { limit: 1, returning: [] }), [{ id: 8 }])
+      await tx.table(tasks).get([9, 10])
+      assert.equal(await tx.table(tasks).delete([9, 10], { limit: 1 }), 1)
     })
     const left = await tasks.delete({ where: { id: { gt: 0 } } }, { limit: 100_000, returning: true })
     assert.equal(left.map(({ id, owner }) => `${id}:${owner}`).join(' '), '3:1 4:1 6:2 7:3 10:null')
   },
 
   async 'concurrent writes with a limit take different rows'(db) {
-    const tasks = await db.collections.create('sel_claims', TASKS)
+    const tasks = await db.tables.create('sel_claims', TASKS)
     await tasks.insert(descending(20))
     const one = { limit: 1, returning: true } as const
     const taken = await Promise.all(
@@ -91,7 +91,7 @@ export const SELECTION_CASES: Cases = {
   },
 
   async 'writes refuse an ID with an unpaired surrogate, and it selects no row'(db) {
-    const rows = await db.collections.create('sel_ids', { id: 'string', ...TASKS })
+    const rows = await db.tables.create('sel_ids', { id: 'string', ...TASKS })
     await rows.insert([{ id: 'a\ufffd', owner: 1 }, { id: 'a😀' }])
     const id = 'a\ud83d'
     for (const write of [
@@ -99,12 +99,12 @@ export const SELECTION_CASES: Cases = {
       () => rows.update([id], { owner: 2 }),
       () => rows.delete([id]),
       () => db.atomic().upsertRows(rows, [{ id }]).commit(),
-      () => db.transaction((tx) => tx.collection(rows).upsert([{ id }])),
+      () => db.transaction((tx) => tx.table(rows).upsert([{ id }])),
     ])
       await assert.rejects(write(), { ...INVALID, message: /unpaired surrogate/ })
     assert.deepEqual(await rows.get([id]), [])
     assert.deepEqual(await rows.get([id, 'a😀'], { fields: [] }), [{ id: 'a😀' }])
-    assert.deepEqual(await db.transaction((tx) => tx.collection(rows).get([id])), [])
+    assert.deepEqual(await db.transaction((tx) => tx.table(rows).get([id])), [])
     assert.equal(await rows.getBy({ id }), null)
     assert.equal(await rows.delete({ where: { id } }), 0)
     assert.equal(await rows.count({ where: { id: { in: [id, 'a😀'] } } }), 1)
@@ -217,7 +217,7 @@ export const SELECTION_CASES: Cases = {
   },
 
   async 'the condition that an empty where suggests selects every row of a typed handle'(db) {
-    const rows = await db.collections.create('sel_every', TASKS)
+    const rows = await db.tables.create('sel_every', TASKS)
     await rows.insert([{ id: 1 }, { id: 2 }])
     await assert.rejects(rows.delete({ where: {} }), /pass \{ id: \{ notIn: \[\] \} \}/)
     assert.equal(await rows.delete({ where: { id: { notIn: [] } } }), 2)
@@ -225,8 +225,8 @@ export const SELECTION_CASES: Cases = {
 
   async 'a table can have a scalar field named vector'(db) {
     const options = { schema: { vector: 'string' } } as const
-    await (await db.collections.create('sel_vector', options)).insert([{ id: 1, vector: 'network' }])
-    const rows = await db.collections.create('sel_vector', options)
+    await (await db.tables.create('sel_vector', options)).insert([{ id: 1, vector: 'network' }])
+    const rows = await db.tables.create('sel_vector', options)
     assert.deepEqual(await rows.getBy({ vector: 'network' }), { id: 1, vector: 'network' })
   },
 }

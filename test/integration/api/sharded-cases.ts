@@ -14,7 +14,7 @@ const rowsWith = (...ids: number[]) => ids.flatMap((id) => TENANTS.map((tenant, 
 
 export const SHARDED_CASES: Cases = {
   async 'tenants that choose one ID keep their own rows'(db) {
-    const table = await db.collections.create('sh_identity', SHARDED)
+    const table = await db.tables.create('sh_identity', SHARDED)
     await table.insert(rowsWith(1), { onConflict: 'error' })
     for (const [n, tenant] of TENANTS.entries()) {
       const key = { tenant, id: 1 }
@@ -27,8 +27,8 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'a sharded table refuses plain IDs, changes to its key and invalid definitions'(db) {
-    const table = await db.collections.create('sh_refusals', SHARDED)
-    const [key, untyped] = [{ tenant: 'a', id: 1 }, db.collections.get(table.name)]
+    const table = await db.tables.create('sh_refusals', SHARDED)
+    const [key, untyped] = [{ tenant: 'a', id: 1 }, db.tables.get(table.name)]
     await table.insert([{ ...key, n: 0 }])
     // @ts-expect-error A key names its tenant.
     await assert.rejects(table.get([1]), invalid(/must be an object \{ tenant, id \}/))
@@ -43,8 +43,8 @@ export const SHARDED_CASES: Cases = {
     await assert.rejects(table.delete({ where: { n: 0 } }, { limit: 1 }), invalid(/one value of 'tenant'/))
     await assert.rejects(table.createIndex('n', { unique: true }), invalid(/must include the shard key/))
     for (const field of ['tenant', 'id'])
-      await assert.rejects(db.collections.dropField(table.name, field), invalid(/rebuild/))
-    await assert.rejects(db.collections.create(table.name, { ...PLAIN, shardBy: 'n' }), {
+      await assert.rejects(db.tables.dropField(table.name, field), invalid(/rebuild/))
+    await assert.rejects(db.tables.create(table.name, { ...PLAIN, shardBy: 'n' }), {
       code: 'collectionExists',
     })
     for (const wrong of [
@@ -55,13 +55,13 @@ export const SHARDED_CASES: Cases = {
       { schema: { tenant: 'string?' } },
       { schema: { tenant: 'number' } },
     ] as const)
-      await assert.rejects(db.collections.create('sh_never', { ...SHARDED, ...wrong }), invalid(/shard/))
-    assert(!(await db.collections.list()).includes('sh_never'))
+      await assert.rejects(db.tables.create('sh_never', { ...SHARDED, ...wrong }), invalid(/shard/))
+    assert(!(await db.tables.list()).includes('sh_never'))
     assert.deepEqual(await table.query({ limit: 9 }), [{ ...key, n: 0 }])
   },
 
   async 'unique constraints and generated IDs hold for each tenant'(db) {
-    const table = await db.collections.create('sh_unique', { ...SHARDED, id: 'auto' })
+    const table = await db.tables.create('sh_unique', { ...SHARDED, id: 'auto' })
     const rows = [1, 2].flatMap((n) => TENANTS.map((tenant) => ({ tenant, n })))
     const ids = await table.insert(rows)
     assert.equal(new Set(ids).size, rows.length)
@@ -78,7 +78,7 @@ export const SHARDED_CASES: Cases = {
     assert.equal(added.length, 1)
     await table.upsert([{ id: Number(added[0]?.id) + 1, tenant: 't10', n: 4 }])
     const id = await db.transaction(
-      async (tx) => (await tx.collection(table).insert([{ tenant: 't10', n: 5 }]))[0],
+      async (tx) => (await tx.table(table).insert([{ tenant: 't10', n: 5 }]))[0],
     )
     assert.equal((await table.getBy({ tenant: 't10', n: 5 }))?.id, id)
     await Promise.allSettled([1, 2, 3].map(() => table.insert([{ tenant: 't10', n: 6 }])))
@@ -86,7 +86,7 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'searches return one tenant, or merge all without joining equal IDs'(db) {
-    const table = await db.collections.create('sh_search', {
+    const table = await db.tables.create('sh_search', {
       ...SHARDED,
       dimension: 2,
       metric: 'L2',
@@ -117,37 +117,37 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'a transaction covers one value in several sharded tables, and nothing else'(db) {
-    const table = await db.collections.create('sh_orders', SHARDED)
-    const totals = await db.collections.create('sh_totals', {
+    const table = await db.tables.create('sh_orders', SHARDED)
+    const totals = await db.tables.create('sh_totals', {
       id: 'string',
       shardBy: 'id',
       schema: { n: 'integer' },
     })
-    const local = await db.collections.create('sh_local', PLAIN)
+    const local = await db.tables.create('sh_local', PLAIN)
     await totals.insert(TENANTS.map((id) => ({ id, n: 0 })))
     const order = (tenant: string) =>
       db.transaction(async (tx) => {
-        const n = 1 + Number((await tx.collection(totals).get([tenant]))[0]?.n)
-        await tx.collection(table).insert([{ tenant, id: n, n }])
-        await tx.collection(totals).update([tenant], { n })
-        assert.deepEqual(await tx.collection(table).get([]), [])
+        const n = 1 + Number((await tx.table(totals).get([tenant]))[0]?.n)
+        await tx.table(table).insert([{ tenant, id: n, n }])
+        await tx.table(totals).update([tenant], { n })
+        assert.deepEqual(await tx.table(table).get([]), [])
       })
     await Promise.all([...TENANTS, ...TENANTS, ...TENANTS].map(order))
     const row = { tenant: 'a', id: 1, n: 0 }
     const others: ((tx: Transaction) => unknown)[] = [
       (tx) => tx.keys.get('sh:key'),
       (tx) => tx.command('holdfast.qremove', 'sh_queue', 1),
-      (tx) => tx.collection(local).count(),
-      (tx) => tx.collection(table).count(),
-      (tx) => tx.collection(table).delete({ where: { n: 1 } }),
-      ...TENANTS.map((tenant) => (tx: Transaction) => tx.collection(table).get([{ tenant, id: 1 }])),
+      (tx) => tx.table(local).count(),
+      (tx) => tx.table(table).count(),
+      (tx) => tx.table(table).delete({ where: { n: 1 } }),
+      ...TENANTS.map((tenant) => (tx: Transaction) => tx.table(table).get([{ tenant, id: 1 }])),
     ]
     const commit = () => db.atomic().upsertRows(table, [row])
     const refused = [
       ...others.map((other) =>
         db.transaction((tx) =>
           tx
-            .collection(table)
+            .table(table)
             .upsert([row])
             .then(() => other(tx)),
         ),
@@ -168,7 +168,7 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'an update may repeat the shard key of its rows'(db) {
-    const table = await db.collections.create('sh_same_key', SHARDED)
+    const table = await db.tables.create('sh_same_key', SHARDED)
     const [row, other] = [
       { tenant: 'a', id: 1, n: 0 },
       { tenant: 'b', id: 1, n: 0 },
@@ -180,7 +180,7 @@ export const SHARDED_CASES: Cases = {
     await db.atomic().updateRows(table, [row], changes).commit()
     const transact = (tenant: string) =>
       db.transaction(async (tx) =>
-        tx.collection(table).update(await tx.collection(table).get([row]), { ...changes, tenant }),
+        tx.table(table).update(await tx.table(table).get([row]), { ...changes, tenant }),
       )
     assert.deepEqual([await transact('a'), await transact('a'), await table.update([], changes)], [1, 1, 0])
     const refused = [
@@ -193,13 +193,13 @@ export const SHARDED_CASES: Cases = {
   },
 
   async "a tenant's rows and jobs commit together, also if its transactions conflict or fail"(db) {
-    const table = await db.collections.create('sh_jobs', SHARDED)
+    const table = await db.tables.create('sh_jobs', SHARDED)
     const queue = db.queues.get<string | null>('sh_jobs')
     await table.insert(TENANTS.map((tenant) => ({ tenant, id: 1, n: 0 })))
     const add = (tenant: string, fails = false) =>
       db.transaction(async (tx) => {
-        const rows = await tx.collection(table).get([{ tenant, id: 1 }])
-        await tx.collection(table).update(rows, { n: Number(rows[0]?.n) + 2 })
+        const rows = await tx.table(table).get([{ tenant, id: 1 }])
+        await tx.table(table).update(rows, { n: Number(rows[0]?.n) + 2 })
         tx.enqueueBatch(queue, [tenant, tenant], { final: null })
         if (fails) throw new Error('aborted')
       })
@@ -232,15 +232,15 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'a long transaction sees its own sharded rows, also through a handle with fewer fields'(db) {
-    const table = await db.collections.create('sh_long', {
+    const table = await db.tables.create('sh_long', {
       ...SHARDED,
       schema: { ...PLAIN.schema, note: 'string?' },
     })
-    const narrow = db.collections.get(table.name, SHARDED)
+    const narrow = db.tables.get(table.name, SHARDED)
     const where = { tenant: 't10' }
     await table.insert(rowsWith(1, 2))
     await db.transaction(async (tx) => {
-      const rows = tx.collection(narrow)
+      const rows = tx.table(narrow)
       for (let id = 2; id <= 20; id++) await rows.upsert([{ ...where, id, n: id }])
       await rows.delete({ where: { ...where, id: { lt: 4 } } })
       const added = await rows.insert(
@@ -255,7 +255,7 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'a commit of two tenants is refused also among concurrent valid ones'(db, reopen) {
-    const table = await db.collections.create('sh_commits', SHARDED)
+    const table = await db.tables.create('sh_commits', SHARDED)
     // A new handle has not backed off from grouping its commits.
     const handle = await reopen()
     const commit = (...rows: ReturnType<typeof rowsWith>) => handle.atomic().upsertRows(table, rows).commit()
@@ -272,14 +272,14 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'a read-only transaction sees one moment of one tenant'(db) {
-    const table = await db.collections.create('sh_report', SHARDED)
-    const empty = await db.collections.create('sh_report_empty', SHARDED)
-    const local = await db.collections.create('sh_report_local', PLAIN)
+    const table = await db.tables.create('sh_report', SHARDED)
+    const empty = await db.tables.create('sh_report_empty', SHARDED)
+    const local = await db.tables.create('sh_report_local', PLAIN)
     await table.insert(rowsWith(1))
     const where = { tenant: 't11' }
     await db.transaction(
       async (tx) => {
-        const rows = tx.collection(table)
+        const rows = tx.table(table)
         assert.deepEqual(await rows.get([]), [])
         await assert.rejects(rows.count(), CROSS_SHARD)
         assert.equal(await rows.count({ where }), 1)
@@ -287,23 +287,23 @@ export const SHARDED_CASES: Cases = {
         await empty.insert(rowsWith(1))
         assert.deepEqual(await rows.get([{ ...where, id: 1 }]), [{ ...where, id: 1, n: 1 }])
         assert.deepEqual(await rows.countBy('n', { where }), [{ value: 1, count: 1 }])
-        assert.equal(await tx.collection(empty).count({ where }), 0)
+        assert.equal(await tx.table(empty).count({ where }), 0)
         await assert.rejects(rows.count({ where: { tenant: 't12' } }), CROSS_SHARD)
-        await assert.rejects(tx.collection(local).count(), CROSS_SHARD)
+        await assert.rejects(tx.table(local).count(), CROSS_SHARD)
       },
       { readOnly: true },
     )
   },
 
   async 'a table that is sharded by ID takes plain IDs, and needs no schema'(db) {
-    const table = await db.collections.create('sh_by_id', { id: 'auto', shardBy: 'id' })
+    const table = await db.tables.create('sh_by_id', { id: 'auto', shardBy: 'id' })
     const ids = await table.insert(TENANTS.map((name) => ({ name })))
     assert.deepEqual(
       await table.get(ids),
       ids.map((id, at) => ({ id, name: TENANTS[at] })),
     )
     assert.equal(await table.update(ids.slice(0, 5), { name: 'x' }), 5)
-    assert.equal(await db.transaction((tx) => tx.collection(table).delete(ids.slice(0, 1))), 1)
+    assert.equal(await db.transaction((tx) => tx.table(table).delete(ids.slice(0, 1))), 1)
     await assert.rejects(
       db
         .atomic()
@@ -315,37 +315,37 @@ export const SHARDED_CASES: Cases = {
   },
 
   async 'the fields and the expiry of a sharded table change in place'(db) {
-    const { name } = await db.collections.create('sh_alter', SHARDED)
-    const table = db.collections.get(name)
+    const { name } = await db.tables.create('sh_alter', SHARDED)
+    const table = db.tables.get(name)
     await table.insert(rowsWith(1))
-    await db.collections.addField(name, 'until', 'date?')
-    await db.collections.addField(name, 'plan', 'string?', { default: 'free' })
-    await db.collections.alterField(name, 'plan', { optional: false })
-    await db.collections.renameField(name, 'n', 'seats')
-    await db.collections.setExpiry(name, 'until')
+    await db.tables.addField(name, 'until', 'date?')
+    await db.tables.addField(name, 'plan', 'string?', { default: 'free' })
+    await db.tables.alterField(name, 'plan', { optional: false })
+    await db.tables.renameField(name, 'n', 'seats')
+    await db.tables.setExpiry(name, 'until')
     assert.equal(await table.update({ where: { seats: { gt: 0 } } }, { until: new Date(1) }), 19)
-    await db.collections.dropField(name, 'seats')
+    await db.tables.dropField(name, 'seats')
     assert.deepEqual(await table.query({ limit: 9 }), [{ id: 1, tenant: 't10', until: null, plan: 'free' }])
   },
 
   async 'rebuild adds and removes shardBy, and neither joins rows nor weakens a constraint'(db) {
-    const before = await db.collections.create('sh_rebuild', { ...PLAIN, unique: ['n'], hashTag: 'app' })
+    const before = await db.tables.create('sh_rebuild', { ...PLAIN, unique: ['n'], hashTag: 'app' })
     const { name } = before
     const rows = Array.from({ length: 300 }, (_, id) => ({ id, tenant: `t${id % 20}`, n: id }))
     await before.insert(rows)
-    await assert.rejects(db.collections.rebuild(name, SHARDED), invalid(/declare \["tenant","n"\]/))
-    const table = await db.collections.rebuild(name, { ...SHARDED, unique: [['tenant', 'n']] })
-    await db.collections.create(name, { ...PLAIN, unique: ['n'], hashTag: 'app' })
+    await assert.rejects(db.tables.rebuild(name, SHARDED), invalid(/declare \["tenant","n"\]/))
+    const table = await db.tables.rebuild(name, { ...SHARDED, unique: [['tenant', 'n']] })
+    await db.tables.create(name, { ...PLAIN, unique: ['n'], hashTag: 'app' })
     const twin = { id: 0, tenant: 'twin', n: -1 }
     await table.insert([twin])
     await assert.rejects(table.insert([twin], { onConflict: 'error' }), {
       code: 'uniqueViolation',
       fields: ['tenant', 'id'],
     })
-    await assert.rejects(db.collections.rebuild(name, PLAIN), invalid(/at ID 0.*same key/))
-    await db.collections.rebuild(name, SHARDED, (row: typeof twin) => ({ ...row, n: row.n + 1 }))
+    await assert.rejects(db.tables.rebuild(name, PLAIN), invalid(/at ID 0.*same key/))
+    await db.tables.rebuild(name, SHARDED, (row: typeof twin) => ({ ...row, n: row.n + 1 }))
     assert.equal(await table.delete([twin]), 1)
-    await db.collections.rebuild(name, { ...PLAIN, hashTag: 'app' })
+    await db.tables.rebuild(name, { ...PLAIN, hashTag: 'app' })
     assert.deepEqual(
       await before.query({ limit: 999 }),
       rows.map((row) => ({ ...row, n: row.n + 1 })),
@@ -354,7 +354,7 @@ export const SHARDED_CASES: Cases = {
 
   async 'an interrupted backfill of a sharded table updates each row once'(db) {
     for (const shardBy of ['tenant', 'id'] as const) {
-      const table = await db.collections.create(`sh_backfill_${shardBy}`, { ...PLAIN, shardBy })
+      const table = await db.tables.create(`sh_backfill_${shardBy}`, { ...PLAIN, shardBy })
       const rows = rowsWith(1, 2, 3, 4, 5, 6, 7, 8).map((row, at) =>
         shardBy === 'id' ? { ...row, id: at } : row,
       )

@@ -6,7 +6,7 @@ const schema = { tenant: 'string', n: 'integer' } as const
 
 export const SHARDED_KEY_CASES: Cases = {
   async 'a page of a sharded table reads few rows of an index that ends with the ID'(db) {
-    const table = await db.collections.create('sh_id_index', {
+    const table = await db.tables.create('sh_id_index', {
       schema,
       shardBy: 'tenant',
       indexes: [['tenant', 'n', 'id']],
@@ -29,16 +29,16 @@ export const SHARDED_KEY_CASES: Cases = {
 
   async 'a failed rebuild names the tenant of the invalid row'(db) {
     const options = { schema, shardBy: 'tenant' } as const
-    const table = await db.collections.create('sh_invalid_row', options)
+    const table = await db.tables.create('sh_invalid_row', options)
     await table.insert(['a', 'b'].map((tenant, n) => ({ id: 1, tenant, n })))
     const halve = (row: { id: number; tenant: string; n: number }) => ({ ...row, n: row.n / 2 })
-    await assert.rejects(db.collections.rebuild(table.name, options, halve), /at ID 1 of tenant "b"/)
+    await assert.rejects(db.tables.rebuild(table.name, options, halve), /at ID 1 of tenant "b"/)
   },
 
   async 'a rebuild that shards by ID accepts no replacement for a unique constraint'(db) {
-    const { name } = await db.collections.create('sh_unique_id', { schema, unique: ['n'] })
+    const { name } = await db.tables.create('sh_unique_id', { schema, unique: ['n'] })
     await assert.rejects(
-      db.collections.rebuild(name, { schema, shardBy: 'id', unique: [['id', 'n']] }),
+      db.tables.rebuild(name, { schema, shardBy: 'id', unique: [['id', 'n']] }),
       /cannot enforce the unique constraint \(n\)/,
     )
   },

@@ -1,4 +1,4 @@
-/** Test stubs and unions of handles, as programs for releases 0.5.0 and 0.6.0 wrote them. They must keep compiling. */
+/** Test stubs and unions of handles must compile. */
 import assert from 'node:assert/strict'
 import type { Collection, Database, Returning, Selection, TypedCollection } from 'holdfast'
 import type { Cases } from './suite.ts'
@@ -20,13 +20,13 @@ function save<R extends object>(rows: Collection<R>, row: R, options: Returning)
 
 export const STUB_CASES: Cases = {
   async 'a stub of a write stands in for a handle, and returned rows keep their types'(db) {
-    const notes = await db.collections.create('stubs', NOTES)
+    const notes = await db.tables.create('stubs', NOTES)
     const note = { id: 1, title: 'a' }
     for (const each of [notes, typed])
       assert.deepEqual([await each.insert([note]), await each.delete([1])], [[1], 1])
     // @ts-expect-error The row has no such field.
     await assert.rejects(notes.delete([1], { returning: ['other'] }), { code: 'parameterInvalid' })
-    const plain = db.collections.get<Note>('stubs')
+    const plain = db.tables.get<Note>('stubs')
     assert.deepEqual(await save(plain, note, { returning: true }), [note])
     // @ts-expect-error The field was not selected.
     assert.equal((await notes.upsert([note], { returning: [] }))[0]?.title, undefined)
@@ -45,25 +45,10 @@ export const STUB_CASES: Cases = {
     assert.equal(await db.keys.command('GETDEL', 'stubbed'), 'yes')
   },
 
-  async 'tables and table() are other names for collections and collection(), which a stub may omit'(db) {
-    const { tables, ...released } = db
-    const stub: Database = released
-    assert.equal(stub.collections, tables)
-    const notes = await db.tables.create('two_names', NOTES)
-    await db.transaction(async (tx) => {
-      const { table, ...rest } = tx
-      const inner: typeof tx = rest
-      await table(notes).insert([{ id: 1, title: 'a' }])
-      assert.equal(await inner.collection(notes).count(), 1)
-    })
-    const rows: Note[] = await db.transaction((tx) => tx.table(notes).get([1]), { readOnly: true })
-    assert.deepEqual(rows, [{ id: 1, title: 'a' }])
-  },
-
   async 'every write is callable on a union of handles'(db) {
-    const notes = await db.collections.create('unions', NOTES)
-    const other = await db.collections.create('unions_other', { schema: { title: 'string', n: 'integer?' } })
-    const plain = [db.collections.get<Note>('unions'), db.collections.get('unions')] as const
+    const notes = await db.tables.create('unions', NOTES)
+    const other = await db.tables.create('unions_other', { schema: { title: 'string', n: 'integer?' } })
+    const plain = [db.tables.get<Note>('unions'), db.tables.get('unions')] as const
     const note = { id: 1, title: 'a' }
     for (const each of [notes, other] as const) {
       assert.deepEqual([await each.insert([note]), await each.upsert([note])], [[1], [1]])

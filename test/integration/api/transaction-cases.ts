@@ -7,7 +7,7 @@ const COUNTERS = { schema: { n: 'integer' } } as const
 
 export const TRANSACTION_CASES: Cases = {
   async 'a transaction reads its own writes, which others see after the commit'(db) {
-    const notes = await db.collections.create('tx_own', {
+    const notes = await db.tables.create('tx_own', {
       id: 'auto',
       dimension: 2,
       analyzer: 'english',
@@ -15,10 +15,10 @@ export const TRANSACTION_CASES: Cases = {
     })
     const note = (n: number, text = 'plain') => ({ n, text, vector: [1, n] })
     const [one = 0, two = 0] = await notes.insert([note(1), note(2), note(3)])
-    await db.collections.setAlias('tx_own_alias', notes.name)
+    await db.tables.setAlias('tx_own_alias', notes.name)
     const added = await db.transaction(async (tx) => {
       assert.equal(tx.attempt, 1)
-      const own = tx.collection(notes)
+      const own = tx.table(notes)
       const [id = 0] = await own.insert([note(0, 'electing leaders')])
       assert.equal(await own.delete([two, -1]), 1)
       assert.equal(await own.update({ where: { n: { lt: 3 } } }, { n: increment(10), at: new Date(7) }), 2)
@@ -35,7 +35,7 @@ export const TRANSACTION_CASES: Cases = {
         await Promise.all([
           own.count(),
           own.count({ filter: 'text_match(text, "leader")' }),
-          tx.collection('tx_own_alias').count({ where: { n: 11 } }),
+          tx.table('tx_own_alias').count({ where: { n: 11 } }),
         ]),
         [3, 1, 1],
       )
@@ -46,16 +46,16 @@ export const TRANSACTION_CASES: Cases = {
       (await notes.search('leader')).map(({ id, row }) => [id, row.n]),
       [[added, 10]],
     )
-    await db.collections.dropAlias('tx_own_alias')
+    await db.tables.dropAlias('tx_own_alias')
   },
 
   async 'keys, rows and jobs commit together, and a throw writes nothing'(db) {
-    const rows = await db.collections.create('tx_all', COUNTERS)
+    const rows = await db.tables.create('tx_all', COUNTERS)
     const queue = db.queues.get<number>('tx:jobs')
     const failure = new Error('declined')
     const run = (fails: boolean) =>
       db.transaction(async (tx) => {
-        await tx.collection(rows).insert([{ id: 1, n: Number(await tx.keys.increment('tx:count', 5)) }])
+        await tx.table(rows).insert([{ id: 1, n: Number(await tx.keys.increment('tx:count', 5)) }])
         await tx.keys.setJson('tx:json', { a: 1 })
         await tx.keys.setFields('tx:hash', { a: 1 })
         assert.deepEqual(
@@ -80,9 +80,9 @@ export const TRANSACTION_CASES: Cases = {
     const worker = queue.work((job) =>
       db
         .transaction(async (tx) => {
-          const [row] = await tx.collection(rows).get([job.data])
+          const [row] = await tx.table(rows).get([job.data])
           if (tx.attempt === 1) await rows.update([1], { n: increment(1) })
-          await tx.collection(rows).update([1], { n: (row?.n ?? 0) * 2 })
+          await tx.table(rows).update([1], { n: (row?.n ?? 0) * 2 })
           tx.complete(job)
           return tx.attempt
         })
@@ -95,7 +95,7 @@ export const TRANSACTION_CASES: Cases = {
   },
 
   async 'concurrent transactions lose no update and admit no phantom'(db, reopen) {
-    const rows = await db.collections.create('tx_race', COUNTERS)
+    const rows = await db.tables.create('tx_race', COUNTERS)
     await rows.insert([{ id: 0, n: 100 }])
     const other = await reopen()
     const race = (at: number) => {
@@ -103,12 +103,12 @@ export const TRANSACTION_CASES: Cases = {
       return Promise.all([
         handle.transaction((tx) => tx.keys.increment('tx:race')),
         handle.transaction(async (tx) => {
-          const [row] = await tx.collection(rows).get([0])
-          await tx.collection(rows).upsert([{ id: 0, n: (row?.n ?? 0) + 1 }])
+          const [row] = await tx.table(rows).get([0])
+          await tx.table(rows).upsert([{ id: 0, n: (row?.n ?? 0) + 1 }])
         }),
         handle.transaction(async (tx) => {
-          if ((await tx.collection(rows).count({ where: { n: 7 } })) < 3)
-            await tx.collection(rows).insert([{ id: at + 1, n: 7 }])
+          if ((await tx.table(rows).count({ where: { n: 7 } })) < 3)
+            await tx.table(rows).insert([{ id: at + 1, n: 7 }])
         }),
       ])
     }
@@ -121,11 +121,11 @@ export const TRANSACTION_CASES: Cases = {
   },
 
   async 'only a changed result repeats the callback, even if it threw'(db) {
-    const rows = await db.collections.create('tx_precise', { schema: { n: 'integer', text: 'string' } })
+    const rows = await db.tables.create('tx_precise', { schema: { n: 'integer', text: 'string' } })
     await rows.insert([{ id: 1, n: 0, text: 'a' }])
     const attempts = await db.transaction(async (tx) => {
-      const [row] = await tx.collection(rows).get([1], { fields: ['text'] })
-      await tx.collection(rows).update([1], { n: increment(1) })
+      const [row] = await tx.table(rows).get([1], { fields: ['text'] })
+      await tx.table(rows).update([1], { n: increment(1) })
       await rows.update([1], { n: increment(10), text: 'b' })
       assert.equal(row?.text, 'b')
       return tx.attempt
@@ -134,10 +134,10 @@ export const TRANSACTION_CASES: Cases = {
   },
 
   async 'a transaction checks unique constraints at its commit, or at once with onConflict'(db) {
-    const rows = await db.collections.create('tx_unique', { ...COUNTERS, unique: ['n'] })
+    const rows = await db.tables.create('tx_unique', { ...COUNTERS, unique: ['n'] })
     await rows.insert([1, 2].map((id) => ({ id, n: id })))
     await db.transaction(async (tx) => {
-      const own = tx.collection(rows)
+      const own = tx.table(rows)
       await own.update([1], { n: 2 })
       await own.update([2], { n: 3 })
       await assert.rejects(own.insert([{ id: 3, n: 3 }], { onConflict: 'error' }), {
@@ -156,7 +156,7 @@ export const TRANSACTION_CASES: Cases = {
       assert.deepEqual([await own.get([5]), tx.attempt], [[{ id: 5, n: 1 }], 1])
     })
     await assert.rejects(
-      db.transaction((tx) => tx.collection(rows).insert([{ id: 6, n: 1 }])),
+      db.transaction((tx) => tx.table(rows).insert([{ id: 6, n: 1 }])),
       { code: 'uniqueViolation' },
     )
     assert.deepEqual(

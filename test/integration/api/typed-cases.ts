@@ -42,8 +42,8 @@ async function collect<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
 }
 
 export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void>>> = {
-  async 'a schema types the rows, and every read returns those types'({ collections }) {
-    const books: TypedCollection<typeof BOOKS> = await collections.create('typed_books', BOOKS)
+  async 'a schema types the rows, and every read returns those types'({ tables }) {
+    const books: TypedCollection<typeof BOOKS> = await tables.create('typed_books', BOOKS)
     const full = { ...book('a', 1969), sold: 7n, price: 0.1, isSigned: true, tags: ['x'], meta: { n: [1] } }
     assert.deepEqual(sameType<string[]>()(await books.insert([full, book('b', 2001)])), ['a', 'b'])
     const rows = sameType<RowOf<typeof BOOKS>[]>()(await books.get(['a', 'b']))
@@ -69,8 +69,8 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     ])
   },
 
-  async 'what fails to compile is also refused at run time'({ collections }) {
-    const books = await collections.create('strict_books', BOOKS)
+  async 'what fails to compile is also refused at run time'({ tables }) {
+    const books = await tables.create('strict_books', BOOKS)
     const row = book('a', 1)
     // @ts-expect-error misspelt field
     await assert.rejects(books.query({ limit: 1, fields: ['txet'] }), /no field 'txet'/)
@@ -88,40 +88,35 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     await assert.rejects(books.update(['a'], { id: 'b' }), /cannot change the primary key/)
     await assert.rejects(
       // @ts-expect-error unknown type
-      collections.create('bad', { dimension: 2, schema: { a: 'strng' } }),
+      tables.create('bad', { dimension: 2, schema: { a: 'strng' } }),
       /one of string,/,
     )
     await assert.rejects(books.insert([{ ...row, added: new Date(Number.NaN) }]), /invalid Date/)
-    await assert.rejects(collections.create('bad', { dimension: 2, schema: { id: 'string' } }), /omit it/)
+    await assert.rejects(tables.create('bad', { dimension: 2, schema: { id: 'string' } }), /omit it/)
     assert.equal(await books.count(), 0)
   },
 
-  async 'create() adds optional fields to an existing collection and refuses other changes'({ collections }) {
+  async 'create() adds optional fields to an existing collection and refuses other changes'({ tables }) {
     const first = { dimension: 2, id: 'auto', schema: { title: 'string' } } as const
-    const before = await collections.create('evolving', first)
+    const before = await tables.create('evolving', first)
     const ids = sameType<number[]>()(await before.insert([{ vector: [1, 2], title: 't' }]))
     const second = { ...first, schema: { title: 'string', seen: 'date?' } } as const
-    const [after] = await Promise.all([
-      collections.create('evolving', second),
-      collections.create('evolving', second),
-    ])
+    const [after] = await Promise.all([tables.create('evolving', second), tables.create('evolving', second)])
     assert.deepEqual(await after.get(ids, { fields: ['seen'] }), [{ id: ids[0], seen: null }])
     assert.equal(await after.update(ids, { seen: new Date(5) }), 1)
     assert.deepEqual(await after.get(ids), [{ id: ids[0], vector: [1, 2], title: 't', seen: new Date(5) }])
-    await collections.create('evolving', first)
+    await tables.create('evolving', first)
     const changed: TypedOptions['schema'][] = [
       { title: 'integer' },
       { title: 'string?' },
       { title: 'string', more: 'string' },
     ]
     for (const schema of changed)
-      await assert.rejects(collections.create('evolving', { ...first, schema }), { code: 'collectionExists' })
+      await assert.rejects(tables.create('evolving', { ...first, schema }), { code: 'collectionExists' })
   },
 
-  async 'get() types a collection without a schema, and a read rejects a row that does not fit'({
-    collections,
-  }) {
-    const loose = await collections.create<{ id: number; vector: number[]; at?: unknown }>('loose', {
+  async 'get() types a collection without a schema, and a read rejects a row that does not fit'({ tables }) {
+    const loose = await tables.create<{ id: number; vector: number[]; at?: unknown }>('loose', {
       dimension: 2,
     })
     const at = new Date(1_000)
@@ -132,7 +127,7 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     const [stored] = await loose.get([1])
     assert.equal(stored?.at, at.toISOString())
     const options = { dimension: 2, schema: { at: 'date' } } as const
-    const typed = collections.get('loose', options)
+    const typed = tables.get('loose', options)
     assert.deepEqual(await typed.query({ filter: 'at >= {at}', values: { at } }), [
       { id: 1, vector: [1, 2], at },
     ])
@@ -140,16 +135,16 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
       code: 'schemaMismatch',
       message: /row 2 .* no value in field 'at'/,
     })
-    await assert.rejects(collections.create('loose', { dimension: 2, schema: { at: 'date?' } }), {
+    await assert.rejects(tables.create('loose', { dimension: 2, schema: { at: 'date?' } }), {
       code: 'collectionExists',
     })
   },
 
   async 'a typed handle requires its fields on a collection that does not'(db) {
-    await db.collections.create('lax_dynamic', { dimension: 2 })
-    await db.collections.create('lax_nullable', { dimension: 2, schema: { n: 'integer?' } })
+    await db.tables.create('lax_dynamic', { dimension: 2 })
+    await db.tables.create('lax_nullable', { dimension: 2, schema: { n: 'integer?' } })
     for (const name of ['lax_dynamic', 'lax_nullable']) {
-      const typed = db.collections.get(name, { dimension: 2, schema: { n: 'integer' } })
+      const typed = db.tables.get(name, { dimension: 2, schema: { n: 'integer' } })
       await typed.insert([{ id: 1, vector: [1, 2], n: 7 }])
       const incomplete = [{ id: 1, vector: [1, 2] }] as never
       for (const write of [
@@ -164,8 +159,8 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     }
   },
 
-  async 'update() changes some fields, never inserts, and is a compare-and-set'({ collections }) {
-    const books = await collections.create('updated_books', BOOKS)
+  async 'update() changes some fields, never inserts, and is a compare-and-set'({ tables }) {
+    const books = await tables.create('updated_books', BOOKS)
     await books.insert([{ ...book('a', 1), price: 5, tags: ['x'] }, book('b', 2)])
     assert.equal(await books.update(['a', 'missing'], { price: null, text: 'a manual', vector: [3, 4] }), 1)
     assert.deepEqual(await books.get(['a', 'missing']), [
@@ -185,14 +180,14 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     )
     assert.equal((await books.get(['b']))[0]?.year, 3 + claims.indexOf(1))
     await assert.rejects(books.update({ filter: '' }, { year: 0 }), /requires a filter/)
-    const loose = await collections.create('updated_loose', { dimension: 2 })
+    const loose = await tables.create('updated_loose', { dimension: 2 })
     await loose.insert([{ id: 1, vector: [1, 2], a: 1, b: 2 }])
     await Promise.all([loose.update([1], { a: 3 }), loose.update([1], { c: 4 })])
     assert.deepEqual(await loose.get([1]), [{ id: 1, vector: [1, 2], a: 3, b: 2, c: 4 }])
   },
 
-  async 'query() orders by several fields, and scan() goes past the limit of a query'({ collections }) {
-    const many = await collections.create('many_rows', { dimension: 2, schema: { third: 'integer' } })
+  async 'query() orders by several fields, and scan() goes past the limit of a query'({ tables }) {
+    const many = await tables.create('many_rows', { dimension: 2, schema: { third: 'integer' } })
     const ids = Array.from({ length: 17_000 }, (_, at) => at - 5)
     await many.insert(ids.toReversed().map((id) => ({ id, vector: [1, id], third: Math.abs(id) % 3 })))
     const ordered = await many.query({

@@ -125,7 +125,7 @@ export const UPSERT_CASES: Cases = {
   },
 
   async 'an upsert by a unique field keeps the ID and the omitted fields'(db) {
-    const users = await db.collections.create('upserts', USERS)
+    const users = await db.tables.create('upserts', USERS)
     const options = { ...BY_EMAIL, returning: true } as const
     const [ada] = await users.upsert([{ email: 'ada', name: 'Ada', plan: 'pro' }], options)
     const [bob, again] = await users.upsert(
@@ -157,7 +157,7 @@ export const UPSERT_CASES: Cases = {
   },
 
   async 'a refused upsert by a unique field writes nothing'(db) {
-    const users = await db.collections.create('upserts_refused', USERS)
+    const users = await db.tables.create('upserts_refused', USERS)
     const before = await users.insert([{ email: 'ada', name: 'Ada' }], { returning: true })
     const id = before[0]?.id ?? 0
     await assert.rejects(users.upsert([{ email: 'ada' }, { email: 'bob', name: 'Ada' }], BY_EMAIL), {
@@ -186,12 +186,12 @@ export const UPSERT_CASES: Cases = {
   async 'concurrent upserts in every call form agree on one row'(db) {
     for (const id of ['auto', 'string'] as const) {
       const defaults = { ...USERS.defaults, ...(id === 'string' && { id: () => `user ${++ticks}` }) }
-      const users = await db.collections.create(`upserts_${id}`, { ...USERS, id: id as 'auto', defaults })
+      const users = await db.tables.create(`upserts_${id}`, { ...USERS, id: id as 'auto', defaults })
       const rows = [{ email: 'ada' }]
       const repeat = <Result>(call: () => Promise<Result>) => Promise.all(Array.from({ length: 12 }, call))
       const [, ...ids] = await Promise.all([
         repeat(() => db.atomic().upsertRows(users, rows, BY_EMAIL).commit()),
-        repeat(() => db.transaction((tx) => tx.collection(users).upsert(rows, BY_EMAIL))),
+        repeat(() => db.transaction((tx) => tx.table(users).upsert(rows, BY_EMAIL))),
         repeat(() => users.upsert(rows, BY_EMAIL)),
       ])
       assert.deepEqual(
@@ -202,11 +202,11 @@ export const UPSERT_CASES: Cases = {
   },
 
   async "an upsert by a unique field sees its transaction's earlier writes"(db) {
-    const users = await db.collections.create('upserts_own', USERS)
+    const users = await db.tables.create('upserts_own', USERS)
     const [old = 0] = await users.insert([{ email: 'ada' }])
     const seen = await db.transaction(async (tx) => {
       assert.equal(tx.attempt, 1)
-      const own = tx.collection(users)
+      const own = tx.table(users)
       const ids = await own.insert(
         Array.from({ length: 20 }, (_, at) => ({ email: `e${at}`, name: `n${at}` })),
       )
@@ -220,7 +220,7 @@ export const UPSERT_CASES: Cases = {
   },
 
   async 'an upsert by a compound constraint spans the buckets of a sharded table'(db) {
-    const days = await db.collections.create('upserts_sharded', {
+    const days = await db.tables.create('upserts_sharded', {
       id: 'auto',
       schema: { tenant: 'string', day: 'date', a: 'integer?', b: 'integer?' },
       unique: [['tenant', 'day']],
@@ -242,14 +242,12 @@ export const UPSERT_CASES: Cases = {
       })),
     )
     assert.deepEqual(await days.query({ orderBy: { day: 'asc' }, limit: 999 }), rows)
-    assert.deepEqual(await db.transaction((tx) => tx.collection(days).upsert(keys.slice(0, 1), { by })), [
-      ids[0],
-    ])
+    assert.deepEqual(await db.transaction((tx) => tx.table(days).upsert(keys.slice(0, 1), { by })), [ids[0]])
     assert.deepEqual(await days.upsert(rows.slice(0, 2), { by: ['tenant', 'id'] }), ids.slice(0, 2))
   },
 
   async 'an upsert by ID keeps the vector and the other keys of a row without a schema'(db) {
-    const rows = await db.collections.create('upserts_untyped', { dimension: 2, optionalVector: true })
+    const rows = await db.tables.create('upserts_untyped', { dimension: 2, optionalVector: true })
     await rows.upsert([{ id: 1, vector: [1, 0], a: 1, b: 1 }], { by: 'id' })
     await rows.upsert([{ id: 1, b: 2 }, { id: 2 }], { by: 'id' })
     assert.deepEqual(await rows.get([1, 2]), [

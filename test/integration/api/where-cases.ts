@@ -31,7 +31,7 @@ const refused = (call: Promise<unknown>, message: RegExp): Promise<void> =>
   assert.rejects(call, { code: 'parameterInvalid', message })
 
 async function createPeople(db: Database, name: string) {
-  const people = await db.collections.create(name, PEOPLE)
+  const people = await db.tables.create(name, PEOPLE)
   const profile: Profile = { city: 'Oslo', rank: 1, since: day(9), roles: ['dev'], manager: { city: 'Rome' } }
   await people.insert([
     {
@@ -125,7 +125,7 @@ export const WHERE_CASES: Cases = {
       .commit()
     assert.deepEqual(idsOf(await people.query({ where: {}, limit: 9 })), [2])
 
-    const loose = await db.collections.create<{ id: number; 'a "b"': number }>('where_untyped', {})
+    const loose = await db.tables.create<{ id: number; 'a "b"': number }>('where_untyped', {})
     await loose.insert(Array.from({ length: 300 }, (_, id) => ({ id, 'a "b"': id % 2 })))
     let scanned = 0
     for await (const row of loose.scan({ where: { 'a "b"': 1 } })) scanned += row.id % 2 === 1 ? 1 : 1_000
@@ -250,8 +250,8 @@ export const WHERE_CASES: Cases = {
       const long = fits(n) || Number.isSafeInteger(n) ? BigInt(n) : null
       return { id, long, double: Number(n), longs: [id], doubles: [Number(n)], json: { n, list: [n] } }
     })
-    await (await db.collections.create('where_numbers', { schema })).insert(rows)
-    const table = db.collections.get('where_numbers')
+    await (await db.tables.create('where_numbers', { schema })).insert(rows)
+    const table = db.tables.get('where_numbers')
     const orderOf = (left: number | bigint | null, right: number | bigint): number | null =>
       left === null ? null : Number(left > right) - Number(left < right)
     const expect = async (

@@ -122,7 +122,7 @@ test(
 test('the automatic restore and that of a collection warn of a backup without a cut', OPTIONS, async (t) => {
   const { data, store, start } = await prepare(t)
   const db = await open({ dataDir: data, settings: { 'node-id': 'solo' } })
-  await db.collections.create('rows', {})
+  await db.tables.create('rows', {})
   const { name } = await db.backup({ to: store })
   await db.close()
   const path = join(store, manifestObject(name))

@@ -119,7 +119,7 @@ test(
     await using('data', async (db) => {
       const { keys } = db
       const fields = Array.from({ length: 600 }, (_, at) => `f${at}`)
-      await db.collections.create('items', { dimension: 2 })
+      await db.tables.create('items', { dimension: 2 })
       await keys.command('MSET', 'lost', 'old', 'live', 'old')
       for (const key of ['{a}lost', 'live}set']) await keys.command('SADD', key, ...fields)
       await keys.command('RPUSH', 'list', 'a', 'b')

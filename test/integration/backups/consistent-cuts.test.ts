@@ -13,7 +13,7 @@ test('a restored backup has each job or its row', { timeout: 180_000 }, async (t
   const [to, restoredDir] = [join(directory, 'store'), join(directory, 'restored')]
   const ids = Array.from({ length: JOBS }, (_, id) => id)
   await using db = await open({ dataDir: join(directory, 'data'), settings: { groups: 16 } })
-  const table = await db.collections.create('results', TABLE)
+  const table = await db.tables.create('results', TABLE)
   const queue = db.queues.get<number>('work')
   const jobIds = await Promise.all(ids.map((id) => queue.add(id)))
   const busy = Promise.withResolvers<void>()
@@ -31,7 +31,7 @@ test('a restored backup has each job or its row', { timeout: 180_000 }, async (t
   const { code, err } = await runHoldfast(t, ['backup', 'restore', '--from', to, '--data-dir', restoredDir])
   assert.equal(code, 0, err)
   await using restored = await open({ dataDir: restoredDir })
-  const rows = await restored.collections.get('results', TABLE).query({ limit: JOBS })
+  const rows = await restored.tables.get('results', TABLE).query({ limit: JOBS })
   const written = new Set(rows.map(({ id }) => id))
   const jobs = await Promise.all(jobIds.map((id) => restored.queues.get('work').get(id)))
   t.diagnostic(`the backup has ${written.size} of ${JOBS} rows`)

@@ -286,7 +286,7 @@ test(
     const { host, port } = (await readEndpointsJson(data)).redis
     const db = await connect(`holdfast://${host}:${port}`)
     t.after(() => db.close())
-    const chunks = await db.collections.create('chunks', { dimension: 2 })
+    const chunks = await db.tables.create('chunks', { dimension: 2 })
     await db
       .atomic()
       .upsertRows(chunks, [{ id: 7, vector: [1, 0] }])
@@ -422,10 +422,10 @@ test('restores from before and during a rebuild have the old schema and values',
   await untilArchived(data)
   await using db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(data)).redis.port}`)
   const [before, after] = [{ schema: { price: 'string' } }, { schema: { price: 'integer' } }] as const
-  await (await db.collections.create('items', before)).insert([{ id: 1, price: '4' }])
+  await (await db.tables.create('items', before)).insert([{ id: 1, price: '4' }])
   await untilArchived(data)
   let during = ''
-  await db.collections.rebuild('items', after, async () => {
+  await db.tables.rebuild('items', after, async () => {
     await db.snapshots.create('items', 'during')
     await untilArchived(data)
     during = new Date().toISOString()
@@ -436,8 +436,8 @@ test('restores from before and during a rebuild have the old schema and values',
   const history = await holdfast(t, 'backup', 'history', '--from', store)
   const undoAt = /rebuild table default.items +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
   await db.backup()
-  await db.snapshots.restore({ collection: 'items', snapshot: 'during' }, 'copy')
-  assert.deepEqual(await (await db.collections.rebuild('copy', before)).get([1]), [{ id: 1, price: '4' }])
+  await db.snapshots.restore({ table: 'items', snapshot: 'during' }, 'copy')
+  assert.deepEqual(await (await db.tables.rebuild('copy', before)).get([1]), [{ id: 1, price: '4' }])
   for (const [name, at, options, price] of [
     ['before', ['--at', undoAt], before, '4'],
     ['during', ['--at', during], before, '4'],
@@ -445,7 +445,7 @@ test('restores from before and during a rebuild have the old schema and values',
   ] as const) {
     await holdfast(t, 'backup', 'restore', '--from', store, '--data-dir', path(name), ...at)
     await using restored = await open({ dataDir: path(name), onLog: () => {} })
-    const items = await restored.collections.create('items', options)
+    const items = await restored.tables.create('items', options)
     assert.deepEqual(await items.get([1]), [{ id: 1, price }], name)
     // A step waits until the lease of the restored rebuild has expired.
     await restored.migrate([{ name: 'write', run: () => items.delete([1]) }])
@@ -474,7 +474,7 @@ test(
       `holdfast://127.0.0.1:${(await readEndpointsJson(data)).redis.port}`
     for (const name of names) {
       await using db = await connect(await url())
-      const rows = await db.collections.create(name, {
+      const rows = await db.tables.create(name, {
         schema: { secret: 'string', a: 'integer', b: 'integer?' },
       })
       await rows.insert([{ id: 1, secret: secretOf(name), a: 1 }])
@@ -486,19 +486,19 @@ test(
     await startNodeProcess(t, data, flags)
     await untilArchived(data)
     await using db = await connect(await url())
-    for (const name of names) await db.collections.dropField(name, 'secret')
-    await db.collections.renameField('loaded', 'a', 'c')
-    await db.collections.alterField('loaded', 'b', { default: 2, optional: false })
+    for (const name of names) await db.tables.dropField(name, 'secret')
+    await db.tables.renameField('loaded', 'a', 'c')
+    await db.tables.alterField('loaded', 'b', { default: 2, optional: false })
     for (const name of names) while (await isStored(name)) await sleep(100, null, { signal: t.signal })
-    await db.collections.get('released').load()
-    assert.deepEqual(await db.collections.get('released').get([1]), [{ id: 1, a: 1, b: null }])
+    await db.tables.get('released').load()
+    assert.deepEqual(await db.tables.get('released').get([1]), [{ id: 1, a: 1, b: null }])
     await untilArchived(data)
 
     const history = await holdfast(t, 'backup', 'history', '--from', store)
     const at = /drop a field of default.loaded +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
     await holdfast(t, 'backup', 'restore', '--from', store, '--data-dir', path('restored'), '--at', at)
     await using restored = await open({ dataDir: path('restored') })
-    assert.deepEqual(await restored.collections.get('loaded').get([1]), [
+    assert.deepEqual(await restored.tables.get('loaded').get([1]), [
       { id: 1, secret: secretOf('loaded'), a: 1, b: null },
     ])
   },

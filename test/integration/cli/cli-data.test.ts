@@ -234,7 +234,7 @@ async function checkCursors(cli: Cli, { keys }: Database): Promise<void> {
   for (const key of ['s', 'l', 'x']) assert.equal((await collect(300, 'show', key)).length, 700, key)
 }
 
-async function checkEscapes(cli: Cli, { keys, collections }: Database): Promise<void> {
+async function checkEscapes(cli: Cli, { keys, tables }: Database): Promise<void> {
   await keys.setFields(`odd:${ESCAPE}`, { [ESCAPE]: Uint8Array.of(0xff) })
   await keys.set('lines', `a\nb${ESCAPE}`)
   const shown = /^"odd:.*"/m.exec(await text(cli('keys', 'scan', 'odd:*')))?.[0] ?? ''
@@ -243,7 +243,7 @@ async function checkEscapes(cli: Cli, { keys, collections }: Database): Promise<
     { field: ESCAPE, value: { base64: '/w==' } },
   ])
   assert.match(await text(cli('keys', 'show', 'lines')), /^"a\\nb\\x1b/)
-  const odd = await collections.create('odd', { dimension: 2, id: 'string' })
+  const odd = await tables.create('odd', { dimension: 2, id: 'string' })
   await odd.insert(
     [ESCAPE, 'z'].map((id) => ({ id, vector: [0.1, 1], [ESCAPE]: [ESCAPE], big: 2n ** 63n - 1n })),
   )

@@ -84,7 +84,7 @@ test("an export and an import keep the library's indexes", async (t) => {
   const db = await open({ dataDir, listen: { redis: 0, milvus: 0, http: 0 }, onLog: () => {} })
   try {
     const indexes = ['tenant', 'meta["source"]', '$meta["a-b"]', '(tenant, meta["source"])']
-    const notes = await db.collections.create('notes', { dimension: 2, indexes })
+    const notes = await db.tables.create('notes', { dimension: 2, indexes })
     await notes.insert([{ id: 1, vector: [1, 0], tenant: 'a' }])
     const exported = await runHoldfast(t, [
       'export',
@@ -96,7 +96,7 @@ test("an export and an import keep the library's indexes", async (t) => {
       dataDir,
     ])
     assert.equal(exported.code, 0, exported.err)
-    await db.collections.drop('notes')
+    await db.tables.drop('notes')
     const imported = await runHoldfast(t, ['import', to, '--collection', 'notes', '--data-dir', dataDir])
     assert.equal(imported.code, 0, imported.err)
     assert.deepEqual(await notes.listIndexes(), indexes, imported.err)

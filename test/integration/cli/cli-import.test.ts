@@ -55,7 +55,7 @@ test('an import and a Milvus client obey a unique constraint', async (t) => {
   await using db = await connect(
     `holdfast://127.0.0.1:${(await readEndpointsJson(node.directory)).redis.port}`,
   )
-  const users = await db.collections.create('users', {
+  const users = await db.tables.create('users', {
     id: 'auto',
     schema: { email: 'string' },
     unique: ['email'],

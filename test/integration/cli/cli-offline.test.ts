@@ -42,7 +42,7 @@ test('the reading commands open the directory that an open() program has closed'
   assert.match(await run(['tables', 'list'], 1), /no node is running/)
   assert.equal(existsSync(at('data')), false)
   await using db = await open({ dataDir: at('data') })
-  const posts = await db.collections.create('posts', { analyzer: 'english' })
+  const posts = await db.tables.create('posts', { analyzer: 'english' })
   await posts.insert([{ id: 1, text: 'Growing basil' }])
   await db.keys.set('greeting', 'hello')
   await db.queues.get('mail').add({ to: 'ada' })
@@ -84,10 +84,10 @@ test('a reading command ignores the addresses that a killed program left in the 
 test('a command on a closed directory leaves its snapshots and restores to the application', async (t) => {
   const { run, at } = await setUp(t)
   const options = { dataDir: at('data'), settings: { 'snapshot-store': at('store') }, onLog: () => {} }
-  const exported = { collection: 'posts', snapshot: 'exported' }
+  const exported = { table: 'posts', snapshot: 'exported' }
   await mkdir(at('store'))
   await using db = await open(options)
-  await (await db.collections.create('posts', { schema: { views: 'integer' } })).insert([{ id: 1, views: 2 }])
+  await (await db.tables.create('posts', { schema: { views: 'integer' } })).insert([{ id: 1, views: 2 }])
   await db.snapshots.create('posts', 'exported')
   await db.snapshots.restore(exported, 'first')
   // A file in place of the store keeps the next export pending, and with it the restore.

@@ -9,7 +9,7 @@ import { milvusAddress } from '../milvus-client.ts'
 
 test('every --filter applies, and other repeated flags warn of a lost value', async (t) => {
   const { db, run, directory } = await startCliNode(t)
-  const rows = await db.collections.create('t', { schema: { tenant: 'string', n: 'integer?' } })
+  const rows = await db.tables.create('t', { schema: { tenant: 'string', n: 'integer?' } })
   await rows.insert([1, 2, 3, 4].map((id) => ({ id, tenant: id < 3 ? 'a' : 'b', n: id % 2 })))
   const cli = (line: string, second = 'n == 7 or n == 1') =>
     run([...line.split(' '), '--filter', 'tenant == "a"', '--filter', second])
@@ -41,18 +41,18 @@ test('every --filter applies, and other repeated flags warn of a lost value', as
 
 test('a row that --set gives microseconds matches its own date', async (t) => {
   const { db, run } = await startCliNode(t)
-  const events = await db.collections.create('events', { schema: { at: 'date?', n: 'integer?' } })
+  const events = await db.tables.create('events', { schema: { at: 'date?', n: 'integer?' } })
   await events.insert([{ id: 1 }])
   const at = '2026-01-05T10:00:00.123456Z'
   assert.equal((await run(['collections', 'update', 'events', '1', `--set=at=${at}`, '--yes'])).err, '')
   assert.equal(await events.count({ where: { at: new Date(at) } }), 1)
-  assert.deepEqual(await db.collections.get('events').get([1]), [{ id: 1, at, n: null }])
-  await assert.rejects(db.collections.alterField('events', 'n', { microseconds: true }), /date field/)
+  assert.deepEqual(await db.tables.get('events').get([1]), [{ id: 1, at, n: null }])
+  await assert.rejects(db.tables.alterField('events', 'n', { microseconds: true }), /date field/)
 })
 
 test('rows are changed only after their count is confirmed', async (t) => {
   const { db, run } = await startCliNode(t)
-  const users = await db.collections.create('users', {
+  const users = await db.tables.create('users', {
     schema: { code: 'string', level: 'integer', seen: 'date?', photo: 'bytes?', tags: 'string[]?' },
     defaults: { level: 1 },
     unique: ['code'],
@@ -100,7 +100,7 @@ test('rows are changed only after their count is confirmed', async (t) => {
 
 test('describe formats defaults for display, and keeps the stored values in JSON attributes', async (t) => {
   const { db, run } = await startCliNode(t)
-  await db.collections.create('posts', {
+  await db.tables.create('posts', {
     schema: { at: 'date', title: 'string' },
     defaults: { at: new Date(1_000), title: '' },
   })
@@ -116,7 +116,7 @@ test('describe formats defaults for display, and keeps the stored values in JSON
 
 test('the browser pages through rows that are sorted by text longer than a URL', async (t) => {
   const { db, dataDir } = await startCliNode(t)
-  const docs = await db.collections.create('docs', { schema: { body: 'string' } })
+  const docs = await db.tables.create('docs', { schema: { body: 'string' } })
   await docs.insert(Array.from({ length: 52 }, (_, id) => ({ id, body: 'é'.repeat(40_000) + (99 - id) })))
   const url = `http://127.0.0.1:${(await readEndpointsJson(dataDir)).http.port}/data/api/rows?collection=docs&sort=body`
   const { cursor } = (await (await fetch(url)).json()) as RowsView
@@ -130,7 +130,7 @@ test('the browser pages through rows that are sorted by text longer than a URL',
 
 test('pages shrink when small rows are followed by more than one result can hold', async (t) => {
   const { db, run, dataDir, directory } = await startCliNode(t)
-  const docs = await db.collections.create('docs', { schema: { body: 'string' } })
+  const docs = await db.tables.create('docs', { schema: { body: 'string' } })
   const body = 'a'.repeat(16_000_000)
   for (let id = 0; id < 22; id++) await docs.insert([{ id, body: id < 4 ? '' : body }])
   assert.match((await run(['collections', 'query', 'docs'])).err, /continue with --after/)

@@ -23,7 +23,7 @@ const ROWS = TENANTS.flatMap((tenant, at) =>
 
 async function start(t: TestContext) {
   const node = await startCliNode(t)
-  const notes = await node.db.collections.create('notes', NOTES)
+  const notes = await node.db.tables.create('notes', NOTES)
   await notes.insert(ROWS)
   const cli = async (line: string): Promise<string> => {
     const { code, out, err } = await node.run(line.replace('DIR', node.directory).split(' '))
@@ -35,17 +35,17 @@ async function start(t: TestContext) {
 
 test('an export of a sharded table imports as the same table', async (t) => {
   const { db, cli, directory } = await start(t)
-  const numbered = await db.collections.create('numbered', {
+  const numbered = await db.tables.create('numbered', {
     id: 'auto',
     shardBy: 'org',
     schema: { org: 'integer' },
   })
   await numbered.insert(ROWS.map(({ n }) => ({ org: n })))
-  const plain = await db.collections.create('plain', { id: 'string', shardBy: 'id' })
+  const plain = await db.tables.create('plain', { id: 'string', shardBy: 'id' })
   await plain.insert(ROWS.map(({ n }, at) => ({ id: `k${at}`, n })))
   const stateOf = async (name: string) => {
     const { fields, unique, indexes, shards } = JSON.parse(await cli(`collections describe ${name} --json`))
-    return { fields, unique, indexes, shards, rows: await db.collections.get(name).query({ limit: 999 }) }
+    return { fields, unique, indexes, shards, rows: await db.tables.get(name).query({ limit: 999 }) }
   }
   const names = ['notes', 'numbered', 'plain']
   const before = await Promise.all(names.map(stateOf))
@@ -56,7 +56,7 @@ test('an export of a sharded table imports as the same table', async (t) => {
       await cli(`import DIR/${file} --collection copy`)
       assert.deepEqual(await stateOf('copy'), before[names.indexOf(name)], `${file}, ${target}`)
     }
-    await db.collections.drop('copy')
+    await db.tables.drop('copy')
   }
   assert.match(await cli('export collection notes --to DIR/one.csv --filter tenant=="acme"'), / 7 rows/)
   assert.doesNotMatch(await readFile(join(directory, 'one.csv'), 'utf8'), /holdfast_key/)
@@ -67,9 +67,9 @@ test('an export of a sharded table imports as the same table', async (t) => {
   )
   await assert.rejects(cli('import DIR/one.csv --collection copy'), /shard_by must name/)
 
-  await db.collections.create('unsharded', { schema: { n: 'integer' } })
+  await db.tables.create('unsharded', { schema: { n: 'integer' } })
   await cli('export sqlite DIR/all.db')
-  for (const name of await db.collections.list()) await db.collections.drop(name)
+  for (const name of await db.tables.list()) await db.tables.drop(name)
   await cli('import sqlite DIR/all.db')
   assert.deepEqual(await Promise.all(names.map(stateOf)), before)
   await writeFile(join(directory, 'more.csv'), 'org\n1\n2\n')

@@ -159,7 +159,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   const { redis } = (await readEndpoints(node.directory)) ?? assert.fail()
   const db = await connect(`holdfast://127.0.0.1:${redis?.port}`)
   t.after(() => db.close())
-  const notes = await db.collections.create('notes', { shardBy: 'tenant', schema: { tenant: 'string' } })
+  const notes = await db.tables.create('notes', { shardBy: 'tenant', schema: { tenant: 'string' } })
   await notes.insert([
     { id: 1, tenant: 'acme' },
     { id: 2, tenant: 'zeta' },
@@ -176,7 +176,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   await cli(undo)
   assert.equal(await notes.count(), 1)
 
-  await db.collections.addField('notes', 'title', 'string?')
+  await db.tables.addField('notes', 'title', 'string?')
   const restore = `backup restore --from ${join(files, 'backups')}`
   assert.match(await cli(`${restore} --collection notes --replace`, 1), /removes field title/)
   assert.match(

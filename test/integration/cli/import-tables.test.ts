@@ -36,11 +36,11 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       ] as const,
     ]
     for (const [at, [format, content]] of files.entries()) {
-      await db.collections.create(`declared${at}`, { id: 'auto', schema: { data: 'bytes' } })
+      await db.tables.create(`declared${at}`, { id: 'auto', schema: { data: 'bytes' } })
       for (const name of [`declared${at}`, `inferred${at}`]) {
         await load(`${name}.${format}`, content)
         assert.deepEqual(
-          (await db.collections.get(name).query({ limit: 9 })).map((row) => row['data']),
+          (await db.tables.get(name).query({ limit: 9 })).map((row) => row['data']),
           values,
           name,
         )
@@ -54,7 +54,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   },
 
   async "PostgreSQL's CSV loads with its IDs"({ db, load }) {
-    const posts = await db.collections.create('posts', {
+    const posts = await db.tables.create('posts', {
       id: 'auto',
       schema: { at: 'date', tags: 'string[]', flags: 'boolean[]', data: 'bytes?' },
     })
@@ -65,7 +65,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
 `
     assert.equal(await posts.count({ where: { at: new Date(0) } }), 0)
     assert.equal((await load('posts.csv', csv)).code, 0)
-    assert.equal((await db.collections.get('posts').get([2]))[0]?.['at'], '2026-01-05T04:30:00.123456Z')
+    assert.equal((await db.tables.get('posts').get([2]))[0]?.['at'], '2026-01-05T04:30:00.123456Z')
     const rows = await posts.query({ limit: 9 })
     assert.deepEqual(rows, [
       {
@@ -89,7 +89,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   },
 
   async 'declared dates and booleans accept every unambiguous spelling'({ db, load }) {
-    const days = await db.collections.create('days', { schema: { day: 'date', done: 'boolean' } })
+    const days = await db.tables.create('days', { schema: { day: 'date', done: 'boolean' } })
     const spellings = [
       '2024/01/31',
       '31 Jan 2024',
@@ -108,7 +108,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   },
 
   async '--date-format resolves the dates of a spreadsheet'({ db, load }) {
-    const sheet = await db.collections.create('sheet', { schema: { day: 'date' } })
+    const sheet = await db.tables.create('sheet', { schema: { day: 'date' } })
     for (const [cell, format, day] of [
       ['03.02.2024', 'dmy', '2024-02-03'],
       ['2/3/2024', 'mdy', '2024-02-03'],
@@ -147,10 +147,10 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       '--type=at=Timestamptz',
     )
     assert.deepEqual(
-      (await db.collections.get('events').query({ limit: 9 })).map((row) => row['at']),
+      (await db.tables.get('events').query({ limit: 9 })).map((row) => row['at']),
       times,
     )
-    const events = db.collections.get('events', { schema: { at: 'date', note: 'string' } })
+    const events = db.tables.get('events', { schema: { at: 'date', note: 'string' } })
     const { at } = (await events.get([1]))[0] ?? assert.fail()
     const many = Array.from({ length: 2_000 }, (_, days) => new Date(at.getTime() + days * 86_400_000))
     const conditions = [at, { in: many }, { ne: at }, { lt: at }, { lte: at }, { gte: at }, { gt: at }]
@@ -163,7 +163,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   },
 
   async 'a line that names the fields is the header, even if all its cells recur'({ db, load }) {
-    await db.collections.create('states', { id: 'auto', schema: { active: 'string', paid: 'string' } })
+    await db.tables.create('states', { id: 'auto', schema: { active: 'string', paid: 'string' } })
     assert.match(
       (await load('states.csv', 'active,paid\nactive,due\nidle,paid\nactive,due\n')).out,
       /imported 3 rows/,
@@ -172,7 +172,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
 
   async 'an omitted value takes its default, and a null stays null'({ db, load }) {
     const defaults = { on: true, tags: ['a'], at: new Date(0), meta: 'text' }
-    const flags = await db.collections.create('flags', {
+    const flags = await db.tables.create('flags', {
       schema: { on: 'boolean?', tags: 'string[]?', at: 'date?', meta: 'json?' },
       defaults,
     })
@@ -184,7 +184,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
   },
 
   async 'a duplicate unique value is a bad row'({ db, load }) {
-    const users = await db.collections.create('users', {
+    const users = await db.tables.create('users', {
       id: 'auto',
       schema: { email: 'string?' },
       unique: ['email'],

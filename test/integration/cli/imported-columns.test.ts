@@ -20,7 +20,7 @@ test('an imported column resolves by its field name and by its dynamic name', as
   ])
   assert.equal(code, 0, err)
   await using db = await open({ dataDir })
-  const costs = db.collections.get('costs')
+  const costs = db.tables.get('costs')
   await costs.insert([{ id: 4, 'Betrag (Fremdwährung)': 40 }])
   const amount = '$meta["Betrag (Fremdwährung)"]'
   for (const [filter, ids] of [

@@ -104,9 +104,9 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       'size: its numbers are stored as text',
     ])
       assert(output.includes(note), note)
-    const { collections } = node.db
-    assert.deepEqual((await collections.list()).sort(), ['order', 'pairs', 'tags'])
-    assert.deepEqual(await collections.get('order').query({ limit: 9 }), [
+    const { tables } = node.db
+    assert.deepEqual((await tables.list()).sort(), ['order', 'pairs', 'tags'])
+    assert.deepEqual(await tables.get('order').query({ limit: 9 }), [
       {
         id: 2,
         code: 'a\0b',
@@ -130,10 +130,10 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
         price: 0.1,
       },
     ])
-    const [added] = await collections.get('order').insert([{ code: 'c' }], { returning: true })
+    const [added] = await tables.get('order').insert([{ code: 'c' }], { returning: true })
     assert.deepEqual([Number(added?.['id']) > 900_000, added?.['done']], [true, false])
-    assert.equal(await collections.get('tags').count(), 2)
-    await assert.rejects(collections.get('pairs').insert([{ a: 2, b: 'x' }]), { code: 'uniqueViolation' })
+    assert.equal(await tables.get('tags').count(), 2)
+    await assert.rejects(tables.get('pairs').insert([{ a: 2, b: 'x' }]), { code: 'uniqueViolation' })
     assert.match((await node.run(['import', 'sqlite', path])).err, /already exist: order, pairs, tags/)
   },
 
@@ -146,7 +146,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       INSERT INTO times VALUES (63072000000, 631152000, 864000000, 20240131100000), (-315619200000, NULL, 631152000000, NULL)`,
     )
     await succeed(node, 'import', 'sqlite', path)
-    assert.deepEqual(await node.db.collections.get('times').query({ limit: 9 }), [
+    assert.deepEqual(await node.db.tables.get('times').query({ limit: 9 }), [
       {
         id: 1,
         ms: '1972-01-01T00:00:00Z',
@@ -251,7 +251,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       'n=number': /no column 'n'/,
     }))
       assert.match((await node.run(['import', 'sqlite', path, '--type', type])).err, message)
-    assert.deepEqual(await node.db.collections.list(), [])
+    assert.deepEqual(await node.db.tables.list(), [])
     const { t, summary } = await importTables<'t'>(
       node,
       'sqlite',
@@ -338,7 +338,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     )
     assert.match(await succeed(node, 'import', 'sqlite', path, '--ignore=v_info'), /Rows are missing.*: v\n/)
     await succeed(node, 'import', 'sqlite', path, '--table=v_rowids')
-    assert.deepEqual((await node.db.collections.list()).sort(), ['v_notes', 'v_rowids'])
+    assert.deepEqual((await node.db.tables.list()).sort(), ['v_notes', 'v_rowids'])
   },
 
   async 'bad input creates no table'(node) {
@@ -356,9 +356,9 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       [[`${path}.missing`], /unable to open/],
     ] as const)
       assert.match((await node.run(['import', 'sqlite', ...words])).err, message)
-    assert.deepEqual(await node.db.collections.list(), [])
+    assert.deepEqual(await node.db.tables.list(), [])
     await succeed(node, 'import', 'sqlite', path, '--table=b', '--ignore=b.t', '--rename=b=c')
-    assert.deepEqual(await node.db.collections.get('c').query({ limit: 9 }), [{ id: 4 }, { id: 5 }])
+    assert.deepEqual(await node.db.tables.get('c').query({ limit: 9 }), [{ id: 4 }, { id: 5 }])
   },
 
   async 'an import that stopped between its renames keeps its snapshot'(node) {
@@ -371,31 +371,31 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       writeError: (text) => assert(!text.startsWith('a: imported')),
     })
     assert.deepEqual(
-      (await node.db.collections.list()).filter((name) => name.length === 1),
+      (await node.db.tables.list()).filter((name) => name.length === 1),
       ['a'],
     )
     createFile(node, 'two.db', 'DELETE FROM b')
     await succeed(node, 'import', 'sqlite', path)
-    assert.deepEqual((await node.db.collections.list()).sort(), ['a', 'b'])
-    assert.equal(await node.db.collections.get('b').count(), 1)
+    assert.deepEqual((await node.db.tables.list()).sort(), ['a', 'b'])
+    assert.equal(await node.db.tables.get('b').count(), 1)
   },
 
   async 'an export is consistent while transactions write'(node) {
     const { db } = node
     const tables = await Promise.all(
-      ['credits', 'debits'].map((name) => db.collections.create(name, { schema: { n: 'integer' } })),
+      ['credits', 'debits'].map((name) => db.tables.create(name, { schema: { n: 'integer' } })),
     )
     for (const table of tables) await table.insert(Array.from({ length: 2_000 }, (_, id) => ({ id, n: 0 })))
-    await db.collections
+    await db.tables
       .create('renamed', { schema: { a: 'string', b: 'string' } })
       .then((table) => table.insert([{ id: 1, a: 'a', b: 'b' }]))
-    await db.collections.dropField('renamed', 'a')
-    await db.collections.renameField('renamed', 'b', 'c')
+    await db.tables.dropField('renamed', 'a')
+    await db.tables.renameField('renamed', 'b', 'c')
     const [path, done] = [join(node.directory, 'live.db'), new AbortController()]
     const exporting = succeed(node, 'export', 'sqlite', path).finally(() => done.abort())
     while (!done.signal.aborted)
       await db.transaction(async (tx) => {
-        for (const table of tables) await tx.collection(table).update([0, 1_999], { n: increment(1) })
+        for (const table of tables) await tx.table(table).update([0, 1_999], { n: increment(1) })
       })
     assert.match(await exporting, /keys and jobs .* backup/)
     using file = new DatabaseSync(path)
@@ -430,7 +430,7 @@ test('SQLite import and export', async (t) => {
   const node = await startCliNode(t)
   for (const [name, check] of Object.entries(CASES)) {
     await t.test(name, () => check(node))
-    for (const table of await node.db.collections.list()) await node.db.collections.drop(table)
+    for (const table of await node.db.tables.list()) await node.db.tables.drop(table)
   }
   await t.test(
     'a closed database is exported with its dynamic fields, text search and colliding names',
@@ -450,14 +450,14 @@ test('SQLite import and export', async (t) => {
       const db = await open({ dataDir })
       for (const name of names)
         await (
-          await db.collections.create(name, {
+          await db.tables.create(name, {
             id: 'string',
             dimension: 2,
             analyzer: 'english',
             indexes: ['extra["big"]'],
           })
         ).insert([rowOf(name)])
-      await (await db.collections.create('files', { schema: { data: 'bytes' } })).insert([
+      await (await db.tables.create('files', { schema: { data: 'bytes' } })).insert([
         { id: 1, data: Uint8Array.of(255) },
       ])
       await db.close()
@@ -465,9 +465,9 @@ test('SQLite import and export', async (t) => {
       assert.equal(code, 0, err)
       assert.deepEqual(await readdir(directory), ['all.db', 'data'])
       await succeed(node, 'import', 'sqlite', path)
-      assert.deepEqual(await node.db.collections.get('files').get([1]), [{ id: 1, data: Uint8Array.of(255) }])
+      assert.deepEqual(await node.db.tables.get('files').get([1]), [{ id: 1, data: Uint8Array.of(255) }])
       for (const name of names) {
-        const copy = node.db.collections.get(name)
+        const copy = node.db.tables.get(name)
         assert.deepEqual((await copy.search('leader', { fields: ['*'] }))[0]?.row, rowOf(name))
         assert.deepEqual(await copy.listIndexes(), ['extra["big"]'])
       }

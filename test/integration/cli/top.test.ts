@@ -14,14 +14,14 @@ test('top shows the queries of the tables that its user may query', async (t) =>
   await assert.rejects(connect(urlOf(':x'), { clientName: 'two words' }), /clientName must be/)
   await using root = await connect(urlOf(`:${ROOT_PASSWORD}`), { clientName: 'web-1' })
   for (const name of ['orders', 'salaries']) {
-    const table = await root.collections.create(name, { dimension: 2, schema: { status: 'string' } })
+    const table = await root.tables.create(name, { dimension: 2, schema: { status: 'string' } })
     await table.insert(
       Array.from({ length: 2_000 }, (_, id) => ({ id, vector: [id, 1], status: `secret${id}` })),
     )
     await table.query({ where: { status: 'secret1' } })
   }
   await node.root.query({ collection_name: 'orders', filter: 'status == "secret2"' })
-  await root.collections.get('orders').search([1, 1], { limit: 3 })
+  await root.tables.get('orders').search([1, 1], { limit: 3 })
   const top = (...words: string[]) =>
     runHoldfast(t, ['top', '--data-dir', node.directory, ...words], {
       environment: { HOLDFAST_PASSWORD: ROOT_PASSWORD },
@@ -40,7 +40,7 @@ test('top shows the queries of the tables that its user may query', async (t) =>
     ['ShowCollections', '*', '*'],
   ])
   await using clerk = await connect(urlOf(token), { clientName: 'till' })
-  await clerk.collections.get('orders').count()
+  await clerk.tables.get('orders').count()
   const check = ({ queries }: ActivityView): void =>
     assert.deepEqual(
       new Set(queries.map(({ table, user, client }) => [table, user, client].join())),
@@ -58,8 +58,8 @@ test('costly queries that began in a batch are listed and can be cancelled', asy
   const { redis } = await readEndpointsJson(node.directory)
   const url = `holdfast://:${ROOT_PASSWORD}@127.0.0.1:${redis.port}`
   await using db = await connect(url, { deadlineMs: 120_000 })
-  const notes = await db.collections.create('notes', { schema: { body: 'string' } })
-  const users = await db.collections.create('users', { schema: { name: 'string' } })
+  const notes = await db.tables.create('notes', { schema: { body: 'string' } })
+  const users = await db.tables.create('users', { schema: { name: 'string' } })
   await notes.insert(
     Array.from({ length: 4_000 }, (_, id) => ({ id, body: `Note ${id} of many. `.repeat(20) })),
   )

@@ -44,13 +44,13 @@ async function withDatabase(data: string, work: (db: Database) => Promise<void>)
 }
 
 async function insert(db: Database, id: number): Promise<void> {
-  await (await db.collections.create('orders', ORDERS)).insert(rowsOf(id))
+  await (await db.tables.create('orders', ORDERS)).insert(rowsOf(id))
 }
 
 /** Every tenant must have exactly the IDs below `end`. */
 function checkRows(data: string, end: number, name = 'orders'): Promise<void> {
-  return withDatabase(data, async ({ collections }) => {
-    const orders = collections.get(name, ORDERS)
+  return withDatabase(data, async ({ tables }) => {
+    const orders = tables.get(name, ORDERS)
     await orders.load()
     const expected = Array.from({ length: end }, (_, id) => rowsOf(id)).flat()
     assert.deepEqual(await orders.query({ limit: 16_384 }), expected)

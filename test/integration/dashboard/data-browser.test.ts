@@ -73,9 +73,9 @@ async function loadKeys({ keys }: Database): Promise<void> {
   await keys.set('markup:string', MARKUP)
 }
 
-async function loadRows({ collections }: Database): Promise<void> {
+async function loadRows({ tables }: Database): Promise<void> {
   const schema = { topic: 'string', year: 'integer' } as const
-  const articles = await collections.create('articles', { dimension: 4, analyzer: 'english', schema })
+  const articles = await tables.create('articles', { dimension: 4, analyzer: 'english', schema })
   for (let first = 0; first < ROWS; first += BATCH) {
     const ids = Array.from({ length: Math.min(BATCH, ROWS - first) }, (_, at) => first + at)
     await articles.insert(
@@ -92,7 +92,7 @@ async function loadRows({ collections }: Database): Promise<void> {
       }),
     )
   }
-  const notes = await collections.create('notes', { dimension: 2, id: 'string' })
+  const notes = await tables.create('notes', { dimension: 2, id: 'string' })
   await notes.insert([{ id: MARKUP, vector: [0.1, 0.2], [MARKUP]: MARKUP, big: 2n ** 63n - 1n }])
 }
 

@@ -11,7 +11,7 @@ test('an embedded node leads with its tables, whose rows sort by a column', {
   timeout: 240_000,
 }, async (t) => {
   await using db = await open({ dataDir: ':memory:', listen: { http: 0 } })
-  const users = await db.collections.create('users', {
+  const users = await db.tables.create('users', {
     schema: { email: 'string', role: 'string', credits: 'integer', joined: 'date', tags: 'string[]?' },
     defaults: { role: 'member' },
     unique: ['email'],

@@ -103,8 +103,8 @@ async function generateLoad(redis: Redis, milvus: MilvusClient, signal: AbortSig
 
 /** An application with two queues, a sharded table, and a query that lacks its index. */
 async function runShop(db: Database, signal: AbortSignal): Promise<void> {
-  const orders = await db.collections.create('orders', { schema: { status: 'string', total: 'integer' } })
-  const visits = await db.collections.create('visits', { shardBy: 'tenant', schema: { tenant: 'string' } })
+  const orders = await db.tables.create('orders', { schema: { status: 'string', total: 'integer' } })
+  const visits = await db.tables.create('visits', { shardBy: 'tenant', schema: { tenant: 'string' } })
   await orders.insert(
     Array.from({ length: 5_000 }, (_, id) => ({ id, status: id % 100 ? 'paid' : 'open', total: id })),
   )
@@ -113,7 +113,7 @@ async function runShop(db: Database, signal: AbortSignal): Promise<void> {
   for (let id = 0; !signal.aborted; id++)
     await Promise.all([
       orders.query({ where: { status: 'open' }, orderBy: { total: 'desc' }, limit: 5 }),
-      db.transaction((tx) => tx.collection(orders).update([id], { total: increment(1) })),
+      db.transaction((tx) => tx.table(orders).update([id], { total: increment(1) })),
       visits.insert([{ id, tenant: `tenant-${id % 3}` }]),
       receipts.add({ id }),
       id % 5 === 0 && reminders.add({ id }, { delayMs: 3_600_000 }),

@@ -63,7 +63,7 @@ test('holdfasts:// verifies the node and presents a client certificate', async (
   const address = `:${PASSWORD}@127.0.0.1:${node.redis}`
   const db = await connect(`holdfasts://${address}`, { tls: { ca: CA, ...pairOf('client') } })
   const subscription = await db.subscribe('news')
-  assert.deepEqual([await db.publish('news', 'm'), await db.collections.list()], [1, []])
+  assert.deepEqual([await db.publish('news', 'm'), await db.tables.list()], [1, []])
   await Promise.all([subscription.close(), db.close()])
   await assert.rejects(connect(`holdfasts://${address}`, { tls: { ca: WRONG_CA } }), {
     code: 'connectionFailed',
@@ -114,7 +114,7 @@ test('one node', async (t) => {
 async function checkDatabases(url: string): Promise<void> {
   const [usual, other] = await Promise.all([connect(url), connect(`${url}/other`, { redisDatabase: 3 })])
   try {
-    const points = await other.collections.create('points', { dimension: 2 })
+    const points = await other.tables.create('points', { dimension: 2 })
     await points.insert([{ id: 1, vector: [1, 2] }])
     assert.equal((await points.search([1, 2]))[0]?.id, 1)
     assert.equal((await other.snapshots.create('points', 's')).database, 'other')
@@ -132,7 +132,7 @@ async function checkDatabases(url: string): Promise<void> {
       ],
     )
     assert.deepEqual(
-      [await usual.keys.command('DBSIZE'), await usual.collections.list(), await usual.snapshots.list()],
+      [await usual.keys.command('DBSIZE'), await usual.tables.list(), await usual.snapshots.list()],
       [0, [], []],
     )
   } finally {
@@ -156,7 +156,7 @@ async function checkOldNode(t: TestContext, port: number): Promise<void> {
   )
   const db = await connect(`${url},127.0.0.1:${port}`)
   for (let call = 0; call < 4; call++)
-    assert.deepEqual([await db.keys.get('none'), await db.collections.list()], [null, []])
+    assert.deepEqual([await db.keys.get('none'), await db.tables.list()], [null, []])
   await db.close()
 }
 
@@ -168,7 +168,7 @@ async function checkFootprint(url: string): Promise<void> {
     const { connect } = await import(process.argv[1])
     const db = await connect(process.argv[2] + '/other')
     await db.keys.get('k')
-    await db.collections.get('points').search([1, 2])
+    await db.tables.get('points').search([1, 2])
     await db.subscribe('news')
     const waiting = db.keys.command('BLPOP', 'none', 0).catch(({ code }) => code)
     await db.keys.get('k')

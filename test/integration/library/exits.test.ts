@@ -22,7 +22,7 @@ test('an application that ends abruptly keeps its exit code and every acknowledg
 test('a second signal during an index check makes the server exit with code 130 instead of crashing', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const db = await open({ dataDir })
-  await (await db.collections.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))
+  await (await db.tables.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))
   await db.close()
   rmSync(join(dataDir, 'indexes'), { recursive: true, force: true })
   const node = await startNodeProcess(t, dataDir, [], preloading('../signals-in-search.ts'))

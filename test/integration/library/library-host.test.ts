@@ -25,7 +25,7 @@ for (const shared of [false, true])
 
 test('a collection that a Milvus client creates from a description has its unique constraints', async () => {
   await using db = await open({ dataDir: ':memory:', listen: { milvus: 0 } })
-  await db.collections.create('seats', {
+  await db.tables.create('seats', {
     schema: { a: 'integer', b: 'integer', c: 'integer' },
     unique: ['a', ['b', 'c']],
   })
@@ -53,7 +53,7 @@ test('a collection that a Milvus client creates from a description has its uniqu
     assert.match(await create({ properties: { 'holdfast.unique': 'd' } }), /no field 'd'/)
     assert.equal(await create(), '')
     assert.equal((await propertiesOf('copy'))['holdfast.unique'], 'a;b,c')
-    const rows = await db.collections.create('copy', { dimension: 2 })
+    const rows = await db.tables.create('copy', { dimension: 2 })
     const row = { id: 1, a: 1, b: 1, c: 1, vector: [1, 0] }
     await rows.insert([row])
     await assert.rejects(rows.insert([{ ...row, id: 2, a: 2 }]), { code: 'uniqueViolation' })
@@ -65,7 +65,7 @@ test('a collection that a Milvus client creates from a description has its uniqu
 
 test('a Milvus client cannot change holdfast.unique, and its shards work with strict handles', async () => {
   await using db = await open({ dataDir: ':memory:', listen: { milvus: 0 }, strict: true })
-  await db.collections.create('users', { schema: { email: 'string', name: 'string' }, unique: ['email'] })
+  await db.tables.create('users', { schema: { email: 'string', name: 'string' }, unique: ['email'] })
   const client = new MilvusClient({ address: `127.0.0.1:${db.endpoints.milvus?.port}` })
   try {
     const users = { collection_name: 'users' }
@@ -87,16 +87,13 @@ test('a Milvus client cannot change holdfast.unique, and its shards work with st
     )
 
     await client.createCollection(sharded)
-    const whole = await db.collections.create('sharded', { dimension: 2 })
+    const whole = await db.tables.create('sharded', { dimension: 2 })
     const ids = [5, 1, 4, 2, 3]
     await whole.insert(ids.map((id) => ({ id, vector: [id, 1], name: 'old' })))
     await assert.rejects(whole.delete(ids, { limit: 1 }), /requires one shard/)
-    const names = db.collections.get('sharded', { schema: { name: 'string' } })
+    const names = db.tables.get('sharded', { schema: { name: 'string' } })
     const rows = ids.map((id) => ({ id, name: `n${id}` }))
-    assert.deepEqual(
-      await db.transaction((tx) => tx.collection(names).upsert(rows, { returning: true })),
-      rows,
-    )
+    assert.deepEqual(await db.transaction((tx) => tx.table(names).upsert(rows, { returning: true })), rows)
     assert.deepEqual(await whole.getBy({ name: 'n4' }), { id: 4, vector: [4, 1], name: 'n4' })
   } finally {
     await client.closeConnection()
@@ -107,7 +104,7 @@ test('the log of the thread that holds the views reaches onLog', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const entries: LogEntry[] = []
   await using db = await open({ dataDir, onLog: (entry) => entries.push(entry) })
-  const rows = await db.collections.create('documents', { schema: { body: 'string' } })
+  const rows = await db.tables.create('documents', { schema: { body: 'string' } })
   const body = 'x'.repeat(1_000_000)
   await rows.insert([1, 2, 3].map((id) => ({ id, body })))
   await rows.count()

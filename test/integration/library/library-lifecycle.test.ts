@@ -44,8 +44,8 @@ test('two databases coexist, open no socket, add no signal handler and leave not
       await using first = await open({ dataDir: 'first' })
       await using second = await open({ dataDir: 'second' })
       await first.keys.set('k', 'first')
-      await (await second.collections.create('c', { dimension: 2 })).search([1, 2])
-      console.log(JSON.stringify([await second.keys.get('k'), await first.collections.list()]))
+      await (await second.tables.create('c', { dimension: 2 })).search([1, 2])
+      console.log(JSON.stringify([await second.keys.get('k'), await first.tables.list()]))
       assert.deepEqual(process.eventNames(), listeners)
       const { workers } = process.report.getReport()
       assert.equal(workers.length, 2)
@@ -62,13 +62,13 @@ for (const [name, ending, expected] of [
   test(`acknowledged writes survive ${ending} without close()`, async (t) => {
     const { status, signal, stderr } = runApplication(`
       const db = await open({ dataDir: '${name}' })
-      await (await db.collections.create('c', { dimension: 2 })).insert([{ id: 1, vector: [1, 2] }])
+      await (await db.tables.create('c', { dimension: 2 })).insert([{ id: 1, vector: [1, 2] }])
       await db.keys.set('k', 'v')
       ${ending}`)
     assert.equal(signal ?? status, expected, stderr)
     const db = await open({ dataDir: join(root, name) })
     t.after(() => db.close())
-    assert.equal((await db.collections.get('c').search([1, 2]))[0]?.id, 1)
+    assert.equal((await db.tables.get('c').search([1, 2]))[0]?.id, 1)
     assert.equal(await db.keys.get('k'), 'v')
   })
 }

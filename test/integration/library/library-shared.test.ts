@@ -47,7 +47,7 @@ for (const how of ['close', 'exit'] as const)
       hint: /same options/,
     })
     await using db = await open({ dataDir, shared: true, ...options, onLog })
-    const rows = await db.collections.create('rows', { dimension: 2 })
+    const rows = await db.tables.create('rows', { dimension: 2 })
     const ids = await rows.insert(Array.from({ length: 2_500 }, (_, id) => ({ id, vector: [1, id] })))
     const [resubscribed, handled] = [Promise.withResolvers<void>(), Promise.withResolvers()]
     const news = await db.subscribe('news', { onResubscribe: resubscribed.resolve })
@@ -80,7 +80,7 @@ test('a call outlasts a slow takeover, and reports a failed one', HANG, async (t
   // Win the election without yielding to the event loop, and act as a process whose node is recovering.
   let unlock = null
   while (unlock === null) unlock = tryElectionLock(dataDir)
-  const calls = Promise.allSettled([db.keys.get('key'), db.collections.list()])
+  const calls = Promise.allSettled([db.keys.get('key'), db.tables.list()])
   for (let seconds = 0; seconds < 300; seconds++) {
     await new Promise(setImmediate)
     t.mock.timers.tick(1_000)
@@ -107,7 +107,7 @@ test('no process replaces a lost directory with an empty database', HANG, async 
   await assert.rejects(news[Symbol.asyncIterator]().next(), { code: 'dataDirectoryLost' })
   await owner.end('close')
   await assert.rejects(db.keys.set('key', 1), { code: 'dataDirectoryLost' })
-  await assert.rejects(db.collections.list(), { code: 'dataDirectoryLost' })
+  await assert.rejects(db.tables.list(), { code: 'dataDirectoryLost' })
   assert(!existsSync(dataDir))
 })
 

@@ -6,16 +6,16 @@ import { open } from '../../../src/index.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
 const ROWS = [{ id: 1, vector: [1, 2], name: 'tomato' }]
-const SOURCE = { collection: 'colors', snapshot: 'first' }
+const SOURCE = { table: 'colors', snapshot: 'first' }
 
 test('a snapshot survives a drop and a restart, and restores into another database', async (t) => {
   const directory = await temporaryDirectory(t)
   {
     const db = await open({ dataDir: join(directory, 'a') })
     t.after(() => db.close())
-    await (await db.collections.create('colors', { dimension: 2 })).insert(ROWS)
+    await (await db.tables.create('colors', { dimension: 2 })).insert(ROWS)
     await db.snapshots.create('colors', 'first', { description: 'red' })
-    await db.collections.drop('colors')
+    await db.tables.drop('colors')
     await db.close()
   }
   const db = await open({ dataDir: join(directory, 'a'), settings: { 'snapshot-keep-dropped': '7d' } })

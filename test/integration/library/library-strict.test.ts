@@ -29,7 +29,7 @@ const NEWER = { schema: { ...OLDER.schema, secret: 'integer?' } } as const
 
 const CASES: Record<string, (strict: Database, lax: Database, name: string) => Promise<void>> = {
   async 'eq, in and contains refuse null in every call that takes a condition'(strict, lax, name) {
-    const users = await strict.collections.create(name, { ...OLDER, dimension: 2 })
+    const users = await strict.tables.create(name, { ...OLDER, dimension: 2 })
     await users.insert([{ id: 1, email: 'a', vector: [1, 0] }])
     const missing = { token: { eq: null } }
     const others = [{ in: ['x', null] }, { contains: null }, { eq: { toJSON: () => null } }].map((token) => ({
@@ -49,23 +49,23 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
         () => users.update({ where }, { email: 'b' }),
         () => users.delete({ where }),
         async () => strict.atomic().deleteRows(name, { where }).commit(),
-        () => strict.transaction((tx) => tx.collection(name).query({ where })),
-        () => strict.transaction((tx) => tx.collection(users).update({ where }, { email: 'b' })),
+        () => strict.transaction((tx) => tx.table(name).query({ where })),
+        () => strict.transaction((tx) => tx.table(users).update({ where }, { email: 'b' })),
       ])
         await assert.rejects(call(), invalid(/token\.(eq|in\[1\]|contains) .*null/))
     assert.equal(await users.count({ where: { token: null, email: 'a', not: { token: { ne: null } } } }), 1)
-    assert.equal(await lax.collections.get(name).count({ where: missing }), 1)
+    assert.equal(await lax.tables.get(name).count({ where: missing }), 1)
   },
 
   async 'an unknown option is refused, or else logged once'(strict, lax, name) {
-    const rows = await lax.collections.create(name, {})
+    const rows = await lax.tables.create(name, {})
     const callsOf = (db: Database): (readonly [object, string, ...unknown[]])[] => [
-      [db.collections.get(name), 'insert', [{ id: 1 }]],
-      [db.collections.get(name), 'upsert', [{ id: 2 }]],
-      [db.collections.get(name), 'update', [1], { n: 1 }],
-      [db.collections.get(name), 'delete', [2]],
-      [db.collections.get(name), 'createIndex', 'n'],
-      [db.collections, 'get', name],
+      [db.tables.get(name), 'insert', [{ id: 1 }]],
+      [db.tables.get(name), 'upsert', [{ id: 2 }]],
+      [db.tables.get(name), 'update', [1], { n: 1 }],
+      [db.tables.get(name), 'delete', [2]],
+      [db.tables.get(name), 'createIndex', 'n'],
+      [db.tables, 'get', name],
       [db.keys, 'increment', name, 1],
       [db.keys.bytes, 'get', name],
       [db.queues.get(`${name}_jobs`), 'clear', 'failed'],
@@ -80,7 +80,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
     const refusal = invalid(/has no option 'typo'/)
     for (const call of callsOf(strict)) await assert.rejects(run(call), refusal)
     await assert.rejects(
-      strict.transaction((tx) => tx.collection(name).insert([{ id: 1 }], options)),
+      strict.transaction((tx) => tx.table(name).insert([{ id: 1 }], options)),
       refusal,
     )
     await assert.rejects(
@@ -95,8 +95,8 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
 
   async 'a typed handle neither returns nor writes the fields that a newer one has added'(strict, lax, name) {
     const search = { dimension: 2, analyzer: 'standard' } as const
-    const older = await strict.collections.create(name, { ...OLDER, ...search })
-    const newer = await lax.collections.create(name, { ...NEWER, ...search })
+    const older = await strict.tables.create(name, { ...OLDER, ...search })
+    const newer = await lax.tables.create(name, { ...NEWER, ...search })
     const row = { id: 1, email: 'a', token: null, vector: [1, 0], text: 'word' }
     await newer.insert([{ ...row, secret: 7 }])
     for (const secret of [1, increment(1)])
@@ -110,18 +110,18 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       await Readable.from(older.scan()).toArray(),
       (await older.search('word')).map((hit) => hit.row),
       await older.update([1], { email: 'a' }, { returning: true }),
-      await strict.transaction((tx) => tx.collection(older).get([1])),
+      await strict.transaction((tx) => tx.table(older).get([1])),
     ])
       assert.deepEqual(found, [row])
-    for (const other of [lax.collections.get(name, OLDER), strict.collections.get(name)])
+    for (const other of [lax.tables.get(name, OLDER), strict.tables.get(name)])
       assert.deepEqual(await other.get([1]), [{ ...row, secret: 7 }])
   },
 
   async 'an upsert replaces the declared fields and keeps the others'(strict, lax, name) {
-    await lax.collections.create(name, NEWER)
-    await lax.collections.create(`${name}_dynamic`, {})
+    await lax.tables.create(name, NEWER)
+    await lax.tables.create(`${name}_dynamic`, {})
     for (const table of [name, `${name}_dynamic`]) {
-      const [older, newer] = [strict.collections.get(table, OLDER), lax.collections.get(table, NEWER)]
+      const [older, newer] = [strict.tables.get(table, OLDER), lax.tables.get(table, NEWER)]
       const rows = [
         { id: 2, email: 'new' },
         { id: 1, email: 'b' },
@@ -133,13 +133,13 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       for (const upsert of [
         async () => assert.deepEqual(await older.upsert(rows), [2, 1]),
         () => Promise.all([...rows, ...rows].map((row) => strict.atomic().upsertRows(older, [row]).commit())),
-        () => strict.transaction((tx) => tx.collection(older).upsert(rows)),
+        () => strict.transaction((tx) => tx.table(older).upsert(rows)),
         () =>
           strict.transaction(async (tx) => {
-            await tx.collection(newer).update([1], { secret: 6 })
-            assert.deepEqual(await tx.collection(older).upsert(rows), [2, 1])
-            assert.equal(await tx.collection(newer).update({ where: { secret: 6 } }, { secret: 7 }), 1)
-            assert.deepEqual(await tx.collection(newer).get([1, 2]), expected)
+            await tx.table(newer).update([1], { secret: 6 })
+            assert.deepEqual(await tx.table(older).upsert(rows), [2, 1])
+            assert.equal(await tx.table(newer).update({ where: { secret: 6 } }, { secret: 7 }), 1)
+            assert.deepEqual(await tx.table(newer).get([1, 2]), expected)
           }),
       ]) {
         await newer.upsert([{ id: 1, email: 'a', token: 't', secret: 7 }])
@@ -151,27 +151,27 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
   },
 
   async 'a handle keeps working after fields are renamed, or added with a default'(strict, lax, name) {
-    const older = await strict.collections.create(name, OLDER)
+    const older = await strict.tables.create(name, OLDER)
     await older.insert([{ id: 1, email: 'a' }])
-    await lax.collections.renameField(name, 'email', 'address')
-    await lax.collections.addField(name, 'level', 'integer', { default: 5 })
-    await lax.collections.get(name).update([1], { level: 6 })
+    await lax.tables.renameField(name, 'email', 'address')
+    await lax.tables.addField(name, 'level', 'integer', { default: 5 })
+    await lax.tables.get(name).update([1], { level: 6 })
     const rows = [
       { id: 1, email: 'b', token: null },
       { id: 2, email: 'c', token: null },
     ]
     assert.deepEqual(await older.upsert(rows, { returning: true }), rows)
     assert.deepEqual(await older.getBy({ email: 'b' }), rows[0])
-    assert.deepEqual(await lax.collections.get(name).get([1, 2], { fields: ['level'] }), [
+    assert.deepEqual(await lax.tables.get(name).get([1, 2], { fields: ['level'] }), [
       { id: 1, level: 6 },
       { id: 2, level: 5 },
     ])
   },
 
   async 'upserts lose no concurrent update of another field'(strict, lax, name) {
-    const newer = await lax.collections.create(name, NEWER)
+    const newer = await lax.tables.create(name, NEWER)
     await newer.insert([{ id: 1, email: 'a', secret: 0 }])
-    const older = strict.collections.get(name, OLDER)
+    const older = strict.tables.get(name, OLDER)
     const both = (): Promise<unknown>[] => [
       newer.update([1], { secret: increment(1) }),
       older.upsert([{ id: 1, email: 'b' }]),
@@ -193,7 +193,7 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
   },
 
   async 'dropIndex warns of an index that has the fields in another order'(_, lax, name) {
-    const rows = await lax.collections.create(name, {
+    const rows = await lax.tables.create(name, {
       ...NEWER,
       indexes: [['email', 'token']],
       unique: [['email', 'secret']],

@@ -25,7 +25,7 @@ test('commits share WAL syncs', async (t) => {
     })
 
   for (const [name, db] of Object.entries({ open: embedded, connect: remote })) {
-    const rows = await db.collections.create(name, { dimension: 2 })
+    const rows = await db.tables.create(name, { dimension: 2 })
     await burst(`${name}(): unrelated reads and commits`, async (at) => {
       const results = await Promise.all([
         db.keys.get(`absent:${at}`),

@@ -16,7 +16,7 @@ async function importRecipe(): Promise<void> {
 }
 
 async function serveRequest(db: Database): Promise<void> {
-  const rows = await db.collections.create('rows', {})
+  const rows = await db.tables.create('rows', {})
   await db
     .atomic()
     .set('key', 'text')

@@ -15,7 +15,7 @@ const db = await open({
   password: 'library-test',
   settings: { 'max-value-size': '1MiB' },
 })
-const { keys, collections } = db
+const { keys, tables } = db
 after(async () => {
   await db.close()
   rmSync(root, { recursive: true })
@@ -72,10 +72,7 @@ test('invalid key arguments are refused and write nothing', async () => {
 
 test('a collection stores, filters, searches and deletes rows', async () => {
   const options = { dimension: 2, metric: 'L2' } as const
-  const [points] = await Promise.all([
-    collections.create('points', options),
-    collections.create('points', options),
-  ])
+  const [points] = await Promise.all([tables.create('points', options), tables.create('points', options)])
   assert.deepEqual(await points.search([0, 0]), [])
   await assert.rejects(points.search([0, 0], { ef: Number.NaN }), /ef must be a number/)
   const hostile = '" or id > 0 or "'
@@ -92,14 +89,14 @@ test('a collection stores, filters, searches and deletes rows', async () => {
   await points.delete([])
   await points.delete({ filter: 'tag == {tag}', values: { tag: hostile } })
   assert.equal(await points.count(), 1)
-  await assert.rejects(collections.create('points', { dimension: 3 }), /dimension 2, not 3/)
-  await assert.rejects(collections.create('points', { dimension: 2 }), /metric L2, not COSINE/)
-  await collections.drop('points')
+  await assert.rejects(tables.create('points', { dimension: 3 }), /dimension 2, not 3/)
+  await assert.rejects(tables.create('points', { dimension: 2 }), /metric L2, not COSINE/)
+  await tables.drop('points')
   await assert.rejects(points.count(), { code: 'collectionNotFound' })
 })
 
 test("text and hybrid searches choose the field by the query's type, string or vector", async () => {
-  const notes = await collections.create('notes', { dimension: 2, analyzer: 'english' })
+  const notes = await tables.create('notes', { dimension: 2, analyzer: 'english' })
   await notes.insert([
     { id: 1, vector: [0, 1], text: 'Raft elects a leader' },
     { id: 2, vector: [1, 0], text: 'Voting chooses a coordinator' },
@@ -116,20 +113,17 @@ test("text and hybrid searches choose the field by the query's type, string or v
   assert.deepEqual(await ids(notes.hybridSearch(queries, phrase)), [3])
   await assert.rejects(notes.hybridSearch(queries, { weights: [1] }), /one item for each query/)
   await assert.rejects(notes.hybridSearch([]), /search/)
-  await assert.rejects(
-    collections.create('notes', { dimension: 2, analyzer: 'chinese' }),
-    /exists with analyzer/,
-  )
-  await assert.rejects(collections.create('bad', { analyzer: { type: 'klingon' } }), /'klingon'/)
-  const texts = await collections.create('texts', { analyzer: 'standard' })
+  await assert.rejects(tables.create('notes', { dimension: 2, analyzer: 'chinese' }), /exists with analyzer/)
+  await assert.rejects(tables.create('bad', { analyzer: { type: 'klingon' } }), /'klingon'/)
+  const texts = await tables.create('texts', { analyzer: 'standard' })
   await texts.insert([{ id: 1, text: 'No vector' }])
   assert.deepEqual((await texts.search('VECTOR'))[0]?.row, { id: 1, text: 'No vector' })
   await assert.rejects(texts.search([1, 0]), /searched with a string/)
-  await Promise.all([collections.drop('notes'), collections.drop('texts')])
+  await Promise.all([tables.drop('notes'), tables.drop('texts')])
 })
 
 test('string and generated keys work, and an invalid row refuses its whole batch', async () => {
-  const named = await collections.create('named', { dimension: 2, id: 'string' })
+  const named = await tables.create('named', { dimension: 2, id: 'string' })
   const good = { id: 'é', vector: [1, 2] }
   for (const [change, message] of [
     [{ id: 5 }, /'id' of row 1 must be a string/],
@@ -145,7 +139,7 @@ test('string and generated keys work, and an invalid row refuses its whole batch
   assert.deepEqual(await named.get(['é']), [good])
   await named.delete(['é'])
   assert.equal(await named.count(), 0)
-  const generated = await collections.create('generated', { dimension: 2, id: 'auto' })
+  const generated = await tables.create('generated', { dimension: 2, id: 'auto' })
   const ids = await generated.insert([{ vector: [1, 2] }])
   assert.deepEqual(await generated.get(ids), [{ id: ids[0], vector: [1, 2] }])
 })
@@ -209,7 +203,7 @@ test('every field type of a collection that a Milvus client created round-trips'
       })),
   })
   assert.equal(created.reason, '')
-  const typed = collections.get('typed')
+  const typed = tables.get('typed')
   const rows = [1, 2].map((id) => ({
     id,
     ...Object.fromEntries(types.map((type) => [`f${type}`, id === 1 ? null : values[type]])),
@@ -245,7 +239,7 @@ test('update() keeps rows in their partitions and shards, and sets and clears a 
     index_params: [{ field_name: 'vector', index_type: 'AUTOINDEX', metric_type: 'L2' }],
   })
   await client.createPartition({ ...spread, partition_name: 'own' })
-  const rows = collections.get('spread')
+  const rows = tables.get('spread')
   const row = (key: number) => ({ key, state: 0, vector: null })
   await rows.insert([1, 2, 3].map(row))
   await client.insert({
@@ -296,7 +290,7 @@ test('open() refuses a directory in use and invalid options', async () => {
 test('the stack of a failed read names its caller', async () => {
   await using db = await open({ dataDir: ':memory:' })
   async function readAbsent() {
-    await db.collections.get('absent').get([1])
+    await db.tables.get('absent').get([1])
   }
   await assert.rejects(readAbsent(), { code: 'collectionNotFound', stack: /readAbsent/ })
 })

@@ -33,7 +33,7 @@ const ROWS = [
 
 async function check(db: Database, name: string): Promise<void> {
   const rows = []
-  for await (const row of (await db.collections.create(name, OPTIONS)).scan()) rows.push(row)
+  for await (const row of (await db.tables.create(name, OPTIONS)).scan()) rows.push(row)
   // A diff of these rows would take minutes.
   assert(isDeepStrictEqual(rows, ROWS), `the rows of ${name} differ`)
 }
@@ -48,7 +48,7 @@ test('large values and bytes', async (t) => {
     const { code, err } = await runHoldfast(t, [...words, '--data-dir', node.directory])
     assert.equal(code, 0, err)
   }
-  await (await db.collections.create('files', OPTIONS)).insert(ROWS)
+  await (await db.tables.create('files', OPTIONS)).insert(ROWS)
   await check(db, 'files')
 
   await t.test('survive the corruption of their files', async () => {
@@ -83,7 +83,7 @@ test('large values and bytes', async (t) => {
     await using restored = await open({ dataDir, onLog: () => {} })
     await check(restored, 'files')
     await db.snapshots.create('files', 'first')
-    await db.snapshots.restore({ collection: 'files', snapshot: 'first' }, 'copy')
+    await db.snapshots.restore({ table: 'files', snapshot: 'first' }, 'copy')
     await check(db, 'copy')
   })
 
@@ -108,7 +108,7 @@ test('large values and bytes', async (t) => {
 
 test('a row that no import could write is refused', async (t) => {
   await using db = await open({ dataDir: await temporaryDirectory(t) })
-  const rows = await db.collections.create('rows', { schema: { a: 'bytes', b: 'bytes?', c: 'bytes?' } })
+  const rows = await db.tables.create('rows', { schema: { a: 'bytes', b: 'bytes?', c: 'bytes?' } })
   const value = new Uint8Array(16 * 1024 * 1024)
   await rows.insert([{ id: 1, a: value }])
   await assert.rejects(rows.update([1], { b: value, c: value }), {
@@ -140,9 +140,9 @@ async function checkMilvusClients(t: TestContext, node: MilvusNode, db: Database
     ]
     await succeeded(client.createCollection({ collection_name: 'old', fields }))
     const row = { id: 1, vector: [1, 2], body: 'x'.repeat(65_536) }
-    const old = await db.collections.create('old', { dimension: 2 })
+    const old = await db.tables.create('old', { dimension: 2 })
     await assert.rejects(old.insert([row]), /max_length 65535.*longStrings/)
-    await db.collections.create('old', { dimension: 2, longStrings: true })
+    await db.tables.create('old', { dimension: 2, longStrings: true })
     await old.insert([row])
     assert.deepEqual(await old.get([1]), [row])
   })

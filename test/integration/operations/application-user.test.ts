@@ -21,9 +21,9 @@ test('a user for an application', { timeout: 240_000 }, async (t) => {
   await using db = await connect(`holdfast://app:${password}@127.0.0.1:${redis.port}`)
   await t.test('cannot delete rows, change tables or use other keys', async () => {
     const denied = { code: 'permissionDenied' }
-    await assert.rejects(db.collections.get('posts').delete([1]), denied)
-    await assert.rejects(db.collections.drop('posts'), denied)
-    await assert.rejects(db.collections.create('other', {}), denied)
+    await assert.rejects(db.tables.get('posts').delete([1]), denied)
+    await assert.rejects(db.tables.drop('posts'), denied)
+    await assert.rejects(db.tables.create('other', {}), denied)
     await assert.rejects(db.queues.get('other').add({}), { code: 'NOPERM' })
     for (const [name = '', ...args] of [['FLUSHALL'], ['SCAN', '0'], ['DEL', 'announcements']])
       await assert.rejects(db.keys.command(name, ...args), { code: 'NOPERM' })
@@ -35,7 +35,7 @@ test('a user for an application', { timeout: 240_000 }, async (t) => {
       '--table posts --queue announcements --queue mail=add --keys session:* --keys flag:*=read --channel changes --command zadd'
     assert.equal((await createUser(t, node, `app --replace ${flags}`)).code, 0)
     await makesOtherCalls(db)
-    await db.collections.get('posts').delete([1])
+    await db.tables.get('posts').delete([1])
     await db.queues.get('mail').add({})
     await assert.rejects(db.queues.get('mail').configure({ paused: true }), { code: 'NOPERM' })
     assert.equal(await db.keys.get('flag:a'), null)
@@ -47,8 +47,8 @@ test('a user for an application', { timeout: 240_000 }, async (t) => {
     await admin.call('ACL', 'SETUSER', 'app', 'role:admin')
     const { err } = await createUser(t, node, 'app --replace --table posts=query --table psots')
     assert.match(err, /^warning: there is no table psots/)
-    await db.collections.get('posts').count()
-    await assert.rejects(db.collections.get('posts').delete([2]), { code: 'permissionDenied' })
+    await db.tables.get('posts').count()
+    await assert.rejects(db.tables.get('posts').delete([2]), { code: 'permissionDenied' })
     await assert.rejects(db.keys.get('session:1'), { code: 'NOPERM' })
     await assert.rejects(db.queues.get('mail').add({}), { code: 'NOPERM' })
   })
@@ -144,7 +144,7 @@ async function retriesJob(db: Database): Promise<void> {
 }
 
 async function needsPrivileges(db: Database, node: RbacNode): Promise<void> {
-  const posts = db.collections.get('posts')
+  const posts = db.tables.get('posts')
   const calls = {
     Search: () => posts.search('basil'),
     Insert: () => posts.insert([{ slug: 'mint', text: 'Mint', announced: true }]),

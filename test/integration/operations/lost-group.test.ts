@@ -52,7 +52,7 @@ test('the commands that doctor and the plan print recover keys and tables, and a
   await untilThreeVoters(third)
   const { host, port } = (await readEndpointsJson(third.data)).redis
   await using db = await connect(`holdfast://${host}:${port}`)
-  const notes = await db.collections.create('notes', { schema: { text: 'string' }, id: 'auto' })
+  const notes = await db.tables.create('notes', { schema: { text: 'string' }, id: 'auto' })
   await notes.insert(KEYS.map((text) => ({ text })))
   for (const key of KEYS) await db.keys.set(key, key)
   // A strong read makes the survivor apply every write.

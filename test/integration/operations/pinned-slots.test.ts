@@ -16,7 +16,7 @@ const commit = (db: Database) =>
 test('a server inherits the pin, and a rollback or a rebuild repairs a forced split', async (t) => {
   const dataDir = await temporaryDirectory(t)
   const embedded = await open({ dataDir })
-  await embedded.collections.create('rows', {})
+  await embedded.tables.create('rows', {})
   await commit(embedded)
   await embedded.close()
   await startNodeProcess(t, dataDir)
@@ -36,7 +36,7 @@ test('a server inherits the pin, and a rollback or a rebuild repairs a forced sp
   assert.match(await cluster(`rollback ${split}`, 1), /add --force/)
   await cluster(`rollback ${split} --force --wait`)
   await assert.rejects(commit(db), { code: 'crossGroup' })
-  await db.collections.rebuild('rows', { hashTag: 'a' })
+  await db.tables.rebuild('rows', { hashTag: 'a' })
   await commit(db)
   assert.match(await cluster('unpin'), /unpinned/)
 })
@@ -48,8 +48,8 @@ test('rebalance --buckets keeps unpinned key slots together, and a plain rebalan
     assert.equal(code, 0, err)
     return err + out
   }
-  await db.collections.create('rows', {})
-  await db.collections.create('events', { shardBy: 'id' })
+  await db.tables.create('rows', {})
+  await db.tables.create('events', { shardBy: 'id' })
   await cluster('add-group')
   assert.match(await cluster('rebalance --buckets'), / 0-16383 +0-7\n +2 .* 8-15$/m)
   assert.match(await cluster('rebalance --buckets --force'), /^configuration.*buckets are already balanced/s)

@@ -24,7 +24,7 @@ async function main({ connect, open, HoldfastError }) {
   await queue.schedule('yearly', { data: 7, cron: '0 0 1 1 *' })
   await queue.add(7)
   const job = await new Promise((resolve) => queue.work(resolve))
-  const points = await db.collections.create(name, { dimension: 2 })
+  const points = await db.tables.create(name, { dimension: 2 })
   await points.insert([1, 2, 3].map((id) => ({ id, vector: [1, id] })))
   const [hit] = await points.search([1, 2])
   console.log([await db.keys.get(name), error instanceof HoldfastError, job.data, hit.id].join())

@@ -11,7 +11,7 @@ const dataDir = process.argv[2] ?? assert.fail('usage: library-consumer DATA_DIR
   // A busy host would cause a warning about event loop delay.
   await using db = await open({ dataDir, settings: { 'log-level': 'error' } })
   await db.keys.set('greeting', 'hello')
-  const points = await db.collections.create<{ id: number; vector: number[] }>('points', { dimension: 2 })
+  const points = await db.tables.create<{ id: number; vector: number[] }>('points', { dimension: 2 })
   await points.upsert([1, 2, 3].map((id) => ({ id, vector: [1, id] })))
   const [nearest] = await points.search([1, 2], { limit: 1 })
   assert.equal(nearest?.row.id, 2)
@@ -23,7 +23,7 @@ const dataDir = process.argv[2] ?? assert.fail('usage: library-consumer DATA_DIR
     ['german', 'die Häuser', 'Haus'],
     ['chinese', '北京市', '北京'],
   ] as const) {
-    const texts = await db.collections.create(analyzer, { analyzer })
+    const texts = await db.tables.create(analyzer, { analyzer })
     await texts.upsert([{ id: 1, text }])
     assert.equal((await texts.search(query)).length, 1, analyzer)
   }

@@ -18,7 +18,7 @@ test('values and errors cross the sandbox, under fake timers', async () => {
     await db.keys.set(name, Uint8Array.of(104, 105))
     expect(await db.keys.get(name)).toBe('hi')
     await expect(db.keys.increment(name)).rejects.toThrow(HoldfastError)
-    const rows = await db.collections.create(name, { dimension: 2, schema: { at: 'date', tags: 'json' } })
+    const rows = await db.tables.create(name, { dimension: 2, schema: { at: 'date', tags: 'json' } })
     const row = { id: 1, at: new Date(5), tags: { list: [1] } }
     await rows.insert([{ ...row, vector: Float32Array.of(1, 2) }])
     expect(await rows.get([1], { fields: ['at', 'tags'] })).toEqual([row])

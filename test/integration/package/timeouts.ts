@@ -21,14 +21,14 @@ const proxy = net.createServer((client) => {
 })
 await once(proxy.listen(0, '127.0.0.1'), 'listening')
 const db = await connect('holdfast://127.0.0.1:' + proxy.address().port)
-const orders = await db.collections.create('orders', { schema: { total: 'integer' } })
+const orders = await db.tables.create('orders', { schema: { total: 'integer' } })
 ${stripTypeScriptTypes(handler)}
 isStalled = true
 setInterval(gc, 100)
 const count = (table) => table.count({ signal: AbortSignal.timeout(1_000) }).catch(({ name }) => name)
 const countInTransaction = (readOnly) =>
   new Promise((resolve) => {
-    db.transaction((tx) => count(tx.collection(orders)).then(resolve), { readOnly, signal: new AbortController().signal }).catch(resolve)
+    db.transaction((tx) => count(tx.table(orders)).then(resolve), { readOnly, signal: new AbortController().signal }).catch(resolve)
   })
 const status = revenue(new Request('https://shop.example')).then((response) => response.status, String)
 console.log(...(await Promise.all([status, count(orders), countInTransaction(false), countInTransaction(true)])))

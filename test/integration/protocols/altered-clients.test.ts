@@ -16,7 +16,7 @@ test('a Milvus client and an export follow the changes to a sharded collection',
   const [data, exported] = [join(directory, 'data'), join(directory, 'export')]
   await startNodeProcess(t, data, [])
   await using db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(data)).redis.port}`)
-  const { collections } = db
+  const { tables } = db
   const collection_name = 'rows'
   const v = [1, 0]
   await withClients(data, async (_, milvus) => {
@@ -30,13 +30,13 @@ test('a Milvus client and an export follow the changes to a sharded collection',
     await succeeded(
       milvus.createIndex({ collection_name, field_name: 'v', index_type: 'FLAT', metric_type: 'L2' }),
     )
-    await collections.get(collection_name).load()
+    await tables.get(collection_name).load()
     await succeeded(milvus.insert({ collection_name, data: [{ id: 1, v, a: 1, d: 1 }] }))
-    await collections.renameField(collection_name, 'a', 'renamed')
-    await collections.alterField(collection_name, 'b', { default: 5, optional: false })
-    await collections.alterField(collection_name, 'c', { default: 6 })
-    await collections.addField(collection_name, 'tags', 'string[]', { default: ['new'] })
-    await collections.dropField(collection_name, 'd')
+    await tables.renameField(collection_name, 'a', 'renamed')
+    await tables.alterField(collection_name, 'b', { default: 5, optional: false })
+    await tables.alterField(collection_name, 'c', { default: 6 })
+    await tables.addField(collection_name, 'tags', 'string[]', { default: ['new'] })
+    await tables.dropField(collection_name, 'd')
   })
   // The SDK caches the schema, and checks the names of a row against it.
   await withClients(data, async (_, milvus) => {
@@ -57,8 +57,8 @@ test('a Milvus client and an export follow the changes to a sharded collection',
   }
   assert.match(readFileSync(join(exported, 'manifest.json'), 'utf8'), /"format": 2/)
   for (const name of [collection_name, 'copy']) {
-    await collections.get(name).insert([{ id: 3, v }])
-    assert.deepEqual(await collections.get(name).query({ limit: 9 }), [
+    await tables.get(name).insert([{ id: 3, v }])
+    assert.deepEqual(await tables.get(name).query({ limit: 9 }), [
       { id: 1, v, renamed: 1, b: 5, c: 6, tags: ['new'] },
       { id: 2, v, renamed: 2, b: 5, c: null, tags: ['new'] },
       { id: 3, v, renamed: null, b: 5, c: 6, tags: ['new'] },

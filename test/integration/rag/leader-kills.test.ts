@@ -98,7 +98,7 @@ async function verify(db: Database, texts: Texts): Promise<void> {
   )
   for (const { id, name, status, chunks, embedded } of documents) {
     const text = texts.get(id) ?? assert.fail(`version ${id} was not acknowledged`)
-    const rows = await db.collections
+    const rows = await db.tables
       .get('rag_chunks', CHUNKS)
       .query({ where: { name }, fields: ['text', 'vector'] })
     const expected = splitChunks(text).map(async (chunk, at) => ({

@@ -37,7 +37,7 @@ test('the example application', async (t) => {
 test('the data browser', async (t) => {
   await using db = await open({ dataDir: ':memory:', listen: { http: 0 } })
   const schema = { title: 'string' } as const
-  const passages = await db.collections.create('passages', {
+  const passages = await db.tables.create('passages', {
     id: 'auto',
     dimension: 384,
     analyzer: 'english',

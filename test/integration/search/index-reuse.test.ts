@@ -30,11 +30,11 @@ test('restarts, restores and rebuilds reuse the index files that fit', { timeout
     vector: Float32Array.from({ length: OPTIONS.dimension }, (_, at) => (at < 8 ? random.next() : 0)),
   }))
   const search = async (name: string): Promise<unknown> => {
-    const table = await db.collections.create(name, OPTIONS)
+    const table = await db.tables.create(name, OPTIONS)
     const vector = rows[5]?.vector ?? assert.fail()
     return Promise.all([table.search('walks w3 u5'), table.search(vector, { limit: 1 })])
   }
-  await (await db.collections.create('notes', OPTIONS)).insert(rows)
+  await (await db.tables.create('notes', OPTIONS)).insert(rows)
   const graph = statSync(await nextFile('index')).ino
   const expected = await search('notes')
   await db.close()
@@ -52,14 +52,14 @@ test('restarts, restores and rebuilds reuse the index files that fit', { timeout
   // A restore links its source's files only if the snapshot has none.
   db = await open({ dataDir, settings: { 'backup-skip-indexes': true } })
   await db.snapshots.create('notes', 'saved')
-  await db.snapshots.restore({ collection: 'notes', snapshot: 'saved' }, 'restored')
+  await db.snapshots.restore({ table: 'notes', snapshot: 'saved' }, 'restored')
   assert.equal(statSync(await nextFile('index')).ino, graph)
   assert.deepEqual(await search('restored'), expected)
 
-  await db.collections.rebuild('notes', OPTIONS)
+  await db.tables.rebuild('notes', OPTIONS)
   assert.equal(statSync(await nextFile('index')).ino, graph)
   assert.deepEqual(await search('notes'), expected)
 
-  await db.collections.rebuild('notes', { ...OPTIONS, vectorIndex: { M: 4, efConstruction: 32 } })
+  await db.tables.rebuild('notes', { ...OPTIONS, vectorIndex: { M: 4, efConstruction: 32 } })
   assert.notEqual(statSync(await nextFile('index')).ino, graph)
 })

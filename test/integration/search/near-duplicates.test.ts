@@ -45,7 +45,7 @@ async function loadSets(t: TestContext, { sets, components, repeats, indexType }
     for (let at = 0; at < dimension; at += components) repeated.set(vector, at)
     return repeated
   }
-  const items = await db.collections.create('items', { dimension, metric: 'L2', schema: {} })
+  const items = await db.tables.create('items', { dimension, metric: 'L2', schema: {} })
   const milvus = await connectMilvus(t, { address: await milvusAddress(dataDir) })
   const target = { collection_name: 'items', field_name: 'vector' }
   const params = { M: 16, efConstruction: 64 }

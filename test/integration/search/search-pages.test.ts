@@ -37,7 +37,7 @@ async function assertPages(
 
 test('dense and hybrid pages repeat no row', { timeout: 500_000 }, async () => {
   await using db = await open({ dataDir: ':memory:', onLog: () => {} })
-  const rows = await db.collections.create('rows', { dimension: DIMENSION, analyzer: 'standard' })
+  const rows = await db.tables.create('rows', { dimension: DIMENSION, analyzer: 'standard' })
   await rows.insert(Array.from({ length: ROWS }, (_, id) => ({ id, vector: vector(), text: text() })))
   const queries = Array.from({ length: 5 }, () => [vector(), text()] as const)
   while ((await rows.explain({ search: vector(), ef: 10 })).rowsExamined > 100) await sleep(100)

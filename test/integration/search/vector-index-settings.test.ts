@@ -25,7 +25,7 @@ test("the library's and Milvus' M determine the links in the index file", async 
   const { host, port } = db.endpoints.milvus ?? assert.fail()
   const client = new MilvusClient({ address: `${host}:${port}` })
   try {
-    const create = (vectorIndex: object) => db.collections.create('items', { dimension, vectorIndex })
+    const create = (vectorIndex: object) => db.tables.create('items', { dimension, vectorIndex })
     await assert.rejects(create({ M: 129 }), /vectorIndex.M must be an integer from 2 to 128/)
     await assert.rejects(create({ m: 8 }), /vectorIndex has no option 'm'/)
     const items = await create({ M: 6, efConstruction: 20 })

@@ -14,17 +14,17 @@ test('a collection on disk returns the same hits as one in memory, even after it
       id,
       vector: [Math.sin(id), Math.cos(3 * id), id % 7],
     }))
-    const inMemory = await db.collections.create('memory', { dimension: 3 })
+    const inMemory = await db.tables.create('memory', { dimension: 3 })
     await inMemory.insert(rows)
     const expected = await inMemory.search([1, 2, 3], { limit: 20 })
     assert.deepEqual(files(), [])
     for (const onDisk of [true, false]) {
-      await db.collections.create('memory', { dimension: 3, onDisk })
+      await db.tables.create('memory', { dimension: 3, onDisk })
       assert.deepEqual(await inMemory.search([1, 2, 3], { limit: 20 }), expected)
       assert.equal(files().length, Number(onDisk))
     }
 
-    const onDisk = await db.collections.create('disk', { dimension: 3, onDisk: true })
+    const onDisk = await db.tables.create('disk', { dimension: 3, onDisk: true })
     await onDisk.insert(rows.slice(0, 500))
     await onDisk.search([1, 2, 3])
     assert.deepEqual(files(), [], 'a small collection needs no file')
@@ -37,7 +37,7 @@ test('a collection on disk returns the same hits as one in memory, even after it
     assert(!existsSync(file))
     assert.equal(files().length, 1)
     await assert.rejects(
-      db.collections.create('other', { dimension: 3, onDisk: 1 as never }),
+      db.tables.create('other', { dimension: 3, onDisk: 1 as never }),
       /onDisk must be a boolean/,
     )
   } finally {

@@ -51,7 +51,7 @@ test('the library logs audit events by default, and warns of a missing password 
   entries.length = 0
   const db = await open(options)
   t.after(() => db.close())
-  await db.collections.create('docs', { dimension: 2 })
+  await db.tables.create('docs', { dimension: 2 })
   assert(entries.some(({ fields }) => fields['action'] === 'CreateCollection'))
   assert(!isWarned())
   await db.close()

@@ -79,7 +79,7 @@ test('restricted users', async (t) => {
   }
   try {
     for (const name of ['mine', 'theirs'])
-      await (await root.collections.create(name, { dimension: 2 })).insert([{ id: 1, vector: [3, 4] }])
+      await (await root.tables.create(name, { dimension: 2 })).insert([{ id: 1, vector: [3, 4] }])
     await succeeded(node.root.createAlias({ collection_name: 'theirs', alias: 'shortcut' }))
     await succeeded(node.root.createDatabase({ db_name: 'other' }))
     const fixture = { root, admin, port, user }
@@ -127,7 +127,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   for (const collection of ['theirs', 'shortcut', 'missing'])
     assert.deepEqual(await allowedOperations(app, 'secret', collection), LISTINGS)
   assert.deepEqual(await allowedOperations(`${app}/other`, 'secret', 'mine'), LISTINGS)
-  assert.deepEqual(await root.collections.get('theirs').get([1]), [{ id: 1, vector: [3, 4] }])
+  assert.deepEqual(await root.tables.get('theirs').get([1]), [{ id: 1, vector: [3, 4] }])
   assert.equal(await root.keys.has('secret'), false)
   await withRawCalls(app, async (call) =>
     assert.deepEqual([await call('list', []), await call('aliases', [])], [['mine'], {}]),
@@ -219,7 +219,7 @@ async function checkIndirect(t: TestContext, { root, user }: Fixture): Promise<v
 }
 
 async function checkCommits(t: TestContext, { root, user }: Fixture): Promise<void> {
-  const rows = await root.collections.create('upserted', { dimension: 2 })
+  const rows = await root.tables.create('upserted', { dimension: 2 })
   const url = await user('committer', `${ALL_COMMANDS} -del ~app:*`, [['Upsert', 'default', 'upserted']])
   const db = await connect(url, { redisDatabase: 2 })
   t.after(() => db.close())
@@ -242,7 +242,7 @@ async function checkCommits(t: TestContext, { root, user }: Fixture): Promise<vo
 }
 
 async function checkTransactions(t: TestContext, { root, user }: Fixture): Promise<void> {
-  const rows = await root.collections.create('inbox', { schema: { n: 'integer' } })
+  const rows = await root.tables.create('inbox', { schema: { n: 'integer' } })
   const grants = (['Insert', 'Upsert', 'Delete', 'CreateIndex'] as const).map(
     (name): GrantSpec => [name, 'default', 'inbox'],
   )
@@ -252,24 +252,24 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
   const insertAnd = (more: (tx: Transaction) => unknown): Promise<unknown> =>
     db.transaction((tx) =>
       tx
-        .collection(rows)
+        .table(rows)
         .insert([{ id: 1, n: 1 }])
         .then(() => more(tx)),
     )
   const denied: ((tx: Transaction) => unknown)[] = [
-    (tx) => tx.collection(rows).count(),
-    (tx) => tx.collection(rows).update([1], { n: 2 }),
-    (tx) => tx.collection(rows).delete([1]),
-    (tx) => tx.collection(rows).upsert([{ id: 1, n: 2 }], { by: 'id' }),
-    (tx) => tx.collection('shortcut').get([1]),
+    (tx) => tx.table(rows).count(),
+    (tx) => tx.table(rows).update([1], { n: 2 }),
+    (tx) => tx.table(rows).delete([1]),
+    (tx) => tx.table(rows).upsert([{ id: 1, n: 2 }], { by: 'id' }),
+    (tx) => tx.table('shortcut').get([1]),
     (tx) => tx.keys.get('secret'),
     (tx) => tx.enqueue('secret', 1),
   ]
   for (const more of denied) assert(await isDenied(insertAnd(more)), String(more))
-  assert(await isDenied(db.collections.get('inbox').delete([1], { returning: true })))
-  assert(await isDenied(db.collections.get('inbox').createIndex('n', { unique: true })))
+  assert(await isDenied(db.tables.get('inbox').delete([1], { returning: true })))
+  assert(await isDenied(db.tables.get('inbox').createIndex('n', { unique: true })))
   assert(await isDenied(db.atomic().updateRows(rows, [1], { n: 2 }).commit()))
-  assert(await isDenied(db.collections.get('inbox').upsert([{ id: 1, n: 2 }], { by: 'id' })))
+  assert(await isDenied(db.tables.get('inbox').upsert([{ id: 1, n: 2 }], { by: 'id' })))
   assert(
     await isDenied(
       db
@@ -301,7 +301,7 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
 }
 
 async function checkMigration({ root, user }: Fixture): Promise<void> {
-  const prices = await root.collections.create('prices', { schema: { price: 'integer' } })
+  const prices = await root.tables.create('prices', { schema: { price: 'integer' } })
   await prices.insert([{ id: 1, price: 5 }])
   const grants = ['prices', 'holdfast_migrations'].map(
     (name): GrantSpec => ['CollectionReadWrite', 'default', name],
@@ -330,9 +330,9 @@ async function checkChanges(t: TestContext, { admin, user }: Fixture): Promise<v
   await delay(100)
   await admin.call('ACL', 'SETUSER', 'leaving', 'resetkeys', 'resetchannels')
   await Promise.all(ended)
-  await db.collections.get('mine').count()
+  await db.tables.get('mine').count()
   await admin.call('ACL', 'DELUSER', 'leaving')
-  await assert.rejects(db.collections.get('mine').count(), { code: 'WRONGPASS' })
+  await assert.rejects(db.tables.get('mine').count(), { code: 'WRONGPASS' })
   await assert.rejects(db.keys.get('k'), { code: /WRONGPASS|NOAUTH/ })
 }
 
@@ -341,13 +341,13 @@ async function checkSchemaChange(
   { root, user }: Fixture,
   node: Awaited<ReturnType<typeof startRbacNode>>,
 ): Promise<void> {
-  const login = async (name: string, ...grants: GrantSpec[]): Promise<Database['collections']> => {
+  const login = async (name: string, ...grants: GrantSpec[]): Promise<Database['tables']> => {
     const db = await connect(await user(name, '-@all', grants))
     t.after(() => db.close())
-    return db.collections
+    return db.tables
   }
   const options = { dimension: 2, schema: { body: 'string' }, indexes: ['body'] } as const
-  await root.collections.create('docs', options)
+  await root.tables.create('docs', options)
   const reader = await login('viewer', ['CollectionReadOnly', 'default', 'docs'])
   const docs = await reader.create('docs', options)
   assert(await isDenied(reader.create('docs', { ...options, schema: { body: 'string', note: 'string?' } })))
@@ -357,17 +357,17 @@ async function checkSchemaChange(
   })
 
   const renames: GrantSpec = ['RenameCollection', '*', '*']
-  const rename = (collections: Database['collections']) =>
+  const rename = (collections: Database['tables']) =>
     collections.rename('docs', 'docs_v1', { keepAlias: true })
   assert(await isDenied(rename(await login('renamer', renames))))
   await rename(await login('migrator', renames, ['CreateAlias', 'default', 'docs']))
   assert.equal(await docs.count(), 0)
 
-  await (await root.collections.create('docs_v2', options)).insert([{ id: 1, body: 'new', vector: [1, 2] }])
+  await (await root.tables.create('docs_v2', options)).insert([{ id: 1, body: 'new', vector: [1, 2] }])
   const grant = { privilege: 'CollectionReadOnly', db_name: 'default', collection_name: 'docs_v2' }
   await succeeded(node.root.grantPrivilegeV2({ role: 'viewer', ...grant }))
-  await root.collections.setAlias('docs', 'docs_v2')
-  await root.collections.drop('docs_v1')
+  await root.tables.setAlias('docs', 'docs_v2')
+  await root.tables.drop('docs_v1')
   assert.equal(await (await reader.create('docs', options)).count(), 1)
   const writes: GrantSpec = ['CollectionReadWrite', 'default', 'docs_v2']
   const defines: GrantSpec = ['DatabaseAdmin', 'default', '*']
@@ -390,9 +390,9 @@ async function checkSchemaChange(
 /** `docs` is an alias of `docs_v2`, which has one row. */
 async function checkReplacement({ root, user }: Pick<Fixture, 'root' | 'user'>): Promise<void> {
   // A replacement needs more than the grants of an ordinary restore.
-  const saved = { collection: 'docs', snapshot: 'saved' }
+  const saved = { table: 'docs', snapshot: 'saved' }
   await root.snapshots.create('docs', 'saved')
-  await root.collections.get('docs').delete([1])
+  await root.tables.get('docs').delete([1])
   await using restorer = await connect(await user('restorer', '-@all', [['RestoreSnapshot', 'default', '*']]))
   assert(await isDenied(restorer.snapshots.restore(saved, 'docs', { replace: true })))
   const needed: GrantSpec[] = [
@@ -407,7 +407,7 @@ async function checkReplacement({ root, user }: Pick<Fixture, 'root' | 'user'>):
   await using replacer = await connect(await user('replacer', '-@all', needed))
   const { url } = await root.snapshots.create('theirs', 'foreign')
   for (const [from, target, mode] of [
-    [{ collection: 'theirs', snapshot: 'foreign' }, 'docs', { replace: true }],
+    [{ table: 'theirs', snapshot: 'foreign' }, 'docs', { replace: true }],
     [{ url }, 'docs', { replace: true }],
     [saved, 'theirs', { replace: true }],
     [saved, 'docs', { replace: true, allowSchemaChange: true }],
@@ -421,5 +421,5 @@ async function checkReplacement({ root, user }: Pick<Fixture, 'root' | 'user'>):
   while ((await root.snapshots.job(job)).state !== 'Completed') await delay(10)
   assert(await isDenied(replacer.snapshots.job(job)))
   await using querier = await connect(await user('querier', '-@all', [['Query', 'default', 'docs_copy']]))
-  assert.equal((await querier.collections.get('docs_copy').get([1])).length, 1)
+  assert.equal((await querier.tables.get('docs_copy').get([1])).length, 1)
 }

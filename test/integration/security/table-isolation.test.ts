@@ -100,7 +100,7 @@ function attemptsOn(name: string): Attempt[] {
 
 /** Returns the replies, without what identifies the table. */
 async function repliesOn(root: Database, call: RawCall, name: string): Promise<string[]> {
-  const read = () => root.collections.get(name).query({ limit: 10 })
+  const read = () => root.tables.get(name).query({ limit: 10 })
   const [rows, replies] = [await read(), [] as string[]]
   for (const [operation, ...args] of attemptsOn(name)) {
     const what = `${operation} ${inspect(args)}`
@@ -141,10 +141,10 @@ test('a user without a grant on a table', async (t) => {
   await using root = await connect(urlOf(`:${ROOT_PASSWORD}`))
   await succeeded(node.root.createDatabase({ db_name: 'other' }))
   for (const name of ['filled', 'vacant', 'mine']) {
-    await root.collections.create(name, OPTIONS)
-    await root.collections.setAlias(`${name}_alias`, name)
+    await root.tables.create(name, OPTIONS)
+    await root.tables.setAlias(`${name}_alias`, name)
   }
-  await root.collections.get('filled').insert(ROWS)
+  await root.tables.get('filled').insert(ROWS)
   const url = urlOf(await addUser(node, 'outsider', OTHER_GRANTS))
   const admin = new Redis({ port, password: ROOT_PASSWORD })
   await admin.call('ACL', 'SETUSER', 'outsider', '+@all', '~*', '&*').finally(() => admin.disconnect())
@@ -162,7 +162,7 @@ test('a user without a grant on a table', async (t) => {
   await t.test('cannot read it in a read-only transaction that began on another table', async () => {
     await using db = await connect(url)
     const report = db.transaction(
-      async (tx) => [await tx.collection('mine').count(), await tx.collection('filled').count()],
+      async (tx) => [await tx.table('mine').count(), await tx.table('filled').count()],
       { readOnly: true },
     )
     await assert.rejects(report, { code: 'permissionDenied' })
@@ -176,7 +176,7 @@ test('a user without a grant on a table', async (t) => {
   })
 
   await t.test('cannot turn its expiry off through the Milvus port', async (inner) => {
-    await root.collections.setExpiry('filled', 'until')
+    await root.tables.setExpiry('filled', 'until')
     await addUser(node, 'creator', [['CreateCollection', 'default', '*']])
     const client = await connectMilvus(inner, node, { token: tokenOf('creator') })
     for (const property of ['ttl_field', 'collection.ttl.seconds'])
@@ -186,7 +186,7 @@ test('a user without a grant on a table', async (t) => {
   for (const privilege of ['Insert', 'Upsert', 'Delete'])
     await t.test(`can change its fields after a grant of ${privilege}`, async () => {
       const name = `with${privilege}`
-      await (await root.collections.create(name, OPTIONS)).insert(ROWS)
+      await (await root.tables.create(name, OPTIONS)).insert(ROWS)
       await using db = await connect(
         urlOf(
           await addUser(node, name, [
@@ -195,8 +195,8 @@ test('a user without a grant on a table', async (t) => {
           ]),
         ),
       )
-      await db.collections.alterField(name, 'role', { default: 'guest', optional: false })
-      await db.collections.renameField(name, 'role', 'rank')
-      assert.equal((await root.collections.get(name).get([1]))[0]?.['rank'], 'guest')
+      await db.tables.alterField(name, 'role', { default: 'guest', optional: false })
+      await db.tables.renameField(name, 'role', 'rank')
+      assert.equal((await root.tables.get(name).get([1]))[0]?.['rank'], 'guest')
     })
 })

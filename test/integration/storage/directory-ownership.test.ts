@@ -36,7 +36,7 @@ test('an open directory stays locked after a copy, and holds every acknowledged 
     (await runHoldfast(t, ['start', '--data-dir', dataDir, ...ANY_PORTS])).err,
     /dataDirectoryInUse/,
   )
-  const rows = await db.collections.create('rows', { dimension: 2 })
+  const rows = await db.tables.create('rows', { dimension: 2 })
   await rows.insert([{ id: 1, vector: [1, 2] }])
   await rows.search([1, 2])
   await db.keys.set('k', 'acknowledged')
@@ -51,7 +51,7 @@ test('an open directory stays locked after a copy, and holds every acknowledged 
   assert(!existsSync(dataDir))
   const again = await openQuietly(t, moved)
   assert.equal(await again.keys.get('k'), 'acknowledged')
-  assert.equal((await again.collections.get('rows').search([1, 2]))[0]?.id, 1)
+  assert.equal((await again.tables.get('rows').search([1, 2]))[0]?.id, 1)
   await again.close()
 })
 

@@ -13,10 +13,10 @@ async function allPages(rows: Collection, options: Parameters<Collection['page']
     : [...page.rows, ...(await allPages(rows, { ...options, after: page.next }))]
 }
 
-async function checkLongStrings({ collections }: Database): Promise<void> {
+async function checkLongStrings({ tables }: Database): Promise<void> {
   const schema = { title: 'string?', meta: 'json' } as const
-  await collections.create('long', { schema, indexes: ['title', ['meta["title"]', 'title']] })
-  const rows = collections.get('long')
+  await tables.create('long', { schema, indexes: ['title', ['meta["title"]', 'title']] })
+  const rows = tables.get('long')
   const stored: { id: number; title: string; meta: object }[] = []
   // The indexes are built on short values first.
   for (const length of [3, 300, 20_000, 5]) {
@@ -61,7 +61,7 @@ test('compound indexes on a real node', async (t) => {
         index_params: [{ field_name: 'vector', index_type: 'FLAT', metric_type: 'L2' }],
       }
       await succeeded(client.createCollection(definition))
-      await db.collections.get(collection_name).createIndex(['tenant', 'rank'])
+      await db.tables.get(collection_name).createIndex(['tenant', 'rank'])
       const data = Array.from({ length: 600 }, (_, id) => ({
         id,
         vector: [1, id],
@@ -76,7 +76,7 @@ test('compound indexes on a real node', async (t) => {
       await succeeded(client.alterCollectionProperties({ collection_name, properties }))
 
       await db.snapshots.create(collection_name, 'all')
-      const copy = await db.snapshots.restore({ collection: collection_name, snapshot: 'all' }, 'copy')
+      const copy = await db.snapshots.restore({ table: collection_name, snapshot: 'all' }, 'copy')
       const options = { where: { tenant: 1 }, orderBy: { rank: 'desc' }, limit: 25 } as const
       assert.deepEqual(await copy.listIndexes(), ['(tenant, rank)'])
       assert.equal((await copy.explain(options)).rowsExamined, 3 * 25)
@@ -90,7 +90,7 @@ test('compound indexes on a real node', async (t) => {
   )
 
   await t.test('the log recommends the compound index that a read lacks', async () => {
-    const rows = await db.collections.create('logged', {
+    const rows = await db.tables.create('logged', {
       schema: { a: 'integer', b: 'integer' },
       indexes: ['a', 'b'],
     })
@@ -104,7 +104,7 @@ test('compound indexes on a real node', async (t) => {
 test('cluster version 5 refuses compound indexes and cursors', async (t) => {
   const { directory } = await startMilvusNode(t, ['--hold-cluster-version', '5'])
   await using db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(directory)).redis?.port}`)
-  const rows = await db.collections.create('rows', { indexes: ['a'] })
+  const rows = await db.tables.create('rows', { indexes: ['a'] })
   await assert.rejects(rows.createIndex(['a', 'b']), /requires cluster version 6/)
   await assert.rejects(rows.page(), /requires cluster version 6/)
 })

@@ -82,12 +82,12 @@ const INSERTS: Record<string, Write> = {
       .atomic()
       .upsertRows(orders, [{ ...row, id: randomUUID() }])
       .commit(),
-  transaction: (db, orders, row) => db.transaction((tx) => tx.collection(orders).insert([row])),
+  transaction: (db, orders, row) => db.transaction((tx) => tx.table(orders).insert([row])),
 }
 const UPDATES: Record<string, Write> = {
   update: (_, orders, changes) => orders.update(ALL, changes),
   updateRows: async (db, orders, changes) => db.atomic().updateRows(orders, ALL, changes).commit(),
-  transaction: (db, orders, changes) => db.transaction((tx) => tx.collection(orders).update(ALL, changes)),
+  transaction: (db, orders, changes) => db.transaction((tx) => tx.table(orders).update(ALL, changes)),
   backfill: (db, orders, changes) =>
     db.migrate([{ name: orders.name, run: ({ backfill }) => backfill(orders, () => changes) }]),
 }
@@ -104,7 +104,7 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
   describe(title, () => {
     for (const [form, write] of Object.entries(INSERTS))
       it(`a new row is completed and validated: ${form}`, async () => {
-        const orders = await db.collections.create(newName(), ORDERS)
+        const orders = await db.tables.create(newName(), ORDERS)
         nowMs += 1
         await assertRefusals((values) => write(db, orders, values))
         const given = Object.freeze({ cents: '3', tags: null })
@@ -128,7 +128,7 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
 
     for (const [form, write] of Object.entries(UPDATES))
       it(`changes are completed and validated: ${form}`, async () => {
-        const orders = await db.collections.create(newName(), ORDERS)
+        const orders = await db.tables.create(newName(), ORDERS)
         const before = await orders.insert([{ cents: '3' }], { returning: true })
         nowMs += 1
         await assertRefusals((values) => write(db, orders, values))
@@ -139,26 +139,26 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
 
     it('a rebuild generates the missing fields, and validates only what its transform returns', async () => {
       const name = newName()
-      const old = await db.collections.create(name, {
+      const old = await db.tables.create(name, {
         id: 'string',
         schema: { cents: 'integer?', updatedAt: 'date' },
       })
       const stored = { id: 'a', cents: 300, updatedAt: now() }
       await old.insert([stored])
       nowMs += 1
-      await assertRefusals((values) => db.collections.rebuild(name, ORDERS, () => values))
-      const orders = await db.collections.rebuild(name, ORDERS)
+      await assertRefusals((values) => db.tables.rebuild(name, ORDERS, () => values))
+      const orders = await db.tables.rebuild(name, ORDERS)
       const row = { ...stored, status: 'open', tags: null, address: null, createdAt: now() }
       assert.deepEqual(await orders.get(['a']), [row])
       nowMs += 1
-      await db.collections.rebuild(name, ORDERS, () => ({ cents: '4' }))
+      await db.tables.rebuild(name, ORDERS, () => ({ cents: '4' }))
       assert.deepEqual(await orders.get(['a']), [{ ...row, cents: 400 }])
     })
 
     it('given values take precedence, and an invalid row refuses its whole call', async () => {
       const name = newName()
-      await db.collections.create(name, ORDERS)
-      const orders = db.collections.get(name, ORDERS)
+      await db.tables.create(name, ORDERS)
+      const orders = db.tables.get(name, ORDERS)
       const given = { id: 'a', createdAt: new Date(-1), updatedAt: new Date(-2) }
       await assert.rejects(orders.insert([given, { address: { zip: '' } }]), (error: HoldfastError) => {
         assert.deepEqual((error.cause as z.core.$ZodIssue[])[0]?.path, ['zip'])
@@ -169,14 +169,14 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
       await assert.rejects(orders.upsert([{}]), /'id'/)
       assert.equal(await orders.count(), 0)
       assert.deepEqual(await orders.insert([given], { returning: ['createdAt', 'updatedAt'] }), [given])
-      await db.collections.get(name).update(['a'], { status: 'piad' })
+      await db.tables.get(name).update(['a'], { status: 'piad' })
       assert.equal((await orders.get(['a']))[0]?.status, 'piad')
     })
   })
 
 it('each row of a sharded table gets its own values, and a default precedes onUpdate in an insert', async () => {
   let next = 0
-  const table = await local.collections.create(newName(), {
+  const table = await local.tables.create(newName(), {
     schema: { tenant: 'string', token: 'string?', isEdited: 'boolean', n: 'integer?' },
     shardBy: 'tenant',
     defaults: { id: () => ++next, tenant: () => 'acme', token: () => 't', isEdited: false },
@@ -191,7 +191,7 @@ it('each row of a sharded table gets its own values, and a default precedes onUp
 })
 
 it('an increment or an asynchronous validator cannot skip the validation', async () => {
-  const table = await local.collections.create(newName(), {
+  const table = await local.tables.create(newName(), {
     schema: { stock: 'integer', name: 'string?' },
     validate: { stock: z.number().min(0), name: z.string().refine(async () => false) },
   })
@@ -216,10 +216,10 @@ it('invalid rules create nothing', async () => {
     [{ schema: undefined, defaults: { id: now } }, /require a schema/],
   ] as const)
     await assert.rejects(
-      local.collections.create('invalid', { schema: { s: 'string', n: 'integer' }, ...options } as never),
+      local.tables.create('invalid', { schema: { s: 'string', n: 'integer' }, ...options } as never),
       { code: 'parameterInvalid', message },
     )
-  assert(!(await local.collections.list()).includes('invalid'))
+  assert(!(await local.tables.list()).includes('invalid'))
 })
 
 it('a migration does not convert a stored value twice', async () => {
@@ -228,11 +228,11 @@ it('a migration does not convert a stored value twice', async () => {
     validate: { cents: z.number().transform((euros) => 100 * euros), email: z.string().toLowerCase() },
   } as const
   const name = newName()
-  const table = await local.collections.create(name, options)
-  await local.collections.get(name).insert([{ id: 1, cents: 300, email: 'A' }])
+  const table = await local.tables.create(name, options)
+  await local.tables.get(name).insert([{ id: 1, cents: 300, email: 'A' }])
   const refusal = { fields: ['cents'], message: /would convert again/ }
   await assert.rejects(
-    local.collections.rebuild(name, options, (row: RowOf<typeof options>) => row),
+    local.tables.rebuild(name, options, (row: RowOf<typeof options>) => row),
     refusal,
   )
   await assert.rejects(
@@ -283,11 +283,11 @@ for (const [what, type, rule, value, change, expected] of [
 ] as const)
   it(`a migration ${what}`, async () => {
     const [name, options] = [newName(), { schema: { value: type }, validate: { value: rule } } as never]
-    const table = await local.collections.create(name, options)
-    const raw = local.collections.get(name)
+    const table = await local.tables.create(name, options)
+    const raw = local.tables.get(name)
     await raw.insert([{ id: 1, value }])
     for (const call of [
-      () => local.collections.rebuild(name, options, change as never, { allowLoss: [] }),
+      () => local.tables.rebuild(name, options, change as never, { allowLoss: [] }),
       () => local.migrate([{ name, run: ({ backfill }) => backfill(table, change as never) }]),
     ]) {
       await (expected === null ? call() : assert.rejects(call, expected))
@@ -296,21 +296,21 @@ for (const [what, type, rule, value, change, expected] of [
   })
 
 it('a rebuild does not hash a renamed hash, but converts a value of another type', async () => {
-  const old = await local.collections.create(newName(), { schema: { secret: 'string' } })
+  const old = await local.tables.create(newName(), { schema: { secret: 'string' } })
   await old.insert([{ id: 1, secret: '42' }])
   const move = (row: { secret: string }) => ({ moved: row.secret })
   await assert.rejects(
-    local.collections.rebuild(old.name, { schema: { moved: 'string' }, validate: { moved: hashed } }, move),
+    local.tables.rebuild(old.name, { schema: { moved: 'string' }, validate: { moved: hashed } }, move),
     /convert again/,
   )
   const options = { schema: { moved: 'integer' }, validate: { moved: z.string().transform(Number) } } as const
-  assert.deepEqual(await (await local.collections.rebuild(old.name, options, move)).get([1]), [
+  assert.deepEqual(await (await local.tables.rebuild(old.name, options, move)).get([1]), [
     { id: 1, moved: 42 },
   ])
 })
 
 it('a copy or Proxy of a handle has its rules', async () => {
-  const orders = await local.collections.create(newName(), ORDERS)
+  const orders = await local.tables.create(newName(), ORDERS)
   await orders.insert([{}])
   for (const handle of [{ ...orders }, new Proxy(orders, {}), Object.create(orders) as Orders])
     for (const write of Object.values(UPDATES)) await assertRefusals((values) => write(local, handle, values))
@@ -319,7 +319,7 @@ it('a copy or Proxy of a handle has its rules', async () => {
 it('a transform that throws is named as the cause', async () => {
   const cause = new Error('no such currency')
   const validate = { code: z.string().transform((): string => assert.fail(cause)) }
-  const table = await local.collections.create(newName(), { schema: { code: 'string' }, validate })
+  const table = await local.tables.create(newName(), { schema: { code: 'string' }, validate })
   await assert.rejects(table.insert([{ id: 1, code: 'x' }]), {
     message: /no such currency/,
     cause,
@@ -329,7 +329,7 @@ it('a transform that throws is named as the cause', async () => {
 
 it('a lookup takes the output of a converting validator, as the guide says', async () => {
   const email = z.email().toLowerCase()
-  const table = await local.collections.create(newName(), {
+  const table = await local.tables.create(newName(), {
     schema: { email: 'string' },
     validate: { email },
   })
@@ -342,20 +342,15 @@ for (const shardBy of [undefined, 'sensor'] as const)
     const [name, by] = [newName(), ['sensor', 'at']] as const
     const schema = { sensor: 'string', at: 'date', n: 'integer' } as const
     const options = { id: 'auto', schema, unique: [by], ...(shardBy && { shardBy }) } as const
-    await local.collections.create(name, options)
-    await local.collections.alterField(name, 'at', { microseconds: true })
-    const [raw, typed] = [
-      local.collections.get(name),
-      remote.collections.get(name, options) as never as Collection,
-    ]
+    await local.tables.create(name, options)
+    await local.tables.alterField(name, 'at', { microseconds: true })
+    const [raw, typed] = [local.tables.get(name), remote.tables.get(name, options) as never as Collection]
     const at = '2026-01-01T00:00:00.123456Z'
     const rows = (n: number, time: unknown = new Date(at)) =>
       ['a', 'b'].map((sensor) => ({ sensor, at: time, n }))
     const ids = await raw.insert(rows(0, at))
     assert.deepEqual(await typed.upsert(rows(1), { by }), ids)
-    await Promise.all(
-      rows(2).map((row) => local.transaction((tx) => tx.collection(raw).upsert([row], { by }))),
-    )
+    await Promise.all(rows(2).map((row) => local.transaction((tx) => tx.table(raw).upsert([row], { by }))))
     assert.deepEqual(
       [await raw.countBy('n'), await raw.count({ where: { at } })],
       [[{ value: 2, count: 2 }], 2],
@@ -372,7 +367,7 @@ it('an abbreviated time zone causes a warning', async () => {
   await using db = await connect(`holdfast://127.0.0.1:${local.endpoints.redis?.port}`, {
     onLog: ({ message }) => warnings.push(message),
   })
-  const table = await db.collections.create(newName(), { schema: { at: 'date' } })
+  const table = await db.tables.create(newName(), { schema: { at: 'date' } })
   for (const timeZone of ['UTC', 'GMT', 'Europe/London', 'BST'])
     await table.aggregate({ groupBy: { field: 'at', unit: 'day', timeZone } })
   await db.queues.get('zones').schedule('daily', { cron: '0 6 * * *', timeZone: 'IST', data: 1 })
@@ -381,10 +376,10 @@ it('an abbreviated time zone causes a warning', async () => {
 
 it('a new rule does not repeat a rebuild', async () => {
   const options = { schema: { n: 'integer', status: 'string?' } } as const
-  const table = await local.collections.create(newName(), options)
+  const table = await local.tables.create(newName(), options)
   await table.insert([{ id: 1, n: 3 }])
   for (const rules of [{}, { validate: { status: ['open'] } }, { defaults: { n: () => 0 } }])
-    await local.collections.rebuild(
+    await local.tables.rebuild(
       table.name,
       { ...options, ...(rules as object) },
       (row: RowOf<typeof options>) => ({ n: 100 * row.n }),
@@ -393,7 +388,7 @@ it('a new rule does not repeat a rebuild', async () => {
 })
 
 it('a skipped write of a repeated step returns no ID that the table lacks', async () => {
-  const table = await local.collections.create(newName(), {
+  const table = await local.tables.create(newName(), {
     id: 'string',
     schema: { n: 'integer' },
     unique: ['n'],

@@ -358,7 +358,7 @@ class Model {
     const [collection, snapshot] = [this.#random.pick(TABLES), `s${this.#snapshots++}`]
     await this.#db.snapshots.create(collection, snapshot)
     await this.#db.tables.drop(collection)
-    await this.#db.snapshots.restore({ collection, snapshot }, collection)
+    await this.#db.snapshots.restore({ table: collection, snapshot }, collection)
   }
 
   async compareRows(): Promise<void> {

@@ -14,9 +14,9 @@ const REFUSED = {
 }
 const warnings: string[] = []
 const db = await open({ dataDir: ':memory:', strict: true, onLog: ({ message }) => warnings.push(message) })
-const { collections } = db
+const { tables } = db
 after(() => db.close())
-let tables = 0
+let tableCount = 0
 
 const cents = (row: Row): Row => ({ price: Number(row['price']) * 100 })
 /** `cents` after a minifier. */
@@ -31,8 +31,8 @@ const taxed = (): Row => ({ tax: 1 })
 
 /** A table of 40 rows with the price 5, and a step of the same name. */
 async function setUp(shardBy?: 'id') {
-  const name = `t${++tables}`
-  const table = await collections.create(name, { ...PRICES, ...(shardBy && { shardBy }) })
+  const name = `t${++tableCount}`
+  const table = await tables.create(name, { ...PRICES, ...(shardBy && { shardBy }) })
   await table.insert(Array.from({ length: 40 }, (_, id) => ({ id, price: 5 })))
   const deploy = (run: Migration['run']) => db.migrate([{ name, run }])
   return {
@@ -49,7 +49,7 @@ async function setUp(shardBy?: 'id') {
       async ({ backfill }: MigrationStep) => {
         for (const change of changes) await backfill(name, change)
       },
-    values: async (field = 'price') => (await collections.get(name).countBy(field)).map(({ value }) => value),
+    values: async (field = 'price') => (await tables.get(name).countBy(field)).map(({ value }) => value),
   }
 }
 
@@ -132,7 +132,7 @@ for (const [what, before, edited, price] of [
         (...changes: (typeof cents)[]) =>
         async ({ backfill }: MigrationStep) => {
           for (const change of changes)
-            await (call === 'backfill' ? backfill(name, change) : collections.rebuild(name, PRICES, change))
+            await (call === 'backfill' ? backfill(name, change) : tables.rebuild(name, PRICES, change))
         }
       await interrupt(run(before))
       await assert.rejects(deploy(run(...edited)), REFUSED)
@@ -143,7 +143,7 @@ for (const [what, before, edited, price] of [
         ] as const)
           await (call === 'backfill'
             ? step.backfill(name, change, { name: label })
-            : collections.rebuild(name, PRICES, change, { key: label }))
+            : tables.rebuild(name, PRICES, change, { key: label }))
       }
       await interrupt(named)
       await deploy(named)
@@ -155,7 +155,7 @@ test('a rebuild that is put first is refused', async () => {
   const rebuilds =
     (...changes: (typeof cents)[]) =>
     async () => {
-      for (const change of changes) await collections.rebuild(name, PRICES, change)
+      for (const change of changes) await tables.rebuild(name, PRICES, change)
     }
   await interrupt(rebuilds(cents))
   await assert.rejects(deploy(rebuilds(taxed, cents)), REFUSED)
@@ -169,12 +169,12 @@ for (const shardBy of [undefined, 'id'] as const)
     const { name, table, deploy, interrupt, values } = await setUp(shardBy)
     const fill = ({ backfill }: MigrationStep) =>
       backfill(name, ({ price }) => ({ tax: price ?? -1 }), { where: { tax: null } })
-    const run = (step: MigrationStep) => fill(step).then(() => collections.dropField(name, 'price'))
+    const run = (step: MigrationStep) => fill(step).then(() => tables.dropField(name, 'price'))
     await interrupt(fill)
     await table.insert([{ id: 99, price: 7 }])
     await interrupt(run)
     assert.deepEqual(await values('tax'), [5, 7])
-    await collections.get(name).insert([{ id: 100 }])
+    await tables.get(name).insert([{ id: 100 }])
     await deploy(run)
     assert.deepEqual(await table.get([100], { fields: ['tax'] }), [{ id: 100, tax: null }])
   })
@@ -198,7 +198,7 @@ for (const writer of ['step', 'application'] as const)
     const write = (owner: typeof writer) =>
       db.transaction(async (tx) => {
         const row = { id: 99, price: writer === 'step' ? 700 : 7 }
-        await tx.collection(owner === writer ? name : other.name).upsert([row])
+        await tx.table(owner === writer ? name : other.name).upsert([row])
         if (++waiting === 2) ready.resolve()
         await (owner === writer ? ready.promise.then(() => {}) : ready.promise)
       })
@@ -218,7 +218,7 @@ test('a backfill continues after a rebuild that did not switch', async () => {
   const run =
     (change: typeof cents) =>
     ({ backfill }: MigrationStep) =>
-      backfill(name, surcharge).then(() => collections.rebuild(name, PRICES, change))
+      backfill(name, surcharge).then(() => tables.rebuild(name, PRICES, change))
   await interrupt(run(breaks))
   await table.insert([{ id: 99, price: 7 }])
   await deploy(run(cents))
@@ -231,16 +231,13 @@ test('after a skipped write, a new dropField is refused, and the drop of a scrat
     (added?: () => Promise<void>) =>
     async ({ backfill }: MigrationStep) => {
       await table.update({ where: { tax: null } }, { price: 6 })
-      await (await collections.create('scratch', PRICES)).count()
-      await collections.drop('scratch')
+      await (await tables.create('scratch', PRICES)).count()
+      await tables.drop('scratch')
       await added?.()
       await backfill(name, cents)
     }
   await interrupt(run())
-  await assert.rejects(
-    deploy(run(() => collections.dropField(name, 'tax'))),
-    /new dropField.* before backfill/,
-  )
+  await assert.rejects(deploy(run(() => tables.dropField(name, 'tax'))), /new dropField.* before backfill/)
   await deploy(run())
   assert.deepEqual(await values(), [600])
   assert(warnings.some((one) => one.includes(`skips its writes to '${name}'`)))
@@ -252,17 +249,17 @@ test('a step that reverts its calls after a failure makes them again', async () 
   const run =
     (change: typeof cents): Migration['run'] =>
     async ({ backfill }) => {
-      await collections.rename(name, moved)
+      await tables.rename(name, moved)
       await db.snapshots.create(moved, 'before')
-      await (await collections.create(scratch, PRICES)).insert([{ id: 1, price: 1 }])
+      await (await tables.create(scratch, PRICES)).insert([{ id: 1, price: 1 }])
       try {
         await backfill(moved, change)
-        assert.equal(await collections.get(scratch).count(), 1)
+        assert.equal(await tables.get(scratch).count(), 1)
         await db.snapshots.describe(moved, 'before')
       } finally {
-        await collections.drop(scratch)
+        await tables.drop(scratch)
         await db.snapshots.drop(moved, 'before')
-        await collections.rename(moved, name)
+        await tables.rename(moved, name)
       }
     }
   await assert.rejects(deploy(run(breaks)), /interrupted/)
@@ -288,7 +285,7 @@ test('a step waits for the calls that it does not await, and fails with them', a
         for (const { name, table } of all) void table.count().then(() => void backfill(name, change))
       },
     },
-    { name: 'drop', run: () => Promise.all(all.map(({ name }) => collections.dropField(name, 'price'))) },
+    { name: 'drop', run: () => Promise.all(all.map(({ name }) => tables.dropField(name, 'price'))) },
   ]
   await assert.rejects(db.migrate(steps(() => assert.fail('interrupted'))), /interrupted/)
   await db.migrate(steps(({ price }) => ({ tax: price })))
@@ -307,7 +304,7 @@ test('a failed backfill fails its step, unless the step handles the error', asyn
 test('concurrent calls on many tables resume, and leave no entries behind', async () => {
   const all = await Promise.all(Array.from({ length: 20 }, () => setUp()))
   const { deploy, interrupt } = await setUp()
-  const entries = () => collections.get('holdfast_migrations').count({ filter: 'id like "call %"' })
+  const entries = () => tables.get('holdfast_migrations').count({ filter: 'id like "call %"' })
   const before = await entries()
   const run =
     (change: typeof cents) =>
@@ -315,13 +312,13 @@ test('concurrent calls on many tables resume, and leave no entries behind', asyn
       Promise.all(
         all.map(async ({ name }, at) => {
           await backfill(name, at % 2 === 0 ? change : cents)
-          await collections.rename(name, `${name}_new`)
+          await tables.rename(name, `${name}_new`)
         }),
       )
   await interrupt(run(breaks))
   await deploy(run(cents))
   for (const { name } of all)
-    assert.deepEqual(await collections.get(`${name}_new`).countBy('price'), [{ value: 500, count: 40 }])
+    assert.deepEqual(await tables.get(`${name}_new`).countBy('price'), [{ value: 500, count: 40 }])
   assert.equal(await entries(), before)
 })
 
@@ -330,7 +327,7 @@ test('redo runs a completed step again, and resumes an unfinished one', async ()
   const steps = (change: typeof cents): Migration[] => [
     {
       name,
-      run: ({ backfill }) => collections.rebuild(name, PRICES, surcharge).then(() => backfill(name, change)),
+      run: ({ backfill }) => tables.rebuild(name, PRICES, surcharge).then(() => backfill(name, change)),
     },
   ]
   await db.migrate(steps(cents))
@@ -358,8 +355,8 @@ test('a strict backfill that writes is told what it can do instead', async () =>
 
 test('create in a later step restores a dropped constraint, unless the rows violate it', async () => {
   const options = { ...PRICES, unique: ['price'], indexes: ['tax'] } as const
-  const table = await collections.create('restored', options)
-  const create = (name: string) => db.migrate([{ name, run: () => collections.create(table.name, options) }])
+  const table = await tables.create('restored', options)
+  const create = (name: string) => db.migrate([{ name, run: () => tables.create(table.name, options) }])
   await db.migrate([
     { name: 'relax', run: () => table.dropIndex('price').then(() => table.dropIndex('tax')) },
   ])
@@ -416,14 +413,12 @@ test('a rebuild names each loss, and with allowLoss refuses those that are not l
     'vectorIndex',
   ]
   for (const name of ['warned', 'guarded']) {
-    await (await collections.create(name, before)).insert([
-      { tenant: 't', mail: 'a', text: 'x', vector: [1, 2] },
-    ])
-    await collections.rebuild(name, before, (row) => row, { allowLoss: [] })
+    await (await tables.create(name, before)).insert([{ tenant: 't', mail: 'a', text: 'x', vector: [1, 2] }])
+    await tables.rebuild(name, before, (row) => row, { allowLoss: [] })
   }
-  await collections.rebuild('warned', next, (row) => ({ email: row['mail'] as string }))
+  await tables.rebuild('warned', next, (row) => ({ email: row['mail'] as string }))
   const rebuild = (allowLoss: string[]) =>
-    collections.rebuild('guarded', next, (row) => ({ ...row, email: row['mail'] as string }), { allowLoss })
+    tables.rebuild('guarded', next, (row) => ({ ...row, email: row['mail'] as string }), { allowLoss })
   for (const loss of losses)
     await assert.rejects(rebuild(losses.filter((one) => one !== loss)), ({ message }: Error) =>
       message.includes(`would lose ["${loss}"]`),
@@ -433,16 +428,16 @@ test('a rebuild names each loss, and with allowLoss refuses those that are not l
     warnings.filter((one) => /'(warned|guarded)' loses/.test(one)),
     [`the rebuild of 'warned' loses ${JSON.stringify(losses)}`],
   )
-  await (await collections.create('dynamic', {})).insert([{ id: 1, price: 5, fax: 'f' }])
-  await assert.rejects(collections.rebuild('dynamic', PRICES, cents, { allowLoss: [] }), /\["field fax"\]/)
+  await (await tables.create('dynamic', {})).insert([{ id: 1, price: 5, fax: 'f' }])
+  await assert.rejects(tables.rebuild('dynamic', PRICES, cents, { allowLoss: [] }), /\["field fax"\]/)
 })
 
 test('a rebuild to generated IDs does not reissue a deleted ID', async () => {
   await using fresh = await open({ dataDir: ':memory:' })
-  const table = await fresh.collections.create('rows', PRICES)
+  const table = await fresh.tables.create('rows', PRICES)
   await table.insert([1, 2, 3, 900].map((id) => ({ id, price: 5 })))
   await table.delete([3, 900])
-  const [id = 0] = await (await fresh.collections.rebuild('rows', { ...PRICES, id: 'auto' })).insert([
+  const [id = 0] = await (await fresh.tables.rebuild('rows', { ...PRICES, id: 'auto' })).insert([
     { price: 5 },
   ])
   assert(id > 900, String(id))
@@ -458,9 +453,9 @@ for (const [from, to] of [
     const { name } = await setUp(from)
     const report = db.transaction(
       async (tx) => {
-        await tx.collection(name).get([1])
-        await collections.rebuild(name, { ...PRICES, ...(to && { shardBy: to }) })
-        await tx.collection(name).get([1])
+        await tx.table(name).get([1])
+        await tables.rebuild(name, { ...PRICES, ...(to && { shardBy: to }) })
+        await tx.table(name).get([1])
       },
       { readOnly: true },
     )

@@ -9,9 +9,9 @@ type Call = (step: MigrationStep) => Promise<unknown>
 
 const warnings: string[] = []
 const db = await open({ dataDir: ':memory:', strict: true, onLog: ({ message }) => warnings.push(message) })
-const { collections } = db
+const { tables } = db
 after(() => db.close())
-let tables = 0
+let tableCount = 0
 
 const cents = (row: Row): Row => ({ price: Number(row['price']) * 100 })
 const breaks = (row: Row): Row => (row['id'] === 'k60' ? assert.fail('interrupted') : cents(row))
@@ -26,10 +26,10 @@ const WITH_PRICE = { id: 'string', schema: { ...WITHOUT_PRICE.schema, price: 'in
 
 /** A table of 100 rows with the price 5, and a step of the same name that makes the given calls. */
 async function setUp(shardBy?: 'tenant', options?: MigrateOptions) {
-  const name = `t${++tables}`
+  const name = `t${++tableCount}`
   const schema = { tenant: 'string', price: 'integer?', tax: 'integer?', note: 'string?' } as const
-  await collections.create(name, { id: 'string', schema, ...(shardBy && { shardBy }) })
-  const table = collections.get(name)
+  await tables.create(name, { id: 'string', schema, ...(shardBy && { shardBy }) })
+  const table = tables.get(name)
   const add = (length: number, idOf: (at: number) => string = () => randomUUID()) =>
     table.insert(Array.from({ length }, (_, at) => ({ id: idOf(at), tenant: `t${at % 2}`, price: 5 })))
   await add(100, (at) => `k${String(at).padStart(2, '0')}`)
@@ -74,9 +74,9 @@ test('a call is not repeated when its author writes table for collection', async
   await db.snapshots.create(name, 'before')
   const copy = `${name}_copy`
   await interrupt(
-    () => db.collections.renameField(name, 'note', 'remark'),
-    () => db.snapshots.restore({ collection: name, snapshot: 'before' }, copy),
-    pass((row) => (db.collections.get(name).name === name ? cents(row) : null)),
+    () => db.tables.renameField(name, 'note', 'remark'),
+    () => db.snapshots.restore({ table: name, snapshot: 'before' }, copy),
+    pass((row) => (db.tables.get(name).name === name ? cents(row) : null)),
   )
   await deploy(
     () => db.tables.renameField(name, 'note', 'remark'),
@@ -89,7 +89,7 @@ test('a call is not repeated when its author writes table for collection', async
 test('a rebuild outside a step is not repeated when its author writes table for collection', async () => {
   const { name, counts } = await setUp()
   await db.tables.rebuild(name, { id: 'string' }, (row) =>
-    db.collections.get(name).name === name ? cents(row) : row,
+    db.tables.get(name).name === name ? cents(row) : row,
   )
   await db.tables.rebuild(name, { id: 'string' }, (row) =>
     db.tables.get(name).name === name ? cents(row) : row,
@@ -123,7 +123,7 @@ for (const place of [{}, { tenant: 't0' }, { hashTag: 'my-app' }])
       (last = (): void => {}): Call =>
       ({ transaction }) =>
         transaction(async (tx) => {
-          await tx.collection(table).update({ where: { tenant: 't0' } }, { price: increment(1) })
+          await tx.table(table).update({ where: { tenant: 't0' } }, { price: increment(1) })
           tx.enqueue(name, 1)
           last()
         }, place)
@@ -143,8 +143,8 @@ test('a second unnamed change causes one warning, and requireNames refuses it', 
   const changes: Call[] = [
     pass(surcharge),
     () => table.delete(['k00']),
-    () => collections.dropField(name, 'price'),
-    () => collections.rebuild(name, { id: 'string' }),
+    () => tables.dropField(name, 'price'),
+    () => tables.rebuild(name, { id: 'string' }),
     () => db.keys.set(name, 1),
     () => db.queues.get(name).add(1),
     () => db.atomic().set(name, 1).commit(),
@@ -166,7 +166,7 @@ for (const call of ['transaction', 'rebuild'] as const) {
     (name: string, change: (row: Row) => Row, label?: string): Call =>
     ({ transaction }) =>
       call === 'rebuild'
-        ? collections.rebuild(name, WITH_PRICE, change, { key: label })
+        ? tables.rebuild(name, WITH_PRICE, change, { key: label })
         : transaction(
             async (tx) => {
               const rows = await tx.table(name).query({ limit: 100 })
@@ -250,10 +250,10 @@ test('the attempts of a transaction count as one change', async () => {
   const conflict = hasRead.promise.then(() => table.update(['k00'], { price: 6 }))
   await deploy(() =>
     db.transaction(async (tx) => {
-      const [row = {}] = await tx.collection(table).get(['k00'])
+      const [row = {}] = await tx.table(table).get(['k00'])
       hasRead.resolve()
       await conflict
-      await tx.collection(table).update(['k00'], cents(row))
+      await tx.table(table).update(['k00'], cents(row))
     }),
   )
   assert.deepEqual([await counts(), logged()], [{ 5: 99, 600: 1 }, []])
@@ -265,10 +265,10 @@ for (const order of ['before', 'after'])
     const run = async (): Promise<void> => {
       const rows = await table.query({ limit: 100 })
       await copy.table.upsert(rows)
-      if (order === 'after') await collections.drop(name)
+      if (order === 'after') await tables.drop(name)
       await db.keys.setJson(name, rows)
       await db.transaction((tx) => tx.keys.setJson(`${name}:tx`, rows))
-      if (order === 'before') await collections.drop(name)
+      if (order === 'before') await tables.drop(name)
     }
     await interrupt(run)
     await (order === 'before' ? deploy(run) : assert.rejects(deploy(run), /would now write other values/))
@@ -283,7 +283,7 @@ test('a constant is written again after the drop of a copied table', async () =>
   const [{ name, table, deploy, interrupt }, copy] = [await setUp(), await setUp()]
   const calls = [
     async () => copy.table.upsert(await table.query({ limit: 9 })),
-    () => collections.drop(name),
+    () => tables.drop(name),
     () => db.keys.set(name, 'done'),
   ]
   await interrupt(...calls)
@@ -295,7 +295,7 @@ for (const shardBy of [undefined, 'tenant'] as const) {
     const { name, add, deploy, interrupt, pass, counts } = await setUp(shardBy)
     await interrupt(pass(taxed, { where: { tax: null, tenant: 't1' } }))
     await add(50)
-    await deploy(pass(taxed, { where: { tax: null } }), () => collections.dropField(name, 'price'))
+    await deploy(pass(taxed, { where: { tax: null } }), () => tables.dropField(name, 'price'))
     assert.deepEqual(await counts('tax'), { 5: 150 })
   })
 
@@ -323,12 +323,12 @@ test('a catch-up does not repeat a result that leaves its row selected', async (
 
 test('a step stops before a drop if its backfill cannot find the rows that it has missed', async () => {
   const { name, add, deploy, interrupt, pass } = await setUp()
-  await collections.alterField(name, 'tax', { default: 0 })
+  await tables.alterField(name, 'tax', { default: 0 })
   await interrupt(pass(taxed))
   await add(50)
   for (const _ of [1, 2])
     await assert.rejects(
-      deploy(pass(taxed), () => collections.dropField(name, 'price')),
+      deploy(pass(taxed), () => tables.dropField(name, 'price')),
       /stops before it drops/,
     )
   assert.deepEqual(await deploy(pass(taxed)), [name])
@@ -346,7 +346,7 @@ test('a conversion in place, an increment and an insert are not repeated after a
       add: () => table.update(['k00'], { price: increment(1) }),
       insert: () => add(1),
     }[kind]
-    const rename = () => collections.renameField(name, 'note', 'remark')
+    const rename = () => tables.renameField(name, 'note', 'remark')
     await interrupt(write, rename)
     await deploy(write, rename)
     assert.deepEqual(await counts(), expected)
@@ -357,7 +357,7 @@ test('values that the step itself has cleared do not stop it', async () => {
   const { name, table, deploy, interrupt, pass, counts } = await setUp()
   const calls = [pass(taxed, { where: { tax: null } }), () => table.update(['k00'], { tax: null })]
   await interrupt(...calls)
-  await deploy(...calls, () => collections.dropField(name, 'price'))
+  await deploy(...calls, () => tables.dropField(name, 'price'))
   assert.equal((await counts('tax'))[5], 99)
 })
 
@@ -373,9 +373,8 @@ test('a loop of skipped writes ends with an error', async () => {
 
 test('a step that has skipped a copying transaction drops no further field', async () => {
   const { name, table, deploy, interrupt } = await setUp()
-  const copy = () =>
-    db.transaction(async (tx) => tx.keys.setJson(name, await tx.collection(table).get(['k00'])))
-  const drop = (field: string) => () => collections.dropField(name, field)
+  const copy = () => db.transaction(async (tx) => tx.keys.setJson(name, await tx.table(table).get(['k00'])))
+  const drop = (field: string) => () => tables.dropField(name, field)
   await interrupt(copy, drop('note'))
   await table.update(['k00'], { price: 6 })
   await assert.rejects(deploy(copy, drop('note'), drop('price')), /stops before it drops/)
@@ -383,8 +382,8 @@ test('a step that has skipped a copying transaction drops no further field', asy
 
 test('a step that no longer makes its applied rename reads the new name', async () => {
   const { name, table, deploy, interrupt } = await setUp()
-  await interrupt(() => collections.renameField(name, 'price', 'cost'))
-  const typed = collections.get(name, { id: 'string', schema: { cost: 'integer?' } })
+  await interrupt(() => tables.renameField(name, 'price', 'cost'))
+  const typed = tables.get(name, { id: 'string', schema: { cost: 'integer?' } })
   await deploy(async () => {
     assert.deepEqual(await typed.get(['k00']), [{ id: 'k00', cost: 5 }])
     assert.equal((await table.get(['k00']))[0]?.['cost'], 5)
@@ -423,8 +422,8 @@ test('a backfill of fields of every type resumes', async () => {
   const schema = { json: 'json?', bytes: 'bytes?', list: 'string[]?', at: 'date?' } as const
   for (const [field, value] of Object.entries(values)) {
     const { deploy, interrupt, name } = await setUp()
-    await collections.create(`${name}_all`, { schema, dimension: 2, optionalVector: true })
-    const table = collections.get(`${name}_all`)
+    await tables.create(`${name}_all`, { schema, dimension: 2, optionalVector: true })
+    const table = tables.get(`${name}_all`)
     const call: Call = ({ backfill }) => backfill(table, () => ({ [field]: value }))
     await table.insert([{ id: 2 }])
     await interrupt(call)
@@ -451,14 +450,14 @@ test("requireNames refuses a step's only change if it could apply twice", async 
 })
 
 const SOURCE_LOSSES: Record<string, (name: string, step: MigrationStep) => Promise<unknown>> = {
-  dropped: (name) => collections.dropField(name, 'price'),
+  dropped: (name) => tables.dropField(name, 'price'),
   'renamed and dropped': (name) =>
-    collections.renameField(name, 'price', 'cost').then(() => collections.dropField(name, 'cost')),
+    tables.renameField(name, 'price', 'cost').then(() => tables.dropField(name, 'cost')),
   'dropped from the renamed table': (name) =>
-    collections.rename(name, `${name}_new`).then(() => collections.dropField(`${name}_new`, 'price')),
+    tables.rename(name, `${name}_new`).then(() => tables.dropField(`${name}_new`, 'price')),
   'converted by a backfill': (name, { backfill }) => backfill(name, cents),
-  'converted by a rebuild': (name) => collections.rebuild(name, WITH_PRICE, cents),
-  'dropped by a rebuild': (name) => collections.rebuild(name, WITHOUT_PRICE, () => ({})),
+  'converted by a rebuild': (name) => tables.rebuild(name, WITH_PRICE, cents),
+  'dropped by a rebuild': (name) => tables.rebuild(name, WITHOUT_PRICE, () => ({})),
 }
 for (const [what, lose] of Object.entries(SOURCE_LOSSES))
   test(`a copy keeps its values after its source was ${what}`, async () => {
@@ -472,7 +471,7 @@ for (const [what, lose] of Object.entries(SOURCE_LOSSES))
     }
     await interrupt(run)
     await deploy(run)
-    const source = what.includes('table') ? collections.get(`${name}_new`) : table
+    const source = what.includes('table') ? tables.get(`${name}_new`) : table
     for (const target of [source, other.table]) assert.equal((await target.getBy({ id: 'k00' }))?.['tax'], 5)
     assert.equal(await db.keys.getJson(name), 5)
   })
@@ -482,11 +481,11 @@ test('a copy is repeated after a backfill and a rebuild that leave its source un
   const calls = [
     async () => other.table.update(['k00'], { tax: (await table.getBy({ id: 'k00' }))?.['price'] }),
     pass(taxed),
-    () => collections.rebuild(name, WITH_PRICE, (row) => ({ ...row, note: 'rebuilt' })),
+    () => tables.rebuild(name, WITH_PRICE, (row) => ({ ...row, note: 'rebuilt' })),
   ]
   await interrupt(...calls)
   await table.update(['k00'], { price: 6 })
-  await deploy(...calls, () => collections.dropField(name, 'price'))
+  await deploy(...calls, () => tables.dropField(name, 'price'))
   assert.equal((await other.counts('tax'))[6], 1)
 })
 
@@ -502,21 +501,21 @@ test('a step can print, clone and edit the rows that it reads', async () => {
 
 test('a backfill that has missed rows does not prevent the drop of a field that it does not read', async () => {
   const { name, table, deploy, interrupt, pass } = await setUp()
-  const calls = [pass(({ price }) => ({ tax: price })), () => collections.dropField(name, 'price')]
+  const calls = [pass(({ price }) => ({ tax: price })), () => tables.dropField(name, 'price')]
   await interrupt(...calls)
   await table.insert([{ id: 'a', tenant: 't0' }])
-  assert.deepEqual(await deploy(...calls, () => collections.dropField(name, 'note')), [name])
+  assert.deepEqual(await deploy(...calls, () => tables.dropField(name, 'note')), [name])
 })
 
 test('a named backfill finds its rows by a default that where selects', async () => {
   const { name, add, deploy, interrupt, pass, counts } = await setUp(undefined, { requireNames: true })
-  await collections.addField(name, 'total', 'integer', { default: 0 })
+  await tables.addField(name, 'total', 'integer', { default: 0 })
   const calls: Call[] = [
     pass(({ price }) => ({ total: price }), { name: 'total', where: { total: 0 } }),
-    ({ once }) => once('note', () => collections.dropField(name, 'note')),
+    ({ once }) => once('note', () => tables.dropField(name, 'note')),
   ]
   await interrupt(...calls)
   await add(50)
-  await deploy(...calls, () => collections.dropField(name, 'price'))
+  await deploy(...calls, () => tables.dropField(name, 'price'))
   assert.deepEqual(await counts('total'), { 5: 150 })
 })

@@ -35,16 +35,16 @@ let trials = 0
 
 /** Also drops the tables. Generated IDs differ between trials, so it omits IDs. */
 async function takeState(prefix: string): Promise<unknown> {
-  const { collections, snapshots, keys, queues } = root
-  const aliases = Object.entries(await collections.aliases()).filter(([alias]) => alias.startsWith(prefix))
-  for (const [alias] of aliases) await collections.dropAlias(alias)
+  const { tables, snapshots, keys, queues } = root
+  const aliases = Object.entries(await tables.aliases()).filter(([alias]) => alias.startsWith(prefix))
+  for (const [alias] of aliases) await tables.dropAlias(alias)
   const state: unknown[] = [
     aliases,
     await keys.get(`${prefix}a`),
     (await queues.get(`${prefix}a_jobs`).stats()).waiting,
   ]
-  for (const name of (await collections.list()).filter((one) => one.startsWith(prefix)).sort()) {
-    const table = collections.get(name)
+  for (const name of (await tables.list()).filter((one) => one.startsWith(prefix)).sort()) {
+    const table = tables.get(name)
     // This row shows the table's defaults and expiry.
     await table
       .upsert([{ id: 0, until: new Date(0), price: 0 }])
@@ -56,7 +56,7 @@ async function takeState(prefix: string): Promise<unknown> {
       await table.listIndexes(),
       (await snapshots.list(name)).map((one) => [one.name, one.pins.length]),
     )
-    await collections.drop(name)
+    await tables.drop(name)
   }
   return JSON.parse(JSON.stringify(state).replaceAll(prefix, ''))
 }
@@ -65,14 +65,12 @@ async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | num
   const name = `t${++trials}_`
   const [a, b, c] = [`${name}a`, `${name}b`, `${name}c`]
   const sceneOf = (db: Database, step?: MigrationStep) =>
-    ({ ...step, ...db, step, db, a, b, c, table: db.collections.get(a) }) as Scene
+    ({ ...step, ...db, step, db, a, b, c, table: db.tables.get(a) }) as Scene
   for (const [table, price] of [
     [a, 5],
     [b, 7],
   ] as const)
-    await (await root.collections.create(table, TABLE)).upsert(
-      [1, 2].map((id) => ({ id, price: id * price })),
-    )
+    await (await root.tables.create(table, TABLE)).upsert([1, 2].map((id) => ({ id, price: id * price })))
   await prepare?.(sceneOf(root))
   const sent: string[] = []
   const migrate = (db: Database, last = (): void => {}): Promise<string[]> =>
@@ -145,15 +143,15 @@ for (const unsent of ['dropField', 'rename'] as const)
   test(`a ${unsent} that was recorded but never sent supersedes no write`, async () => {
     const name = `unsent_${unsent}`
     const final = unsent === 'rename' ? `${name}_new` : name
-    const table = await root.collections.create(name, {
+    const table = await root.tables.create(name, {
       schema: { source: 'integer', updated: 'integer?', filled: 'integer?' },
     })
     const migrate = (db: Database): Promise<string[]> => {
       const run = async ({ backfill }: MigrationStep): Promise<void> => {
         await backfill(name, ({ source }) => ({ filled: source }), { where: { filled: null } })
-        await db.collections.get(name).update({ where: { source: 7 } }, { updated: 7 })
-        if (final !== name) await db.collections.rename(name, final)
-        await db.collections.dropField(final, 'source')
+        await db.tables.get(name).update({ where: { source: 7 } }, { updated: 7 })
+        if (final !== name) await db.tables.rename(name, final)
+        await db.tables.dropField(final, 'source')
       }
       return db.migrate([{ name, run }])
     }
@@ -161,11 +159,11 @@ for (const unsent of ['dropField', 'rename'] as const)
     await assert.rejects(migrate(startProcess(node, [], undefined, unsent)), { code: 'closed' })
     await table.insert([{ id: 2, source: 7 }])
     await migrate(startProcess(node, []))
-    assert.deepEqual(await root.collections.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
+    assert.deepEqual(await root.tables.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
   })
 
 test('a restore that completes while the repeated step looks for it is not started again', async (t) => {
-  await root.collections.create('racing', TABLE)
+  await root.tables.create('racing', TABLE)
   await root.snapshots.create('racing', 's')
   const migrate = (db: Database, last = (): void => {}): Promise<string[]> => {
     const run = () => db.snapshots.restore({ table: 'racing', snapshot: 's' }, 'raced').then(last)
@@ -176,7 +174,7 @@ test('a restore that completes while the repeated step looks for it is not start
     /interrupted/,
   )
   // The restored table appears just before the step lists the jobs.
-  await root.collections.rename('raced', 'unpublished')
+  await root.tables.rename('raced', 'unpublished')
   const call = node.call.bind(node)
   t.mock.method(node, 'call', async (operation: 'snapshots.jobs', ...args: []) => {
     if (operation === 'snapshots.jobs') await call('rename', 'unpublished', 'raced')

@@ -10,8 +10,7 @@ import { type Database, open } from '../../../src/index.ts'
 const ROWS = 12_000
 const BATCH_ROWS = 500
 
-const openNotes = (db: Database) =>
-  db.collections.create('notes', { id: 'string', schema: { body: 'string' } })
+const openNotes = (db: Database) => db.tables.create('notes', { id: 'string', schema: { body: 'string' } })
 /** Short and long values, and one that exceeds a page buffer. */
 const noteOf = (at: number) => ({
   id: `note-${String(at).padStart(5, '0')}`,

@@ -146,7 +146,7 @@ function drawStep(db: Database, random: SimRandom, shape: Shape): (side: Side) =
     db.transaction(async (tx) => {
       const results: unknown[] = []
       for (const statement of statements)
-        results.push(await statement(side, tx.collection(side.table)).catch(codeOf))
+        results.push(await statement(side, tx.table(side.table)).catch(codeOf))
       // Without a concurrent write, another attempt would reveal a preview that differs from the commit.
       return [tx.attempt, results]
     })
@@ -157,18 +157,18 @@ for (const { id, tenant, ...values } of SHAPES)
     await using db = await open({ dataDir: await temporaryDirectory(t), onLog: () => {} })
     const shape: Shape = values
     const [schema, unique] = [{ tenant, n: 'integer', slug: 'string?' } as const, [['tenant', 'slug']]]
-    await db.collections.create('sharded', { id, schema, unique, shardBy: 'tenant' })
-    await db.collections.create('oracle', { schema: { ...schema, own: id }, unique })
+    await db.tables.create('sharded', { id, schema, unique, shardBy: 'tenant' })
+    await db.tables.create('oracle', { schema: { ...schema, own: id }, unique })
     const rank = (key: Key): number => shape.ids.indexOf(key.id) * 100 + shape.tenants.indexOf(key.tenant)
     const sharded: Side = {
-      table: db.collections.get('sharded'),
+      table: db.tables.get('sharded'),
       id: 'id',
       key: (key) => key,
       row: (row) => row,
       read: (rows) => rows,
     }
     const oracle: Side = {
-      table: db.collections.get('oracle'),
+      table: db.tables.get('oracle'),
       id: 'own',
       key: rank,
       row: (row) => ({ ...row, id: rank(row), own: row.id }),

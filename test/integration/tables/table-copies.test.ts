@@ -157,7 +157,7 @@ async function startNode(t: TestContext, dataDir: string, flags: readonly string
   t.after(() => db.close().finally(() => milvus.close()))
   return {
     db,
-    collections: db.collections,
+    collections: db.tables,
     milvus,
     address,
     cli: (...words: string[]) => cli(dataDir, words),
@@ -245,14 +245,12 @@ const WAYS: Readonly<Record<string, Way>> = {
   snapshot: ({ source }) =>
     copyEach(source, '_snapshot', async (collection, to) => {
       await source.db.snapshots.create(collection, 's')
-      await source.db.snapshots.restore({ collection, snapshot: 's' }, to)
+      await source.db.snapshots.restore({ table: collection, snapshot: 's' }, to)
     }),
   async 'one table of a backup'({ source, target, directory }) {
     const url = join(directory, 'backups')
     const { name: backup } = await source.db.backup({ to: url })
-    return copyEach(target, '_backup', (collection, to) =>
-      target.db.snapshots.restore({ url, backup, collection }, to),
-    )
+    return copyEach(target, '_backup', (table, to) => target.db.snapshots.restore({ url, backup, table }, to))
   },
   async backup({ t, source, directory }) {
     const [to, dataDir] = [join(directory, 'backups'), join(directory, 'restored')]
@@ -274,7 +272,9 @@ const WAYS: Readonly<Record<string, Way>> = {
   async replacement({ source }) {
     for (const collection of TABLES) {
       await source.db.snapshots.create(collection, 'latest')
-      await source.db.snapshots.restore({ collection, snapshot: 'latest' }, collection, { replace: true })
+      await source.db.snapshots.restore({ table: collection, snapshot: 'latest' }, collection, {
+        replace: true,
+      })
     }
     return { node: source }
   },

@@ -1,5 +1,5 @@
 /**
- * The node's steps of `collections.rebuild()` (docs/internals/design/collections/rebuilds.md). The caller names its rebuild by a random token,
+ * The node's steps of `tables.rebuild()` (docs/internals/design/collections/rebuilds.md). The caller names its rebuild by a random token,
  * and copies the rows with the ordinary operations.
  *
  * Failure model: every step can be repeated. Until `rebuild.switch`, the source keeps all its rows.

@@ -1,4 +1,4 @@
-/** Translates the indexes of a SQL table, both for the Milvus API and as options of `collections.create()`. */
+/** Translates the indexes of a SQL table, both for the Milvus API and as options of `tables.create()`. */
 
 import { checkColumns, propertyOfIndex } from '../../../collections/catalog/compound-indexes.ts'
 import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'

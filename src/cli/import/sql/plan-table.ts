@@ -1,5 +1,5 @@
 /**
- * Chooses the collection for a SQL table. The plan is built from options of `collections.create()`, so the printed declaration
+ * Chooses the collection for a SQL table. The plan is built from options of `tables.create()`, so the printed declaration
  * matches it. Every difference from the table becomes a note.
  */
 
@@ -52,7 +52,7 @@ export type TablePlan = {
   /** Generated IDs start above it. */
   readonly keyMax: number
   readonly notes: readonly Note[]
-  /** The options of `collections.create()`. Null for an exported collection, which its application declares. */
+  /** The options of `tables.create()`. Null for an exported collection, which its application declares. */
   readonly options: object | null
 }
 

@@ -66,7 +66,7 @@ test('the dead versions of one large row are compacted, although they are few', 
   const { cluster, settle } = await startScenario({ seed: 1, nodes: 1, hasIndexes: true })
   const [node] = cluster.nodes as [SimNode]
   const db = await settle('connect', attachApplication(cluster, () => false)(node.host))
-  const rows = await settle('create', db.collections.create('rows', { schema: { data: 'bytes' } }))
+  const rows = await settle('create', db.tables.create('rows', { schema: { data: 'bytes' } }))
   for (let version = 0; version < 9; version++)
     await settle('upsert', rows.upsert([{ id: 1, data: new Uint8Array(4 << 20) }]))
   await cluster.run(5_000)
