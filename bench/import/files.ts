@@ -77,7 +77,7 @@ function encodeInserts(): Fill {
 
 /** Resolves to the importer's peak RSS in MiB. */
 async function runImporter(file: string, dataDir: string): Promise<number> {
-  const words = ['import', file, '--collection', collection_name, '--data-dir', dataDir]
+  const words = ['import', file, '--table', collection_name, '--data-dir', dataDir]
   const child = spawn(process.execPath, ['--import', REPORT_PEAK, MAIN, ...words], {
     env: { ...process.env, XDG_STATE_HOME: join(dataDir, '..') },
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -53,14 +53,11 @@ test('--help lists every command under a task', async () => {
 test('a repeated flag warns only if it loses a value', async (t) => {
   const missing = `${await temporaryFile(t, '')}.missing`
   const warned = async (flags: string) =>
-    (
-      await run('import', `${missing}.csv`, '--collection=c', '--config', missing, ...flags.split(' '))
-    ).err.match(/(?<=warning: ).*(?= is repeated)/g)
-  assert.equal(await warned('--collection=c --ignore a --ignore b --rename a=x --rename b=y'), null)
-  assert.deepEqual(await warned('--collection=d --collection=e --rename a=x --rename a=y'), [
-    '--collection',
-    '--rename a',
-  ])
+    (await run('import', `${missing}.csv`, '--table=c', '--config', missing, ...flags.split(' '))).err.match(
+      /(?<=warning: ).*(?= is repeated)/g,
+    )
+  assert.equal(await warned('--table=c --ignore a --ignore b --rename a=x --rename b=y'), null)
+  assert.deepEqual(await warned('--table=d --table=e --rename a=x --rename a=y'), ['--table', '--rename a'])
 })
 
 test('help, -h and --help print the same text for every command and subcommand', async () => {
@@ -193,19 +190,17 @@ test('status reports that no node is running, and where it looked', async () => 
   assert.match(wrong.err, /--http: "no where" is not an address/)
 })
 
-test('quarantine delete removes a quarantined file, and so does its alias release', async (t) => {
+test('quarantine delete removes a quarantined file', async (t) => {
   const directory = dirname(await temporaryFile(t, ''))
   const name = 'log/evidence/0000000001.segment'
   await mkdir(join(directory, dirname(name)), { recursive: true })
-  for (const verb of ['delete', 'release']) {
-    await writeFile(join(directory, name), 'corrupt')
-    assert.deepEqual(await run('quarantine', verb, directory, name), {
-      code: 0,
-      out: `deleted ${name}\n`,
-      err: '',
-    })
-    assert.equal((await run('quarantine', 'list', directory)).out, 'no quarantined files\n')
-  }
+  await writeFile(join(directory, name), 'corrupt')
+  assert.deepEqual(await run('quarantine', 'delete', directory, name), {
+    code: 0,
+    out: `deleted ${name}\n`,
+    err: '',
+  })
+  assert.equal((await run('quarantine', 'list', directory)).out, 'no quarantined files\n')
 })
 
 test('demo rejects an invalid node count', async () => {

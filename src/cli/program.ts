@@ -3,7 +3,6 @@
  * so that `holdfast explain 2002` does not load a database.
  */
 
-import { existsSync } from 'node:fs'
 import { Command, CommanderError } from 'commander'
 import { redactText } from '../base/display/redaction.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
@@ -49,22 +48,13 @@ export async function runProgram(words: readonly string[], context: CommandConte
     code = finished
   })
   try {
-    await program.parseAsync(withHelpAsFlag(withFileImport(words), program), { from: 'user' })
+    await program.parseAsync(withHelpAsFlag(words, program), { from: 'user' })
     return code
   } catch (error) {
     // Commander has already printed the error or the requested help.
     if (error instanceof CommanderError) return error.exitCode
     throw error
   }
-}
-
-/** With `--collection`, the word `postgres` or `sqlite` names a file or directory to import, not a kind of database. */
-function withFileImport(words: readonly string[]): readonly string[] {
-  const [command, source = ''] = words
-  const isAmbiguous = command === 'import' && ['postgres', 'sqlite'].includes(source) && existsSync(source)
-  return isAmbiguous && words.some((word) => word.startsWith('--collection'))
-    ? words.toSpliced(1, 0, 'files')
-    : words
 }
 
 /** Commander's help command takes one name; this makes `help backup restore` work too. */

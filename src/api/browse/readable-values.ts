@@ -2,6 +2,7 @@
 
 import { DataType, type Field } from '../../collections/schema.ts'
 import { toBase64 } from '../../collections/values/bytes-fields.ts'
+import { float16Value } from '../../collections/values/vector-values.ts'
 
 export function readableValue({ type, elementType }: Field, value: unknown): unknown {
   if (value === null) return null
@@ -19,7 +20,7 @@ export function readableValue({ type, elementType }: Field, value: unknown): unk
   if (type === DataType.binaryVector) return [...(value as Uint8Array)]
   if (type !== DataType.float16Vector && type !== DataType.bfloat16Vector) return value
   const halves = new Uint16Array((value as Uint8Array).slice().buffer)
-  return Array.from(halves, type === DataType.float16Vector ? fromFloat16 : fromBfloat16).map(shortestFloat)
+  return Array.from(halves, type === DataType.float16Vector ? float16Value : fromBfloat16).map(shortestFloat)
 }
 
 /** A short decimal that converts back to the same 32-bit float. */
@@ -29,13 +30,6 @@ export function shortestFloat(value: number): number {
     if (Math.fround(rounded) === value) return rounded
   }
   return Number(value.toPrecision(9))
-}
-
-/** Decodes a half-precision float. It does not handle infinity or NaN, because stored vectors are finite. */
-function fromFloat16(bits: number): number {
-  const [exponent, fraction] = [(bits >> 10) & 31, bits & 1_023]
-  const magnitude = exponent === 0 ? fraction * 2 ** -24 : (1_024 + fraction) * 2 ** (exponent - 25)
-  return bits >> 15 === 1 ? -magnitude : magnitude
 }
 
 function fromBfloat16(bits: number): number {

@@ -27,7 +27,7 @@ export type RestoreFlags = StoreFlags &
     readonly follow?: true
     readonly nodeId?: string
     readonly prefix?: string
-    readonly collection?: string
+    readonly table?: string
     readonly database?: string
     readonly to?: string
     readonly toDatabase?: string

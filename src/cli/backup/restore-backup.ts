@@ -35,9 +35,9 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
       if (flags.follow === true) return context.write(await followUntilPromoted(source, url, flags, context))
       // A restore into a running cluster replays the archive only with --at: replaying to the end would restore what the cluster
       // already has.
-      const usesArchive = flags.at !== undefined || (flags.prefix ?? flags.collection) === undefined
-      if (flags.collection !== undefined)
-        return restoreCollection({ source, url, atMs, usesArchive }, flags.collection, flags, context)
+      const usesArchive = flags.at !== undefined || (flags.prefix ?? flags.table) === undefined
+      if (flags.table !== undefined)
+        return restoreCollection({ source, url, atMs, usesArchive }, flags.table, flags, context)
       const plan = await chooseRestore(source, flags, atMs, usesArchive)
       if (flags.name === undefined) await warnOfPlan(source, plan, atMs, context)
       else if (lacksCut(plan.manifest)) context.writeError(`warning: ${NO_CUT}\n`)
@@ -56,20 +56,20 @@ function refuse(message: string): never {
 }
 
 function validateOptions(flags: RestoreFlags): void {
-  const { name, at, address, http, redis, prefix, collection } = flags
-  if (collection !== undefined && prefix !== undefined) refuse('--table and --prefix are mutually exclusive')
+  const { name, at, address, http, redis, prefix, table } = flags
+  if (table !== undefined && prefix !== undefined) refuse('--table and --prefix are mutually exclusive')
   if (
-    collection === undefined &&
+    table === undefined &&
     ((flags.database ?? flags.to ?? flags.toDatabase) !== undefined || flags.wait === false)
   )
     refuse('--database, --to, --to-database and --no-wait require --table')
-  if (collection === undefined && (flags.replace ?? flags.allowSchemaChange))
+  if (table === undefined && (flags.replace ?? flags.allowSchemaChange))
     refuse('--replace and --allow-schema-change require --table')
   if (name !== undefined && at !== undefined) refuse('--name and --at are mutually exclusive')
   if (name !== undefined && flags.cluster !== undefined) refuse('--name and --cluster are mutually exclusive')
-  if (flags.follow === true && (name ?? at ?? prefix ?? collection) !== undefined)
+  if (flags.follow === true && (name ?? at ?? prefix ?? table) !== undefined)
     refuse('--follow cannot be combined with --name, --at, --prefix or --table')
-  if ((address ?? http ?? redis) !== undefined && (prefix ?? collection) === undefined)
+  if ((address ?? http ?? redis) !== undefined && (prefix ?? table) === undefined)
     refuse('restoring into a running cluster requires --prefix or --table')
 }
 

@@ -58,7 +58,7 @@ export function addBackupCommand(
       '--prefix <TEXT>',
       'restore into a running cluster, adding this prefix to every key; if empty, restore only absent keys',
     )
-    .option('--table, --collection <NAME>', 'restore this table, or DATABASE.NAME, into a running cluster')
+    .option('--table <NAME>', 'restore this table, or DATABASE.NAME, into a running cluster')
     .option('--database <NAME>', 'database of that table in the backup')
   withRestoreTarget(restore)
   withConfigFlag(backup.command('promote').summary('finish a restore that runs with --follow'))

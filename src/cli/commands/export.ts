@@ -13,7 +13,7 @@ export function addExportCommand(
   finish: (code: number) => void,
 ): void {
   const parent = program.command('export').summary('export data to files')
-  const table = withOfflineFlag(withNodeFlags(parent.command('table <NAME>').alias('collection')))
+  const table = withOfflineFlag(withNodeFlags(parent.command('table <NAME>')))
   withFilterFlag(table, 'export only the rows that match')
     .summary('export a table as Parquet, JSON Lines, CSV or Arrow')
     .description(

@@ -8,6 +8,8 @@ import type { DatabaseImportFlags } from '../import/sql/import-database.ts'
 import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
 
 type Finish = (code: number) => void
+/** The flags as Commander names them. */
+type Parsed<Flags> = Omit<Flags, 'collection'> & { readonly table: string }
 
 const DRY_RUN_HELP =
   'read and check every row, and write nothing; looks for existing tables on the node that the import would use ' +
@@ -47,9 +49,9 @@ export function addFileImport(parent: Command, context: CommandContext, finish: 
       'analyzer of the BM25 field: a language such as german, standard, icu, or JSON (default: chosen by script)',
     )
     .option('--show-schema', 'print the inferred schema and import nothing')
-    .action(async (paths: string[], flags: FileImportFlags) => {
+    .action(async (paths: string[], { table, ...flags }: Parsed<FileImportFlags>) => {
       const { importFiles } = await import('../import/files/file-source.ts')
-      finish(await importFiles(paths, flags, context))
+      finish(await importFiles(paths, { ...flags, collection: table }, context))
     })
 }
 
@@ -63,9 +65,9 @@ export function addMilvusImport(parent: Command, context: CommandContext, finish
     .requiredOption('--from <URL>', 'address of the source (credentials: MILVUS_TOKEN)')
     .option('--source-collection <NAME>', 'collection on the source (default: the value of --table)')
     .option('--source-database <NAME>', 'database on the source', 'default')
-    .action(async (flags: MilvusImportFlags) => {
+    .action(async ({ table, ...flags }: Parsed<MilvusImportFlags>) => {
       const { importFromMilvus } = await import('../import/milvus-source.ts')
-      finish(await importFromMilvus(flags, context))
+      finish(await importFromMilvus({ ...flags, collection: table }, context))
     })
 }
 
@@ -124,7 +126,7 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
 
 function withTargetFlags(command: Command): Command {
   return withOfflineFlag(withNodeFlags(command))
-    .requiredOption('--table, --collection <NAME>', 'table that receives the rows')
+    .requiredOption('--table <NAME>', 'table that receives the rows')
     .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
     .option('--dry-run', DRY_RUN_HELP)
@@ -145,7 +147,10 @@ function withFileFlags(command: Command): Command {
         'npy',
       ]),
     )
-    .option('--encoding <LABEL>', 'text encoding, such as windows-1252 or gbk (default: detected)')
+    .option(
+      '--encoding <LABEL>',
+      'text encoding, such as windows-1252 or gbk; a byte order mark overrides it (default: utf-8)',
+    )
     .option('--delimiter <CHARACTER>', 'CSV delimiter (default: detected)')
     .option('--header-line <LINE>', 'line of the CSV header, from 1 (default: detected)', parseCount)
     .addOption(

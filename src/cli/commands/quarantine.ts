@@ -28,12 +28,11 @@ export function addQuarantineCommand(
     .action((dataDir: string | undefined, flags: DirectoryFlags) =>
       run(dataDir, flags, (directory) => list(directory, context)),
     )
-  for (const [verb, aliases, description, work] of [
-    ['inspect', [], 'Locate the corruption in a quarantined file.', inspect],
-    ['delete', ['release'], 'Permanently delete a quarantined file.', remove],
+  for (const [verb, description, work] of [
+    ['inspect', 'Locate the corruption in a quarantined file.', inspect],
+    ['delete', 'Permanently delete a quarantined file.', remove],
   ] as const) {
     withDirectoryFlags(quarantine.command(`${verb} <dir-or-name> [name]`))
-      .aliases(aliases)
       .usage('[options] [dir] <name>')
       .description(description)
       .action((first: string, name: string | undefined, flags: DirectoryFlags) =>

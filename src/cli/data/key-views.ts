@@ -1,10 +1,12 @@
 /** `holdfast keys scan` and `holdfast keys show`. */
+
 import { showEntry } from '../../api/browse/display.ts'
 import type { KeyInfo, KeysPage } from '../../api/browse/list-keys.ts'
 import { pairsOf, VALUE_COLUMNS, type ValuePage } from '../../api/browse/read-value.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { parseShown, showBytes, textOf } from '../../base/display/show-bytes.ts'
+import { showAge } from '../../base/display/show-quantity.ts'
 import { renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
@@ -31,7 +33,12 @@ export async function scanKeys(
   flags: ViewFlags,
 ): Promise<View> {
   const { keys, cursor } = await findKeys(call, pattern, flags)
-  const rows = keys.map(({ key, type, size, ttlMs }) => [showBytes(key), type, size, showDuration(ttlMs)])
+  const rows = keys.map(({ key, type, size, ttlMs }) => [
+    showBytes(key),
+    type,
+    size,
+    ttlMs === null ? '-' : showAge(ttlMs),
+  ])
   return {
     json: { keys: keys.map((info) => ({ ...info, key: toJson(info.key) })), cursor },
     text: keys.length === 0 ? '' : renderColumns(['KEY', 'TYPE', 'SIZE', 'EXPIRES IN'], rows),
@@ -50,7 +57,7 @@ export async function showKey(
   const rows = page.entries.map((entry) => showEntry(type, entry))
   const headings = VALUE_COLUMNS[type].map((heading) => heading.toUpperCase())
   const unit = `${type === 'string' ? 'byte' : 'element'}${size === 1 ? '' : 's'}`
-  const summary = `${type}, ${size} ${unit}, ${ttlMs === null ? 'no expiry' : `expires in ${showDuration(ttlMs)}`}`
+  const summary = `${type}, ${size} ${unit}, ${ttlMs === null ? 'no expiry' : `expires in ${showAge(ttlMs)}`}`
   return {
     json: { key: toJson(key), type, size, ttlMs, value: valueToJson(page), cursor },
     text: type === 'string' ? `${rows[0]?.[0]}\n` : renderColumns(headings, rows),
@@ -60,17 +67,6 @@ export async function showKey(
 
 export function continuation(cursor: string | null): string | undefined {
   return cursor === null ? undefined : `continue with --cursor ${cursor}`
-}
-
-export function showDuration(ms: number | null): string {
-  if (ms === null) return '-'
-  const units = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-  ] as const
-  const [unit, length] = units.find(([, each]) => ms >= 2 * each) ?? ['s', 1_000]
-  return `${Math.round(ms / length)}${unit}`
 }
 
 export function valueToJson({ type, entries }: ValuePage): unknown {

@@ -1,10 +1,12 @@
 /** `holdfast queues`. */
+
 import { invalidArgument } from '../../api/arguments.ts'
 import { showEntry } from '../../api/browse/display.ts'
 import { VALUE_COLUMNS, type ValuePage, type ValueQuery } from '../../api/browse/read-value.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes } from '../../base/display/show-bytes.ts'
+import { showAge } from '../../base/display/show-quantity.ts'
 import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
 import {
   describeLimits,
@@ -18,7 +20,7 @@ import {
 } from '../../kv/types/queue/queue-stats.ts'
 import { renderColumns } from '../columns.ts'
 import type { CliSession } from './cli-session.ts'
-import { continuation, findKeys, showDuration, toJson, valueToJson } from './key-views.ts'
+import { continuation, findKeys, toJson, valueToJson } from './key-views.ts'
 import { renderTable, type View, type ViewFlags } from './view.ts'
 
 const COUNTS = [...JOB_STATES, 'completed'] as const
@@ -104,7 +106,7 @@ function renderSummaries(queues: readonly Summary[]): string {
   const rows = queues.map((queue) => [
     showBytes(queue.name),
     ...COUNTS.map((count) => queue[count]),
-    showDuration(queue.oldestWaitingMs || null),
+    queue.oldestWaitingMs ? showAge(queue.oldestWaitingMs) : '-',
     [queue.paused && 'paused', describeLimits(queue)].filter(Boolean).join('; ') || '-',
   ])
   const headings = ['queue', ...COUNTS, 'oldest waiting', 'limits'].map((heading) => heading.toUpperCase())

@@ -31,7 +31,7 @@ import {
 } from './checkpoint.ts'
 import { withoutHiddenValues } from './hidden-values.ts'
 import { markMicroseconds } from './mark-microseconds.ts'
-import { connectMilvus, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
+import { connectMilvus, type MilvusConnection } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
@@ -45,9 +45,6 @@ import {
   raiseKeyFloor,
 } from './staging.ts'
 import { type Destination, deleteGeneratedRows, writeBatches } from './write-batches.ts'
-
-/** The refusals of a schema by a cluster that is not fully upgraded, and by a node of an earlier release. */
-const NEEDS_UPGRADE = /requires cluster version|is not a valid field name|analyzer.* is not supported/
 
 export type ImportFlags = OpenNodeFlags & {
   readonly dryRun?: boolean
@@ -166,14 +163,8 @@ async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection |
 }
 
 /** Prints the schema of a new collection. */
-async function define(
-  { source, flags, reporter }: Omit<Run, 'connection'>,
-  isOlderCluster = false,
-): Promise<Definition> {
-  const definition = await source.define(
-    (progress) => reporter.progress('inferring the schema', progress),
-    isOlderCluster,
-  )
+async function define({ source, flags, reporter }: Omit<Run, 'connection'>): Promise<Definition> {
+  const definition = await source.define((progress) => reporter.progress('inferring the schema', progress))
   const lines = showSchema(definition, flags.collection).map((line) => `  ${line}`)
   reporter.warn([`the schema of ${flags.collection}:`, ...lines].join('\n'))
   for (const alias of definition.aliases ?? []) reporter.warn(lostAlias(alias, flags.collection))
@@ -280,15 +271,8 @@ async function findStaging(run: Run): Promise<[Opened, Checkpoint] | null> {
 
 async function startStaging(run: Run): Promise<[Opened, Checkpoint]> {
   const { connection, flags, reporter } = run
-  let definition = await define(run)
-  const staging = await createStaging(connection, flags.collection, definition, reporter).catch(
-    async (error: unknown) => {
-      if (!(error instanceof MilvusRefusal) || !NEEDS_UPGRADE.test(error.message)) throw error
-      reporter.warn(`${error.message}\nretrying with a schema for the older cluster version`)
-      definition = await define(run, true)
-      return createStaging(connection, flags.collection, definition, reporter)
-    },
-  )
+  const definition = await define(run)
+  const staging = await createStaging(connection, flags.collection, definition, reporter)
   const opened = await open(run, staging)
   return [opened, startCheckpoint(run.source.version, definition.indexes)]
 }

@@ -61,8 +61,7 @@ export type Source = {
   /** Changes whenever the source changes in a way that invalidates saved positions. */
   readonly version: string
   readonly requiresNewCollection: boolean
-  /** With `isOlderCluster`, an inferred schema avoids the field names and analyzers that need cluster version 5. */
-  define(onProgress: (progress: number) => void, isOlderCluster?: boolean): Promise<Definition>
+  define(onProgress: (progress: number) => void): Promise<Definition>
   /** From one position, yields the same rows in the same order while `version` is the same. */
   batches(target: Target, from: Position): AsyncIterable<Batch>
 }

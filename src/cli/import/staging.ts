@@ -6,18 +6,14 @@ import { showText } from '../../base/display/show-bytes.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../collections/catalog/key-floor.ts'
 import { HISTORY_PROPERTY } from '../../collections/catalog/schema-history.ts'
-import { SHORT_STRING_BYTES_MAX, VALUE_BYTES_MAX } from '../../collections/schema.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
-import { shardByOf } from '../../milvus/sharded-tables.ts'
 import type { Reporter } from '../progress-bar.ts'
 import type { Checkpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
-import { type Definition, type IndexDefinition, invalidInput } from './source.ts'
+import type { Definition, IndexDefinition } from './source.ts'
 
 const NAME_CHARS_MAX = 200
 const LOAD_POLL_MS = 100
-/** The refusals of long strings below cluster version 6, and by a node of an earlier release. */
-const NO_LONG_STRINGS = /long strings.*requires cluster version|has max_length/
 
 export function isStagingName(name: string): boolean {
   return /^_import_.+_[0-9a-f]{8}$/.test(name)
@@ -54,22 +50,7 @@ export async function createStaging(
   if (unique) warn(`the unique constraints on ${unique.value} are not restored; add them with createIndex()`)
   const properties = given.filter((property) => property !== unique)
   if (history !== undefined) properties.push({ key: HISTORY_PROPERTY, value: JSON.stringify(history) })
-  const create = (fields: typeof schema.fields): Promise<unknown> =>
-    connection.call('CreateCollection', {
-      ...definition,
-      properties,
-      schema: { ...schema, fields },
-      collection_name,
-    })
-  await create(schema.fields).catch(async (error: unknown) => {
-    if (!(error instanceof MilvusRefusal) || !NO_LONG_STRINGS.test(error.message)) throw error
-    await create(
-      schema.fields.map((field) => ({ ...field, type_params: field.type_params.map(withShortStrings) })),
-    )
-    warn(`strings are limited to ${SHORT_STRING_BYTES_MAX} bytes, because the cluster is not upgraded`)
-  })
-  if (shardByOf({ properties }) !== undefined) await requireSharded(connection, collection_name)
-  if (history !== undefined) await reportIgnoredHistory(connection, collection_name, warn)
+  await connection.call('CreateCollection', { ...definition, properties, schema, collection_name })
   try {
     for (const partition_name of partitions)
       await connection.retry('CreatePartition', { collection_name, partition_name })
@@ -80,39 +61,10 @@ export async function createStaging(
   return collection_name
 }
 
-/** A node before release 0.7 only stores the property, so rows of different tenants would replace each other. */
-async function requireSharded(connection: MilvusConnection, collection_name: string): Promise<void> {
-  if (shardByOf(await connection.retry<Definition>('DescribeCollection', { collection_name })) === undefined)
-    return
-  await connection.retry('DropCollection', { collection_name })
-  throw invalidInput('the node does not support sharded tables', 'Upgrade the cluster.')
-}
-
-/** A cluster below version 8 only stores the property. */
-async function reportIgnoredHistory(
-  connection: MilvusConnection,
-  collection_name: string,
-  warn: Reporter['warn'],
-): Promise<void> {
-  const { properties = [] } = await connection.retry<Definition>('DescribeCollection', { collection_name })
-  if (!properties.some(({ key }) => key === HISTORY_PROPERTY)) return
-  await connection.retry('AlterCollection', { collection_name, delete_keys: [HISTORY_PROPERTY] })
-  warn(
-    'not copied: former field names and the record of schema changes, rebuilds and unfinished migration steps, which need cluster version 8',
-  )
-}
-
 export function lostAlias(alias: string, collection: string): string {
   return showText(
     `not copied: the alias ${alias}; to add it, call db.tables.setAlias('${alias}', '${collection}')`,
   )
-}
-
-function withShortStrings({ key, value }: KeyValue): KeyValue {
-  return {
-    key,
-    value: key === 'max_length' && Number(value) === VALUE_BYTES_MAX ? String(SHORT_STRING_BYTES_MAX) : value,
-  }
 }
 
 /** Makes generated keys start above `keyMax`. */

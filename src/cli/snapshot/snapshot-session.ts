@@ -80,11 +80,6 @@ export class SnapshotSession {
     const mode: RestoreMode[] = replace ? [allowSchemaChange ? 'replaceschema' : 'replace'] : []
     const id = await this.ask<number>(subcommand, ...args, ...mode).catch((error: unknown) => {
       const { message } = toStorageError(error)
-      if (replace && message.includes('wrong number of arguments'))
-        throw refusal(
-          '--replace requires nodes of release 0.9',
-          'Upgrade the cluster, or restore under another name with --to.',
-        )
       if (message.includes('restore under another name'))
         throw refusal(message, 'Name a new table with --to, or restore in place with --replace.')
       throw error

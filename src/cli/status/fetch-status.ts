@@ -49,7 +49,7 @@ function noAnswer(who: string, url: string, cause: unknown): StorageError {
   })
 }
 
-/** `fetch` reports only a generic failure. The reason, such as a DNS error or a refused connection, is in the cause. */
+/** The reason for a failed request, such as a DNS error or a refused connection, is in the cause. */
 function reasonOf(error: unknown): string {
   const cause = error instanceof Error ? error.cause : null
   return cause instanceof Error && cause.message !== '' ? ` (${cause.message})` : ''

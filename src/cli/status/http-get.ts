@@ -14,22 +14,19 @@ export function urlOf({ address, tls }: HttpTarget, path: string): string {
   return `${tls === undefined ? 'http' : 'https'}://${showAddress(address)}${path}`
 }
 
-/** Follows no redirects. As with `fetch`, the reason for a failed connection is the `cause` of the error. */
+/**
+ * Follows no redirects. The reason for a failed connection is the `cause` of the error. It uses `node:http`, because `fetch`
+ * has no option for a Unix socket, a CA or a client certificate.
+ */
 export async function httpGet(target: HttpTarget, path: string, timeoutMs: number): Promise<Reply> {
   const signal = AbortSignal.timeout(timeoutMs)
-  const url = urlOf(target, path)
   const { address, tls } = target
-  if (tls === undefined && !isUnixSocket(address)) {
-    const response = await fetch(url, { signal, redirect: 'error' })
-    return { status: response.status, date: response.headers.get('date') ?? '', body: await response.text() }
-  }
-  // `fetch` has no option for a Unix socket, a CA or a client certificate.
   const { get } = tls === undefined ? await import('node:http') : await import('node:https')
   try {
-    const request =
-      tls === undefined
-        ? get({ signal, agent: false, socketPath: address.host, path })
-        : get(url, { signal, agent: false, ...tlsOptions(address.host, tls) })
+    const options = { signal, agent: false, ...(tls && tlsOptions(address.host, tls)) }
+    const request = isUnixSocket(address)
+      ? get({ ...options, socketPath: address.host, path })
+      : get(urlOf(target, path), options)
     const [response] = (await once(request, 'response')) as [IncomingMessage]
     // Ignore later request errors: they also fail the response stream, which reports them.
     request.on('error', () => {})

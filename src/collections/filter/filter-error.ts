@@ -3,6 +3,8 @@
  * it.
  */
 
+import { editDistance } from '../../base/display/suggest.ts'
+
 /** The maximum number of suggestions for an unknown name. */
 const NEAR_NAMES_MAX = 5
 
@@ -35,20 +37,4 @@ export function nearFields(name: string, fields: readonly { readonly name: strin
   )
   const others = fields.length - near.length
   return `${near.join(', ')}${others > 0 ? ` and ${others} more` : ''}`
-}
-
-/** The Levenshtein distance. Long names are compared by their first 64 characters. */
-function editDistance(left: string, right: string): number {
-  const from = left.slice(0, 64)
-  const to = right.slice(0, 64)
-  let previous = Array.from({ length: to.length + 1 }, (_, index) => index)
-  for (let row = 1; row <= from.length; row++) {
-    const current = [row]
-    for (let column = 1; column <= to.length; column++) {
-      const change = (previous[column - 1] ?? 0) + (from[row - 1] === to[column - 1] ? 0 : 1)
-      current.push(Math.min(change, (previous[column] ?? 0) + 1, (current[column - 1] ?? 0) + 1))
-    }
-    previous = current
-  }
-  return previous[to.length] ?? 0
 }

@@ -6,9 +6,9 @@
  */
 import type * as YamlModule from 'yaml'
 import type { LineCounter, Node, Pair } from 'yaml'
+import { suggest } from '../../base/display/suggest.ts'
 import type { OptionProblem } from './option-problem.ts'
 import { isOptionName, mayStandInFile, OPTION_NAMES, type OptionName, specOf } from './option-table.ts'
-import { suggest } from './suggest.ts'
 import type { YamlType } from './value-kinds.ts'
 
 export const CONFIG_FILE_BYTES_MAX = 1_048_576

@@ -124,7 +124,7 @@ describe('loading options', () => {
       (text) => Buffer.from(text, 'utf16le').swap16(),
     ]
     for (const encode of encoders)
-      for (const mark of ['', '\uFEFF'])
+      for (const mark of encode === encoders[0] ? ['', '\uFEFF'] : ['\uFEFF'])
         for (const ending of ['\n', '\r\n', '\r']) {
           const save = (...lines: string[]): Buffer => encode(mark + lines.join(ending) + ending)
           writeFileSync('password', save('pässword', 'second line'))
@@ -140,6 +140,7 @@ describe('loading options', () => {
     for (const [text, expected] of [
       ['pässword', /valid UTF-8/],
       ['\nsecret', /first line of password is empty/],
+      ['a\0b\0', /NUL bytes: it is not UTF-8, or UTF-16 with a byte order mark/],
       ['a\0\0\0b\0\0\0', /NUL bytes/],
       ['a'.repeat(5_000), /larger than 4096 bytes/],
     ] as const) {

@@ -1,7 +1,8 @@
 /** Detects settings that are valid but probably unintended. Warnings never quote a secret. */
+
+import { suggest } from '../../base/display/suggest.ts'
 import type { OptionProblem } from './option-problem.ts'
 import { environmentVariable, OPTION_NAMES, type OptionName, specOf } from './option-table.ts'
-import { suggest } from './suggest.ts'
 import { REPLACEMENT_CHARACTER } from './text-file.ts'
 
 /** Environment variables that admin commands read. They are often set in a node's environment too, so they cause no warning. */

@@ -42,7 +42,7 @@ For a three-node cluster, see [Deployment](../operations/first-cluster.md).
 | Path | \`./data\`, \`~/data\` | Relative to the working directory. \`~\` is expanded unless the literal path already holds data. |
 
 References such as \`\${NAME}\` are not expanded and cause a warning. Configuration, password and key files may be UTF-8 or
-UTF-16, with any line ending.
+UTF-16 with a byte order mark, and may have any line ending.
 `
 
 export function renderOptionsPage(): string {

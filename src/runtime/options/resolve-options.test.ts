@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { editDistance, suggest } from '../../base/display/suggest.ts'
 import { parseConfigFile } from './config-file.ts'
 import { describeProblem } from './option-problem.ts'
 import { environmentVariable, OPTION_NAMES, OPTIONS, type OptionName } from './option-table.ts'
 import { type Resolution, resolveOptions } from './resolve-options.ts'
 import { sourceOf } from './resolved-options.ts'
-import { editDistance, suggest } from './suggest.ts'
 
 type Inputs = {
   readonly flags?: Partial<Record<OptionName, string>>

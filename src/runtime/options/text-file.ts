@@ -23,16 +23,16 @@ export async function readTextFile(path: string, bytesMax: number, what: string)
     const message = `${what} ${path} is larger than ${bytesMax} bytes`
     throw storageError('invalidConfiguration', { message, hint: 'Check that it is the right file.' })
   }
-  const text = new TextDecoder(detectEncoding(bytes)).decode(bytes)
+  const text = new TextDecoder(encodingOf(bytes)).decode(bytes)
   if (text.includes('\0')) {
-    const message = `${what} ${path} contains NUL bytes: it is not UTF-8 or UTF-16 text`
+    const message = `${what} ${path} contains NUL bytes: it is not UTF-8, or UTF-16 with a byte order mark`
     throw storageError('invalidConfiguration', { message, hint: 'Save it as UTF-8.' })
   }
   return (text.endsWith(DOS_END_OF_FILE) ? text.slice(0, -1) : text).replaceAll(/\r*\n|\r/g, '\n')
 }
 
-/** Detects the encoding from the byte order mark, or else from the zero byte of a leading ASCII character in UTF-16. */
-function detectEncoding([first, second]: Buffer): string {
-  if ((first === 0xfe && second === 0xff) || first === 0) return 'utf-16be'
-  return (first === 0xff && second === 0xfe) || second === 0 ? 'utf-16le' : 'utf-8'
+/** The encoding of the byte order mark, or else UTF-8. */
+function encodingOf([first, second]: Buffer): string {
+  if (first === 0xfe && second === 0xff) return 'utf-16be'
+  return first === 0xff && second === 0xfe ? 'utf-16le' : 'utf-8'
 }

@@ -165,7 +165,7 @@ async function checkPasswords({ run }: CliNode, url: string): Promise<void> {
     ['postgres', url, url],
     ['postgres', `--from=${url}`],
     ['sqlite', url],
-    [url, '--collection', 'a'],
+    [url, '--table', 'a'],
   ]) {
     const { code, out, err } = await run(['import', ...words])
     assert.equal(code, 1)

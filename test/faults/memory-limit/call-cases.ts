@@ -11,7 +11,7 @@ export type Caller = {
   readonly db: Database
   readonly grpc: MilvusConnection
   readonly rest: (route: string, body: string) => Promise<unknown[]>
-  /** Runs `holdfast export collection`. */
+  /** Runs `holdfast export table`. */
   readonly exportRows: (collection: string) => Promise<void>
 }
 

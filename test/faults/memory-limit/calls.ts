@@ -62,7 +62,7 @@ async function openCaller(cluster: LimitedCluster, number: number): Promise<Call
       await promisify(execFile)(process.execPath, [
         MAIN,
         'export',
-        'collection',
+        'table',
         collection,
         '--to',
         to,

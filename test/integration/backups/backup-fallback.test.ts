@@ -131,7 +131,7 @@ test('the automatic restore and that of a collection warn of a backup without a 
   await corruptWal(data, await startNodeProcess(t, data))
   const node = await start()
   await untilServingAfter(node, data, RESTORED)
-  const flags = ['--from', store, '--name', name, '--collection=rows', '--to=copy', '--data-dir', data]
+  const flags = ['--from', store, '--name', name, '--table=rows', '--to=copy', '--data-dir', data]
   const { code, err } = await runHoldfast(t, ['backup', 'restore', ...flags])
   assert.equal(code, 0, err)
   assert.deepEqual(

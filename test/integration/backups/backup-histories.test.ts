@@ -136,16 +136,7 @@ test(
       assert.match(await restore(0, 'data', '--at', at, '--prefix', ''), /restored 4 keys .* own names/)
       assert.deepEqual(await keys.command('MGET', 'lost', 'live', 'live}set'), ['old', 'new', 'new'])
       assert.deepEqual([await keys.command('SCARD', '{a}lost'), await keys.command('DBSIZE')], [600, 6])
-      const late = await restore(
-        0,
-        'data',
-        '--at',
-        '2200-01-01',
-        '--collection',
-        'default.items',
-        '--to',
-        'again',
-      )
+      const late = await restore(0, 'data', '--at', '2200-01-01', '--table', 'default.items', '--to', 'again')
       assert.match(late, /is in the future.*replays FLUSHALL.*as table \S*again/s)
 
       const standby = await follow('standby')

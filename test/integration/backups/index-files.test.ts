@@ -93,7 +93,7 @@ test('index files in backups and snapshots', async (t) => {
       await db.snapshots.restore({ table: 'notes', snapshot: 'encrypted' }, 'notes', { replace: true })
       assert.deepEqual(indexContents(data).slice(-2), original)
       await checkNotes(db)
-      await restore(data, '--collection=notes', '--to=copy')
+      await restore(data, '--table=notes', '--to=copy')
       await checkNotes(db, 'copy')
       assert.equal(node.err().match(/index files copied/g)?.length, 2)
       assert.doesNotMatch(node.err(), /could not be (read|copied)/)

@@ -78,13 +78,7 @@ test('a FLUSHALL and a collection drop are undone from an encrypted archive', OP
   const restore = ['backup', 'restore', ...from, '--data-dir', data, '--at']
   const keys = await holdfast(t, ...restore, undoAt('FLUSHALL'), '--prefix', 'old:')
   assert.match(keys, new RegExp(`restored 100 keys .*\nreached ${undoAt('FLUSHALL')}\n`))
-  const rows = await holdfast(
-    t,
-    ...restore,
-    undoAt('drop table default.colors'),
-    '--collection',
-    collection_name,
-  )
+  const rows = await holdfast(t, ...restore, undoAt('drop table default.colors'), '--table', collection_name)
   const [, staged = '', reached = ''] =
     /^restored (\S+) as table \S*colors .*\nreached (\S+Z)/.exec(rows) ?? assert.fail(rows)
   assert.equal(timeOfName(staged), Date.parse(reached), 'the temporary backup is dated at the restored time')

@@ -32,7 +32,7 @@ for (const fixture of ['format-4', 'format-5', 'format-6', 'format-7', 'format-8
     await startNodeProcess(t, data)
     for (const command of [
       'snapshot restore articles base --to restored --to-database library',
-      `import ${await extract(t, fixture, 'export')} --collection imported`,
+      `import ${await extract(t, fixture, 'export')} --table imported`,
     ]) {
       const { code, err } = await runHoldfast(t, [
         ...command.split(' '),
@@ -59,7 +59,7 @@ for (const [fixture, check] of [
     const { code, err } = await runHoldfast(t, [
       'import',
       await extract(t, fixture, 'export'),
-      '--collection=altered',
+      '--table=altered',
       '--data-dir',
       data,
     ])
@@ -86,7 +86,7 @@ test('state-3: the version hold, placement, pins, snapshots and export remain us
   await cli(`snapshot restore --from ${join(data, directory)} --to by_url --to-database tenant`)
   await cli(`snapshot restore notes ${STATE_TAIL_MARKER} --database tenant --to tail --to-database tenant`)
   await cli('snapshot restore dropped kept')
-  await cli(`import ${await extract(t, 'state-3', 'export')} --collection imported --database tenant`)
+  await cli(`import ${await extract(t, 'state-3', 'export')} --table imported --database tenant`)
   await withClients(data, async (_redis, milvus) => {
     assert.deepEqual(await readNotes(milvus, 'by_url'), NOTES_AT_SNAPSHOT)
     for (const name of ['tail', 'imported']) assert.deepEqual(await readNotes(milvus, name), NOTES_AT_END)

@@ -1,4 +1,4 @@
-/** `holdfast export collection` with a real node and a real client. The exported files are read with the Arrow library. */
+/** `holdfast export table` with a real node and a real client. The exported files are read with the Arrow library. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
@@ -34,7 +34,7 @@ test('a collection is exported completely, and its files are readable without Ho
   const rows = keys.map((title, at) => ({ title, place: [at, 0.5, -1 - at], year: 1_900 + (at % 100) }))
   await succeeded(client.upsert({ collection_name, data: rows }))
 
-  const words = ['export', 'collection', collection_name, '--to', to, '--data-dir', node.directory]
+  const words = ['export', 'table', collection_name, '--to', to, '--data-dir', node.directory]
   const refused = await runHoldfast(t, words)
   assert.equal(refused.code, 1)
   assert.match(refused.err, /auth check failure/)
@@ -86,18 +86,10 @@ test("an export and an import keep the library's indexes", async (t) => {
     const indexes = ['tenant', 'meta["source"]', '$meta["a-b"]', '(tenant, meta["source"])']
     const notes = await db.tables.create('notes', { dimension: 2, indexes })
     await notes.insert([{ id: 1, vector: [1, 0], tenant: 'a' }])
-    const exported = await runHoldfast(t, [
-      'export',
-      'collection',
-      'notes',
-      '--to',
-      to,
-      '--data-dir',
-      dataDir,
-    ])
+    const exported = await runHoldfast(t, ['export', 'table', 'notes', '--to', to, '--data-dir', dataDir])
     assert.equal(exported.code, 0, exported.err)
     await db.tables.drop('notes')
-    const imported = await runHoldfast(t, ['import', to, '--collection', 'notes', '--data-dir', dataDir])
+    const imported = await runHoldfast(t, ['import', to, '--table', 'notes', '--data-dir', dataDir])
     assert.equal(imported.code, 0, imported.err)
     assert.deepEqual(await notes.listIndexes(), indexes, imported.err)
   } finally {

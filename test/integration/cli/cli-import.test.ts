@@ -64,7 +64,7 @@ test('an import and a Milvus client obey a unique constraint', async (t) => {
   const importing = async (...emails: string[]) => {
     const path = join(directory, `${emails.join('-')}.jsonl`)
     await writeFile(path, emails.map((email) => JSON.stringify({ email })).join('\n'))
-    return runHoldfast(t, ['import', path, '--collection', 'users', '--data-dir', node.directory])
+    return runHoldfast(t, ['import', path, '--table', 'users', '--data-dir', node.directory])
   }
   await importing('bob', 'eve')
   assert.match((await importing('new', 'ada')).err, /email = "ada" must be unique/)
@@ -77,33 +77,13 @@ test('an import and a Milvus client obey a unique constraint', async (t) => {
   )
 })
 
-test('below cluster version 5, a non-ASCII column goes to the dynamic field', async (t) => {
-  const node = await startMilvusNode(t, ['--password', 'secret', '--hold-cluster-version=4'])
-  const client = await connectMilvus(t, node, { username: 'root', password: 'secret' })
-  const directory = await temporaryDirectory(t)
-  const path = join(directory, 'sizes.csv')
-  await writeFile(path, 'id,text,Größe\n1,a coat,42\n')
-  const output = await run({ t, node, client, directory }, ['import', path, '--collection', 'sizes'])
-  assert.match(output, /requires cluster version 5.*retrying/s)
-  const { data } = await client.query({
-    collection_name: 'sizes',
-    filter: '$meta["Größe"] == 42',
-    output_fields: ['text'],
-    consistency_level: 0,
-  })
-  assert.deepEqual(
-    data.map((row): unknown => row['text']),
-    ['a coat'],
-  )
-})
-
 async function keepsChineseNames(setup: Setup): Promise<void> {
   const [path, out] = [join(setup.directory, 'books.csv'), join(setup.directory, 'out.csv')]
   const content =
     '书号,简介,定价\r\n1,上海的图书馆很多。,9.5\r\n2,我们明天去图书馆。,30.5\r\n3,今天下雨了。,41.5\r\n'
   await writeFile(path, content)
   assert.match(
-    await run(setup, ['import', path, '--collection', 'books', '--primary-key', '书号']),
+    await run(setup, ['import', path, '--table', 'books', '--primary-key', '书号']),
     /chinese analyzer/,
   )
   const { results } = await setup.client.search({
@@ -117,7 +97,7 @@ async function keepsChineseNames(setup: Setup): Promise<void> {
     results.flat().map((hit): unknown => hit['简介']),
     ['我们明天去图书馆。'],
   )
-  await run(setup, ['export', 'collection', 'books', '--to', out])
+  await run(setup, ['export', 'table', 'books', '--to', out])
   assert.match(await readFile(out, 'utf8'), /书号,简介,定价.*\s+1,上海的图书馆很多。,9\.5/)
 }
 
@@ -175,7 +155,7 @@ async function assertEachRowOnce(setup: Setup, collection: string): Promise<void
 async function resumeNew(setup: Setup): Promise<void> {
   const file = join(setup.directory, 'rows.parquet')
   await writeParquetRows(file, ROWS, 2)
-  const words = ['import', file, '--collection', 'keyed', '--primary-key', 'n']
+  const words = ['import', file, '--table', 'keyed', '--primary-key', 'n']
   await killMidway(setup, words)
   assert.equal((await setup.client.hasCollection({ collection_name: 'keyed' })).value, false)
   assert.match(await run(setup, words), /^resuming after [\d,]+ rows\n(.*\n)*keyed: imported [\d,]+ rows\n$/)
@@ -208,7 +188,7 @@ async function resumeAutoId(setup: Setup): Promise<void> {
   const file = join(setup.directory, 'rows.parquet')
   await writeParquetRows(file, ROWS, 2)
   await createAutoId(setup, 'generated')
-  const words = ['import', file, '--collection', 'generated']
+  const words = ['import', file, '--table', 'generated']
   await killMidway(setup, words)
   const partial = await countOf(setup, 'generated')
   assert(partial > 0 && partial < ROWS, `${partial} rows`)
@@ -223,15 +203,15 @@ async function badRows(setup: Setup): Promise<void> {
   const good = Array.from({ length: 10_500 }, (_, n) => `${n};[${n},1]\r\n`).join('')
   await writeFile(file, `N;Vector\r\n${good}7;[1,2,3]\r\n`)
   assert.match(
-    await run(setup, ['import', file, '--collection', 'none'], 1),
+    await run(setup, ['import', file, '--table', 'none'], 1),
     /rows\.csv, line 10502, field 'Vector'/,
   )
   assert.deepEqual((await setup.client.showCollections()).data, [])
   await createAutoId(setup, 'fixed')
-  await run(setup, ['import', file, '--collection', 'fixed'], 1)
+  await run(setup, ['import', file, '--table', 'fixed'], 1)
   assert.equal(await countOf(setup, 'fixed'), 10_000)
   await writeFile(file, 'N;Vector\r\n1;[1,1]\r\n')
-  await run(setup, ['import', file, '--collection', 'fixed'])
+  await run(setup, ['import', file, '--table', 'fixed'])
   assert.equal(await countOf(setup, 'fixed'), 1)
 }
 
@@ -239,8 +219,8 @@ async function badRows(setup: Setup): Promise<void> {
 async function copyBothWays(setup: Setup, origin: string): Promise<string[]> {
   const { client, node, directory } = setup
   const [restored, copied] = [`${origin}_restored`, `${origin}_copied`]
-  await run(setup, ['export', 'collection', origin, '--to', join(directory, 'export')])
-  await run(setup, ['import', join(directory, 'export'), '--collection', restored])
+  await run(setup, ['export', 'table', origin, '--to', join(directory, 'export')])
+  await run(setup, ['import', join(directory, 'export'), '--table', restored])
   await run(setup, [
     'import',
     'milvus',
@@ -248,7 +228,7 @@ async function copyBothWays(setup: Setup, origin: string): Promise<string[]> {
     node.address,
     '--source-collection',
     origin,
-    '--collection',
+    '--table',
     copied,
   ])
   const contentOf = async (collection_name: string): Promise<unknown> => {
@@ -398,7 +378,7 @@ async function copiesFullText(setup: Setup): Promise<void> {
   await createTextOnly(client, 'notes')
   const file = join(directory, 'notes.csv')
   await writeFile(file, 'Text\nfirst note\nwolves; dogs | cats\nlast note\n')
-  assert.match(await run(setup, ['import', file, '--collection', 'notes']), /imported 3 rows/)
+  assert.match(await run(setup, ['import', file, '--table', 'notes']), /imported 3 rows/)
   assert.equal((await search('notes', 'cat')).length, 1)
 }
 
@@ -427,7 +407,7 @@ test('a dry run needs no node, even if the connection is refused', async (t) => 
   const { out, err } = await runHoldfast(t, [
     'import',
     file,
-    '--collection=notes',
+    '--table=notes',
     '--dry-run',
     `--http=127.0.0.1:${port}`,
   ])

@@ -116,7 +116,7 @@ test('rows are imported into a closed data directory and exported with a filter'
   const { run, at } = await setUp(t)
   const rows = Array.from({ length: 400 }, (_, id) => `${id},word ${id}\n`).join('')
   await writeFile(at('in.csv'), `id,text\n${rows}7,again\n`)
-  const words = ['import', at('in.csv'), '--collection', 'notes']
+  const words = ['import', at('in.csv'), '--table', 'notes']
   assert.match(await run([...words, '--dry-run']), /text_bm25: .*would write 401 rows to a new table/s)
   assert.match(await run(words, 1), /does not exist\n.*--offline/)
   assert.equal(existsSync(at('data')), false)
@@ -129,26 +129,23 @@ test('rows are imported into a closed data directory and exported with a filter'
   assert.match(await run([...words, '--dry-run']), /would write 2 rows to the existing table/)
   assert.match(await run(words), /imported 2 rows: 1 new, 1 replaced/)
 
-  const exporting = ['export', 'collection', 'notes', '--to', at('out.jsonl')]
+  const exporting = ['export', 'table', 'notes', '--to', at('out.jsonl')]
   await run([...exporting, '--filter', 'id <'], 1)
   assert.equal(existsSync(at('out.jsonl')), false)
   assert.match(await run([...exporting, '--filter', 'id == 1 or id >= 200']), /notes: 202 rows/)
   assert.match(await readFile(at('out.jsonl'), 'utf8'), /^\{"id":1,"text":"changed"\}\n\{"id":200,/)
   assert.match(await run(exporting, 1), /exists/)
-  assert.match(
-    await run(['import', at('out.jsonl'), '--collection', 'copy']),
-    /BM25 of text.*imported 202 rows/s,
-  )
+  assert.match(await run(['import', at('out.jsonl'), '--table', 'copy']), /BM25 of text.*imported 202 rows/s)
 })
 
 test('an import warns that it is not archived; an export to an unknown extension creates a directory', async (t) => {
   const { run, at } = await setUp(t)
   await writeFile(at('node.yaml'), `backup-to: ${at('backups')}\narchive-interval: 5s\n`)
   await writeFile(at('in.csv'), 'id,vector\n1,"[0.5,2]"\n')
-  const flags = ['--collection', 'notes', '--offline', '--config', at('node.yaml')]
+  const flags = ['--table', 'notes', '--offline', '--config', at('node.yaml')]
   assert.match(await run(['import', '-', ...flags], 1), /standard input.*save it to a file/s)
   assert.match(await run(['import', at('in.csv'), ...flags]), /this import is not archived/)
-  const output = await run(['export', 'collection', 'notes', '--to', at('out.json')])
+  const output = await run(['export', 'table', 'notes', '--to', at('out.json')])
   assert.match(output, /will be a directory.*notes: 1 rows/s)
   assert.deepEqual((await readdir(at('out.json'))).sort(), ['manifest.json', 'part-00001.arrow'])
 })
@@ -214,7 +211,7 @@ test('a dry run contacts the node of the import, as its help says, but no addres
     HOLDFAST_DATA_DIR: at('data'),
   }
   await writeFile(at('in.csv'), 'id,text\n1,word\n')
-  const words = ['import', 'files', at('in.csv'), '--collection=notes', '--dry-run']
+  const words = ['import', 'files', at('in.csv'), '--table=notes', '--dry-run']
   assert.match((await runCli([...words, '--offline'], { environment })).out, /would write 1 row/)
   assert.deepEqual([connections, existsSync(at('data'))], [0, false])
   await runCli(words, { environment })

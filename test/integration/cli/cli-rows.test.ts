@@ -16,7 +16,7 @@ test('every --filter applies, and other repeated flags warn of a lost value', as
   const query = 'collections query t --fields=id'
   assert.deepEqual((await cli(query)).out.match(/\d/g), ['1'])
   assert.deepEqual((await cli(query, '')).out.match(/\d/g), ['1', '2'])
-  const exported = await cli(`export collection t --to ${join(directory, 't.csv')}`)
+  const exported = await cli(`export table t --to ${join(directory, 't.csv')}`)
   assert.match(exported.out, /t: 1 row/)
   for (const [filter, message] of [
     ['', /not empty/],
@@ -144,7 +144,7 @@ test('pages shrink when small rows are followed by more than one result can hold
     '--from',
     await milvusAddress(dataDir),
     '--source-collection=docs',
-    '--collection=copy',
+    '--table=copy',
     '--no-load',
   ])
   assert.match(copied.out, /imported 22 rows/, copied.err)

@@ -51,21 +51,21 @@ test('an export of a sharded table imports as the same table', async (t) => {
   const before = await Promise.all(names.map(stateOf))
   for (const file of ['notes.csv', 'notes.parquet', 'notes.d', 'numbered.jsonl', 'plain.arrow']) {
     const [name = ''] = file.split('.')
-    await cli(`export collection ${name} --to DIR/${file}`)
+    await cli(`export table ${name} --to DIR/${file}`)
     for (const target of ['new', 'existing']) {
-      await cli(`import DIR/${file} --collection copy`)
+      await cli(`import DIR/${file} --table copy`)
       assert.deepEqual(await stateOf('copy'), before[names.indexOf(name)], `${file}, ${target}`)
     }
     await db.tables.drop('copy')
   }
-  assert.match(await cli('export collection notes --to DIR/one.csv --filter tenant=="acme"'), / 7 rows/)
+  assert.match(await cli('export table notes --to DIR/one.csv --filter tenant=="acme"'), / 7 rows/)
   assert.doesNotMatch(await readFile(join(directory, 'one.csv'), 'utf8'), /holdfast_key/)
   const manifest = join(directory, 'one.csv.manifest.json')
   await writeFile(
     manifest,
     (await readFile(manifest, 'utf8')).replace('"value": "tenant"', '"value": "vector"'),
   )
-  await assert.rejects(cli('import DIR/one.csv --collection copy'), /shard_by must name/)
+  await assert.rejects(cli('import DIR/one.csv --table copy'), /shard_by must name/)
 
   await db.tables.create('unsharded', { schema: { n: 'integer' } })
   await cli('export sqlite DIR/all.db')
@@ -73,7 +73,7 @@ test('an export of a sharded table imports as the same table', async (t) => {
   await cli('import sqlite DIR/all.db')
   assert.deepEqual(await Promise.all(names.map(stateOf)), before)
   await writeFile(join(directory, 'more.csv'), 'org\n1\n2\n')
-  await cli('import DIR/more.csv --collection numbered')
+  await cli('import DIR/more.csv --table numbered')
   await numbered.insert([{ org: 0 }])
   assert.equal(new Set((await numbered.query({ limit: 999 })).map(({ id }) => id)).size, ROWS.length + 3)
   assert.doesNotMatch(await cli('cluster show'), /pinned/)

@@ -1,4 +1,4 @@
-/** `holdfast snapshot` and `holdfast backup restore --collection`, including the snapshot and backup fixtures of format 1. */
+/** `holdfast snapshot` and `holdfast backup restore --table`, including the snapshot and backup fixtures of format 1. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { globSync, rmSync } from 'node:fs'
@@ -90,10 +90,7 @@ test("another cluster's snapshots in format 1 restore from their URLs", async (t
 test('each collection of a backup restores into a running cluster, and none is skipped silently', async (t) => {
   const backups = join(await extract(t, 'format-1/backup.tar.gz'), 'backup')
   const restore = `backup restore --from ${backups}`
-  const cli = await checkFixture(
-    t,
-    (database, name) => `${restore} --database ${database} --collection ${name}`,
-  )
+  const cli = await checkFixture(t, (database, name) => `${restore} --database ${database} --table ${name}`)
   for (const [command, message] of [
     ['snapshot create nope x', /table 'nope' does not exist/],
     ['snapshot create nope x --database other', /database 'other' does not exist/],
@@ -178,9 +175,9 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
 
   await db.tables.addField('notes', 'title', 'string?')
   const restore = `backup restore --from ${join(files, 'backups')}`
-  assert.match(await cli(`${restore} --collection notes --replace`, 1), /removes field title/)
+  assert.match(await cli(`${restore} --table notes --replace`, 1), /removes field title/)
   assert.match(
-    await cli(`${restore} --collection notes --replace --allow-schema-change`),
+    await cli(`${restore} --table notes --replace --allow-schema-change`),
     /--replace --allow-schema-change\n.*omits the outbox/s,
   )
   assert.equal(await notes.count(), 2)
@@ -188,7 +185,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
 
   for (const [name, line, output] of [
     ['queried', 'collections query queried', /acme/],
-    ['exported', `export collection exported --to ${join(files, 'notes.csv')}`, /2 rows/],
+    ['exported', `export table exported --to ${join(files, 'notes.csv')}`, /2 rows/],
   ] as const) {
     await cli(`snapshot restore notes monday --to ${name}`)
     assert.equal((await client.getLoadState({ collection_name: name })).state, 'LoadStateNotLoad')

@@ -84,7 +84,7 @@ test(
       assert.match(await holdfast('cluster', 'rebalance'), /already balanced/)
       assert.match(await holdfast('backup', 'status'), /no schedule/)
       assert.match(await holdfast('resume'), /storage is healthy/)
-      assert.match(await holdfast('export', 'collection', 'films', '--to', path(`export${index}`)), /0 rows/)
+      assert.match(await holdfast('export', 'table', 'films', '--to', path(`export${index}`)), /0 rows/)
     }
     const config = ['--config', path('local.yaml')]
     assert.match(await run(['bench', ...config, '--tests', 'ping', '--requests', '100']), /^ping +\d+/m)

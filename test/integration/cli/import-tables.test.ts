@@ -212,7 +212,7 @@ test('importing files into tables', async (t) => {
   const { db, run, directory } = await startCliNode(t)
   const load: Setup['load'] = async (name, content, ...flags) => {
     await writeFile(join(directory, name), content)
-    return run(['import', join(directory, name), '--collection', name.replace(/\..*/, ''), ...flags])
+    return run(['import', join(directory, name), '--table', name.replace(/\..*/, ''), ...flags])
   }
   for (const [name, check] of Object.entries(CASES)) await t.test(name, () => check({ db, load }))
 })

@@ -13,7 +13,7 @@ test('an imported column resolves by its field name and by its dynamic name', as
   const { code, err } = await runHoldfast(t, [
     'import',
     file,
-    '--collection=costs',
+    '--table=costs',
     '--offline',
     '--data-dir',
     dataDir,

@@ -412,20 +412,6 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
   },
 }
 
-test('a cluster below version 11 gets the tables without the constraints that need options', async (t) => {
-  const node = await startCliNode(t, ['--hold-cluster-version=10'])
-  const path = createFile(
-    node,
-    'held.db',
-    `CREATE TABLE users (id integer PRIMARY KEY, mail text, nick text COLLATE NOCASE UNIQUE);
-    CREATE UNIQUE INDEX lower_mail ON users (lower(mail)); INSERT INTO users VALUES (1, 'a', 'b')`,
-  )
-  const { users, summary } = await importTables<'users'>(node, 'sqlite', path)
-  assert.match(summary, /Unique indexes accept duplicates that the source refused: users/)
-  assert.deepEqual(await node.db.tables.list(), ['users'])
-  assert.deepEqual([await users.count(), await users.listIndexes()], [1, ['nick']])
-})
-
 test('SQLite import and export', async (t) => {
   const node = await startCliNode(t)
   for (const [name, check] of Object.entries(CASES)) {

@@ -134,8 +134,8 @@ test('snapshots, backups, the archive and a forced new cluster keep a sharded ta
   await holdfast(data, 'backup create')
   for (const counts of [[16], [6, 5, 5]]) {
     const other = (await start(t, '--groups', String(counts.length))).data
-    await holdfast(other, `backup restore --from ${store} --collection orders`)
-    await holdfast(other, `backup restore --from ${store} --collection orders --at ${at} --to earlier`)
+    await holdfast(other, `backup restore --from ${store} --table orders`)
+    await holdfast(other, `backup restore --from ${store} --table orders --at ${at} --to earlier`)
     assert.deepEqual(await bucketCounts(other, 'show'), counts)
     await checkRows(other, 3)
     await checkRows(other, 2, 'earlier')

@@ -143,8 +143,8 @@ test('the command line reaches a shared database without a port or password', HA
   }
   assert.match(await run('keys', 'scan'), /counter/)
   await writeFile(join(cwd, 'in.jsonl'), '{"id":1,"vector":[0.5,1.5],"name":"first"}\n')
-  await run('import', 'files', 'in.jsonl', '--collection', 'items')
-  await run('export', 'collection', 'items', '--to', 'out.jsonl')
+  await run('import', 'files', 'in.jsonl', '--table', 'items')
+  await run('export', 'table', 'items', '--to', 'out.jsonl')
   assert.match(await readFile(join(cwd, 'out.jsonl'), 'utf8'), /"first"/)
   assert.match(await run('backup', 'create', '--to', 'cli-backups'), /\(full\)/)
   await run('support-bundle', '--output', 'bundle.json')

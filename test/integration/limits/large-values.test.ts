@@ -90,8 +90,8 @@ test('large values and bytes', async (t) => {
   for (const format of ['arrow', 'parquet', 'jsonl', 'csv'])
     await t.test(`survive an export and import as ${format}`, async () => {
       const file = join(scratch, `files.${format}`)
-      await holdfast('export', 'collection', 'files', '--to', file)
-      await holdfast('import', file, '--collection', format)
+      await holdfast('export', 'table', 'files', '--to', file)
+      await holdfast('import', file, '--table', format)
       await check(db, format)
     })
 

@@ -61,7 +61,7 @@ export async function checkWithoutAddons(t: TestContext, shell: Shell, url: stri
     stderr: /^Holdfast needs its optional dependencies.*--include=optional\.\n$/,
   })
   await writeSource(shell, 'rows.arrow', 'ARROW1')
-  await assert.rejects(holdfast(shell, 'import', 'rows.arrow', '--collection=rows', '--show-schema'), {
+  await assert.rejects(holdfast(shell, 'import', 'rows.arrow', '--table=rows', '--show-schema'), {
     stderr: /needs the package apache-arrow.*\n.*--include=optional/,
   })
 }

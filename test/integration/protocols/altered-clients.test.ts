@@ -49,8 +49,8 @@ test('a Milvus client and an export follow the changes to a sharded collection',
     assert.deepEqual(found.data, [{ id: '2', a: 2, b: 5 }])
   })
   for (const words of [
-    ['export', 'collection', collection_name, '--to', exported],
-    ['import', exported, '--collection', 'copy'],
+    ['export', 'table', collection_name, '--to', exported],
+    ['import', exported, '--table', 'copy'],
   ]) {
     const { code, err } = await runHoldfast(t, [...words, '--data-dir', data])
     assert.equal(code, 0, err)

@@ -83,23 +83,14 @@ test('collections from before and after an upgrade keep their terms, and so do t
       client.insert({ collection_name: name, data: ['北京市', '信'].map((text, id) => ({ id, text })) }),
     )
     assert.deepEqual(await highlights(client, name), [expected])
-    await run('export', 'collection', name, '--to', join(directory, name))
-    await run('import', join(directory, name), '--collection', `${name}_imported`)
+    await run('export', 'table', name, '--to', join(directory, name))
+    await run('import', join(directory, name), '--table', `${name}_imported`)
     await copyBySnapshot(client, name, `${name}_restored`)
     for (const copy of [`${name}_imported`, `${name}_restored`])
       assert.deepEqual(await highlights(client, copy), [expected], copy)
   }
 
-  await run(
-    'import',
-    'milvus',
-    '--from',
-    node.address,
-    '--source-collection',
-    'before',
-    '--collection',
-    'current',
-  )
+  await run('import', 'milvus', '--from', node.address, '--source-collection', 'before', '--table', 'current')
   assert.deepEqual(
     await highlights(client, 'current'),
     ['<em>北京</em>市'],

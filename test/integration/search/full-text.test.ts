@@ -245,7 +245,7 @@ test('the schema is described, and the function output is never returned', async
   const to = join(await temporaryDirectory(t), 'export')
   const { code, err } = await runHoldfast(t, [
     'export',
-    'collection',
+    'table',
     'one',
     '--to',
     to,

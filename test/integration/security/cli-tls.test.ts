@@ -80,8 +80,8 @@ async function checkTransfers(node: TlsNode, tls: readonly string[]): Promise<vo
   await succeeds(['backup', 'create', '--to', store, ...remote], /./)
   await succeeds(['backup', 'restore', '--from', store, '--prefix', 'old:', ...remote], /restored \d+ keys/)
   await writeFile(at('rows.jsonl'), '{"id":1,"vector":[1,2]}\n')
-  await succeeds(['import', 'files', at('rows.jsonl'), '--collection', 'docs', ...remote], /1 row/)
-  await succeeds(['export', 'collection', 'docs', '--to', at('export'), ...local], /1 row/)
+  await succeeds(['import', 'files', at('rows.jsonl'), '--table', 'docs', ...remote], /1 row/)
+  await succeeds(['export', 'table', 'docs', '--to', at('export'), ...local], /1 row/)
   await succeeds(['collections', 'list', ...remote], /\ndocs /)
   await succeeds(['keys', 'scan', 'old:*', ...local], /\nold:/)
 }
@@ -105,7 +105,7 @@ async function checkMistakes(t: TestContext, node: TlsNode): Promise<void> {
   await fails(['status', ...local, ...identity('expired')], /expired\.crt expired on/)
   const exporting = [
     'export',
-    'collection',
+    'table',
     'docs',
     '--to',
     join(node.directory, 'none'),

@@ -80,7 +80,7 @@ async function collectOutputs(t: TestContext, node: RbacNode, redis: Redis): Pro
     assert.equal(response.status, 200, path)
     outputs.set(path, await response.text())
   }
-  for (const line of ['support-bundle', 'export collection docs --to docs']) {
+  for (const line of ['support-bundle', 'export table docs --to docs']) {
     const cwd = await temporaryDirectory(t)
     const environment = { HOLDFAST_DATA_DIR: node.directory, HOLDFAST_PASSWORD: ROOT_PASSWORD }
     const { code, out, err } = await runHoldfast(t, line.split(' '), { cwd, environment })

@@ -99,10 +99,10 @@ test('a node detects and repairs corrupt files while it serves', async (t) => {
   assert.match(await quarantine('inspect', directory, 'engines/evidence/group-1'), /\.sst: its bytes changed/)
   assert.match(await quarantine('inspect', directory, 'log/evidence/0000000001.segment'), / DAMAGED: /)
   assert.match(
-    await quarantine('release', directory, 'engines/group-1'),
+    await quarantine('delete', directory, 'engines/group-1'),
     /engines\/group-1 is not in quarantine/,
   )
   for (const name of ['engines/evidence/group-1', 'log/evidence/0000000001.segment'])
-    assert.match(await quarantine('release', directory, name), /^deleted /)
+    assert.match(await quarantine('delete', directory, name), /^deleted /)
   assert.equal(await quarantine('list', directory), 'no quarantined files\n')
 })

@@ -35,8 +35,8 @@ test('a collection without vectors is exported, imported, browsed and described'
   const client = new MilvusClient({ address: `127.0.0.1:${db.endpoints.milvus?.port}` })
   try {
     await (await db.tables.create('users', USERS)).insert(ROWS)
-    await run('export', 'collection', 'users', '--to', exported)
-    await run('import', exported, '--collection', 'copy')
+    await run('export', 'table', 'users', '--to', exported)
+    await run('import', exported, '--table', 'copy')
     assert.deepEqual(await db.tables.get('copy', USERS).query({ limit: 5 }), ROWS)
     const copy = db.tables.get('copy')
     await assert.rejects(copy.insert([{ ...ROWS[0], id: 3 }]), { code: 'uniqueViolation' })

@@ -217,8 +217,8 @@ const viaFile =
   ({ source, target, directory }) =>
     copyEach(target, `_${extension}`, async (from, to) => {
       const path = join(directory, `${from}.${extension}`)
-      await source.cli('export', 'collection', from, '--to', path)
-      return target.cli('import', path, '--collection', to)
+      await source.cli('export', 'table', from, '--to', path)
+      return target.cli('import', path, '--table', to)
     })
 
 const FILES: Readonly<Record<ExportFormat | 'directory', Way>> = {
@@ -239,7 +239,7 @@ const WAYS: Readonly<Record<string, Way>> = {
         'milvus',
         `--from=127.0.0.1:${address.port}`,
         `--source-collection=${from}`,
-        `--collection=${to}`,
+        `--table=${to}`,
       ),
     ),
   snapshot: ({ source }) =>
@@ -361,21 +361,13 @@ test('an import', async (t) => {
       defaults: { seats: 5 },
     })
     await plans.insert([{ id: 1, seats: null }])
-    await source.cli('export', 'collection', 'plans', '--to', path)
+    await source.cli('export', 'table', 'plans', '--to', path)
     await appendFile(path, '{"id":2}\n')
-    await target.cli('import', path, '--collection', 'plans')
+    await target.cli('import', path, '--table', 'plans')
     assert.deepEqual(await target.collections.get('plans').get([1, 2]), [
       { id: 1, seats: null },
       { id: 2, seats: 5 },
     ])
-  })
-  await t.test('names the history that cluster version 7 cannot store', async (inner) => {
-    const held = await startNode(inner, join(directory, 'held'), ['--hold-cluster-version', '7'])
-    assert.match(
-      await held.cli('import', 'sqlite', join(directory, 'all.db')),
-      /not copied: former field names/,
-    )
-    assert.equal(await held.collections.get('taken').count(), 2)
   })
   await t.test('creates no table from an invalid history', () => checkInvalidHistories(source, target))
 })

@@ -19,7 +19,7 @@ test('a CSV file gives the same rows however it was saved', async () => {
     bom: `\ufeff${CLEAN}`,
     crlf: CLEAN.replace(/(vector|\]")\n/g, '$1\r\n'),
     utf16: Buffer.from(`\ufeff${CLEAN}`, 'utf16le'),
-    utf16BigEndian: Buffer.from(CLEAN, 'utf16le').swap16(),
+    utf16BigEndian: Buffer.from(`\ufeff${CLEAN}`, 'utf16le').swap16(),
     gzip: gzipSync(CLEAN),
     title: `Price list,,,\nAs of today\n\n${CLEAN}\n,,,\n`,
     repeatedHeader: `${CLEAN}id,title,price,vector\n`,

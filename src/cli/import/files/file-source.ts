@@ -95,7 +95,7 @@ export async function openFiles(
       settings,
     ]),
     requiresNewCollection: false,
-    define: async (onProgress, isOlderCluster = false) => {
+    define: async (onProgress) => {
       if (manifest?.definition !== undefined && !isReshaped)
         return {
           ...manifest.definition,
@@ -108,7 +108,7 @@ export async function openFiles(
       return {
         ...(await inferDefinition(
           files.map(({ path }) => path),
-          { ...inferring, notify, isOlderCluster },
+          inferring,
           onProgress,
           notify,
         )),
@@ -164,7 +164,6 @@ async function openInput(
   const reader = await openFile(file.path, {
     ...options,
     isExport,
-    notify,
     ...(target.exists && { isFieldName }),
   })
   const rules = {

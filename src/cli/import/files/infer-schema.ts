@@ -39,7 +39,7 @@ export type SchemaOptions = {
   readonly maxBadRows: number
 }
 
-type Options = SchemaOptions & NamingOptions & ReadOptions & { readonly isOlderCluster?: boolean }
+type Options = SchemaOptions & NamingOptions & ReadOptions
 type Notify = (subject: string, message: string) => void
 
 /** The definition of the `icu` analyzer, whose name clusters below version 5 do not know. */
@@ -246,9 +246,7 @@ function withBm25(
 
 /** Returns the `analyzer_params` of the column's field. */
 function chooseAnalyzer({ name, profile }: Column, options: Options, notify: Notify): string {
-  const byScript = profile.text.analyzer
-  const isAvailable = options.isOlderCluster !== true || byScript === 'chinese' || byScript === 'icu'
-  const analyzer = options.analyzer ?? (isAvailable ? byScript : 'standard')
+  const analyzer = options.analyzer ?? profile.text.analyzer
   if (options.analyzer === undefined)
     notify(
       `field '${name}'`,

@@ -1,6 +1,6 @@
 /** Reads files to the end and profiles their columns, so that a late value cannot contradict the inferred schema. */
 import { isUtf8 } from 'node:buffer'
-import { DYNAMIC_FIELD_NAME, isUnicodeName, NARROW_FIELDS_MAX } from '../../../collections/schema.ts'
+import { DYNAMIC_FIELD_NAME, NARROW_FIELDS_MAX } from '../../../collections/schema.ts'
 import { openFile, placeOf, type ReadOptions } from '../readers/open-file.ts'
 import type { FileReader } from '../readers/reader.ts'
 import { invalidInput } from '../source.ts'
@@ -16,7 +16,7 @@ import { ColumnProfile } from './column-profile.ts'
 
 /**
  * The maximum number of columns that get a field; further columns go to the dynamic field. Two fields are reserved for the
- * primary key and the dynamic field. The lower limit gives a file the same schema at every cluster version.
+ * primary key and the dynamic field.
  */
 const COLUMNS_MAX = NARROW_FIELDS_MAX - 2
 
@@ -41,7 +41,6 @@ type Options = NamingOptions &
   ReadOptions & {
     readonly type: ReadonlyMap<string, string>
     readonly primaryKey?: string
-    readonly isOlderCluster?: boolean
   }
 
 export async function profileFiles(
@@ -102,7 +101,6 @@ function createAssigner(
     const column = renameColumn(given, [...seen], options)
     const name = column === null || column === DYNAMIC_FIELD_NAME ? null : fieldNameFor(column)
     if (column === null || name === null) return null
-    if (options.isOlderCluster === true && isUnicodeName(name)) return null
     const free = columns.filter(
       (one) => one.name === name || !(owners.has(one) || names.includes(one.column)),
     )

@@ -47,7 +47,7 @@ test('--analyzer overrides the choice, also beside a vector, and an unknown name
   await assert.rejects(read('a.csv', content, { analyzer: 'klingon' }), /klingon/)
 })
 
-test('legacy encodings are detected and reported, also after a long ASCII start', async () => {
+test('another encoding fails without --encoding, also after a long ASCII start, and imports with it', async () => {
   const padding = `0,${'x'.repeat(100_000)}\n`
   for (const [encoding, text] of [
     ['gb18030', CHINESE],
@@ -59,27 +59,49 @@ test('legacy encodings are detected and reported, also after a long ASCII start'
   ] as const) {
     const encode = (encoding === 'windows-1251' ? createSinglebyteEncoder : createMultibyteEncoder)(encoding)
     for (const content of [`id,text\n${padding}1,${text}\n`, JSON.stringify({ id: 1, text })]) {
-      const { rows, warnings } = await read('a.txt', encode(content))
-      assert.deepEqual(rows.at(-1), { id: 1, text })
-      assert.equal(warnings.filter((warning) => warning.includes(`read as ${encoding}`)).length, 1)
+      await assert.rejects(read('a.txt', encode(content)), {
+        message: new RegExp(`line ${content.startsWith('id') ? 3 : 1}: the text is not valid UTF-8`),
+        hint: /--encoding, such as windows-1252/,
+      })
+      assert.deepEqual((await read('a.txt', encode(content), { encoding })).rows.at(-1), { id: 1, text })
     }
   }
 })
 
-test('the Windows extension of EUC-KR, and UTF-16 without a byte order mark, are decoded', async () => {
+test('the Windows extension of EUC-KR is decoded', async () => {
   const korean = Buffer.from('text\n\x8c\x63\n', 'latin1')
   for (const encoding of ['euc-kr', 'cp949'])
     assert.deepEqual((await read('a.csv', korean, { encoding })).rows, [{ text: '똠' }])
-  const utf16 = Buffer.from('一月,id\n雪,1\n', 'utf16le')
-  for (const bytes of [utf16, Buffer.from(utf16).swap16()])
-    assert.deepEqual((await read('a.csv', bytes)).rows, [{ 一月: '雪', id: 1 }])
 })
 
-test('an uncertain encoding fails with examples, and UTF-8 is never read as another encoding', async () => {
-  const gbk = createMultibyteEncoder('gbk')
-  await assert.rejects(read('a.csv', gbk('text\n图书\n')), { hint: /--encoding gb18030 \("图书"\)/ })
-  const mixed = Buffer.concat([Buffer.from('text\n图书馆的报纸\n'), gbk(`${CHINESE}\n${CHINESE}好\n`)])
+test('UTF-16 needs a byte order mark or --encoding, even if its bytes are valid UTF-8', async () => {
+  for (const name of ['name', 'имя', '海上', '雪']) {
+    const little = Buffer.from(`${name}\nx\n`, 'utf16le')
+    const marked = Buffer.from(`\ufeff${name}\nx\n`, 'utf16le')
+    const rows = [{ [name]: 'x' }]
+    for (const [encoding, bytes, withMark] of [
+      ['utf-16le', little, marked],
+      ['utf-16be', Buffer.from(little).swap16(), Buffer.from(marked).swap16()],
+    ] as const) {
+      await assert.rejects(read('a.csv', bytes), { hint: /--encoding.*utf-16le/ })
+      assert.deepEqual((await read('a.csv', bytes, { encoding })).rows, rows)
+      assert.deepEqual((await read('a.csv', withMark)).rows, rows)
+      assert.deepEqual((await read('a.csv', withMark, { encoding: 'gbk' })).rows, rows)
+    }
+  }
+})
+
+test('UTF-8 keeps the NUL characters of its values', async () => {
+  assert.deepEqual((await read('a.csv', 'id,text\n1,a\0b\n')).rows, [{ id: 1, text: 'a\0b' }])
+  const { rows } = await read('a.csv', 'text,id\n\0b,1\n', { encoding: 'utf-8' })
+  assert.deepEqual(rows, [{ id: 1, text: '\0b' }])
+})
+
+test('invalid text is reported with its line, and an unknown encoding is refused', async () => {
+  const mixed = Buffer.concat([Buffer.from('text\n图书馆的报纸\n'), createMultibyteEncoder('gbk')(CHINESE)])
   await assert.rejects(read('a.csv', mixed), /line 3: the text is not valid UTF-8/)
   const corrupt = Buffer.concat([Buffer.from(`text\n${RUSSIAN}`), Buffer.of(0xff)])
   await assert.rejects(read('a.csv', corrupt), { message: /line 2/, hint: /Correct that line/ })
+  for (const encoding of ['ebcdic', 'iso-2022-kr'])
+    await assert.rejects(read('a.csv', 'id\n1\n', { encoding }), /is unknown/)
 })

@@ -57,8 +57,8 @@ export const EMPTY_TEXT = Symbol('empty text')
 
 export type Decoding = {
   readonly encoding?: string
-  /** Reports a detected encoding. */
-  readonly notify?: (path: string, message: string) => void
+  /** `holdfast export` wrote the file, so its encoding and layout are known. */
+  readonly isExport?: boolean
 }
 
 export type TextOptions = Decoding & {
@@ -71,6 +71,4 @@ export type TextOptions = Decoding & {
   readonly quotes?: boolean
   readonly delimiter?: string
   readonly decimalMark?: DecimalMark
-  /** `holdfast export` wrote the file, so its layout needs no detection. */
-  readonly isExport?: boolean
 }

@@ -1,11 +1,15 @@
-/** Decodes a text file as a stream: compression and the encoding are detected, and invalid text is reported by line. */
+/**
+ * Decompresses and decodes a text file as a stream. The encoding is that of the byte order mark, else that of `--encoding`,
+ * else UTF-8. Invalid text is reported by line.
+ */
 import { type Buffer, isAscii } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { open, stat } from 'node:fs/promises'
 import { pipeline } from 'node:stream'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
+// Node's own decoder misreads the Windows extension of EUC-KR and the Hong Kong extension of Big5 without an error.
+import { getBOMEncoding, normalizeEncoding, TextDecoder } from '@exodus/bytes/encoding.js'
 import { invalidInput } from '../source.ts'
-import type { Candidate, Decoder } from './legacy-encodings.ts'
 import type { Decoding } from './reader.ts'
 
 const CHUNK_BYTES = 96 * 1024
@@ -13,10 +17,22 @@ const DECOMPRESSORS = [
   ['\x1f\x8b', createGunzip],
   ['\x28\xb5\x2f\xfd', createZstdDecompress],
 ] as const
+/** Windows and Python use these names, which the Encoding Standard lacks. */
+const CODE_PAGES = new Map([
+  ['cp874', 'windows-874'],
+  ['cp932', 'shift_jis'],
+  ['cp936', 'gbk'],
+  ['cp949', 'euc-kr'],
+  ['cp950', 'big5'],
+])
+const ENCODING_EXAMPLES = 'windows-1252, windows-1251, gbk, big5, shift_jis, euc-kr or utf-16le'
+/** UTF-16 without a byte order mark can be valid UTF-8. It then has a NUL in its first line, or at the start of a line. */
+const WIDE_TEXT = /^[^\n]*\0|\n\0/
 export const ROW_CHARS_MAX = 16 * 1024 * 1024
 /** The limit for a row of CSV or JSON Lines, which holds the largest values with their escapes. */
 export const LINE_CHARS_MAX = 128 * 1024 * 1024
 
+type Decoder = InstanceType<typeof TextDecoder>
 export type TextChunk = { readonly text: string; readonly progress: number }
 
 export async function readMagic(path: string): Promise<string> {
@@ -39,40 +55,45 @@ async function openBytes(path: string): Promise<{ bytes: AsyncIterable<Buffer>; 
   return { bytes, progress: () => file.bytesRead / size }
 }
 
-export async function* readText(path: string, { encoding, notify }: Decoding): AsyncGenerator<TextChunk> {
-  let decoder: Decoder | undefined =
-    encoding === undefined ? undefined : (await import('./legacy-encodings.ts')).createDecoder(encoding)
+export async function* readText(path: string, { encoding, isExport }: Decoding): AsyncGenerator<TextChunk> {
+  const named = encoding === undefined ? undefined : parseEncoding(encoding)
   const { bytes, progress } = await openBytes(path)
-  // While the text is ASCII, it is valid in every legacy encoding too.
-  let canSwitch = encoding === undefined
+  let decoder: Decoder | undefined
   let isBetweenCharacters = false
   let lines = 1
-  const decode = async (chunk?: Buffer): Promise<string> => {
+  const decode = (chunk?: Buffer): string => {
     if (decoder === undefined) return ''
     try {
       return decoder.decode(chunk, { stream: chunk !== undefined })
     } catch {
-      const { createDecoder, detectLegacyEncoding } = await import('./legacy-encodings.ts')
-      const { candidates, isClear } = await detectLegacyEncoding((await openBytes(path)).bytes)
-      const [best] = candidates
-      if (!canSwitch || !isClear || best === undefined || decoder.encoding !== 'utf-8')
-        throw invalidText(`${path}, line ${lines + linesBeforeError(decoder, chunk)}`, decoder, candidates)
-      notify?.(path, `read as ${best.encoding} ("${best.example}"); --encoding overrides this`)
-      decoder = createDecoder(best.encoding)
-      return decode(chunk)
+      throw invalidInput(
+        `${path}, line ${lines + linesBeforeError(decoder, chunk)}: the text is not valid ${decoder.encoding.toUpperCase()}`,
+        `Correct that line, or name the file's encoding with --encoding, such as ${ENCODING_EXAMPLES}.`,
+      )
     }
   }
   for await (const chunk of bytes) {
-    decoder ??= new TextDecoder(detectUnicode(chunk), { fatal: true })
-    const isPlain = isAscii(chunk)
+    const isFirst = decoder === undefined
+    decoder ??= new TextDecoder(getBOMEncoding(chunk) ?? named ?? 'utf-8', { fatal: true })
     // Copying ASCII is several times faster than the streaming decoder.
-    const text: string = isBetweenCharacters && isPlain ? chunk.toString('latin1') : await decode(chunk)
-    canSwitch &&= isPlain
+    const text: string = isBetweenCharacters && isAscii(chunk) ? chunk.toString('latin1') : decode(chunk)
+    if (isFirst && named !== 'utf-8' && isExport !== true && WIDE_TEXT.test(text))
+      throw invalidInput(
+        `${path} has NUL bytes, like UTF-16 without a byte order mark`,
+        'Pass --encoding utf-16le or --encoding utf-16be, or save the file as UTF-8. If the NUL bytes are data, pass --encoding utf-8.',
+      )
     isBetweenCharacters = decoder.encoding === 'utf-8' && (chunk.at(-1) as number) < 0x80
     lines += countLineFeeds(text)
     yield { text, progress: progress() }
   }
-  yield { text: await decode(), progress: 1 }
+  yield { text: decode(), progress: 1 }
+}
+
+function parseEncoding(label: string): string {
+  const name = normalizeEncoding(CODE_PAGES.get(label.toLowerCase()) ?? label)
+  // The standard maps the labels of the encodings that it does not support to "replacement".
+  if (name !== null && name !== 'replacement') return name
+  throw invalidInput(`--encoding ${label} is unknown`, `Use a label such as utf-8, ${ENCODING_EXAMPLES}.`)
 }
 
 function linesBeforeError({ encoding }: Decoder, chunk: Buffer | undefined): number {
@@ -81,32 +102,8 @@ function linesBeforeError({ encoding }: Decoder, chunk: Buffer | undefined): num
   return countLineFeeds(lenient.slice(0, Math.max(0, lenient.indexOf('\ufffd', 3))))
 }
 
-function invalidText(place: string, { encoding }: Decoder, candidates: readonly Candidate[]): Error {
-  const options = candidates.map((one) => `--encoding ${one.encoding} ("${one.example}")`)
-  const isCorrupt =
-    options.length === 0 || candidates[0]?.encoding === encoding || encoding.startsWith('utf-16')
-  return invalidInput(
-    `${place}: the text is not valid ${encoding.toUpperCase()}`,
-    isCorrupt
-      ? 'Correct that line, or name another encoding with --encoding.'
-      : `Save the file as UTF-8, or pass the option whose example reads correctly: ${options.join(', ')}.`,
-  )
-}
-
 export function countLineFeeds(text: string): number {
   let count = 0
   for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) count++
   return count
-}
-
-/** Without a byte order mark, UTF-16 shows in the zero byte of its line feeds, or else of its first character. */
-function detectUnicode(chunk: Buffer): string {
-  const [first, second] = chunk
-  if (first === 0xff && second === 0xfe) return 'utf-16le'
-  if (first === 0xfe && second === 0xff) return 'utf-16be'
-  const lineFeeds = chunk.includes(0) ? [...chunk.keys()].filter((at) => chunk[at] === 0x0a) : []
-  const wide = lineFeeds.filter((at) => chunk[at ^ 1] === 0)
-  if (2 * wide.length > lineFeeds.length) return (wide[0] as number) % 2 === 0 ? 'utf-16le' : 'utf-16be'
-  if ((first === 0) === (second === 0)) return 'utf-8'
-  return first === 0 ? 'utf-16be' : 'utf-16le'
 }

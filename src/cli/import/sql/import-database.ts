@@ -15,7 +15,7 @@ import { decodeRows } from '../../../milvus/rows-decoder.ts'
 import type { CommandContext } from '../../command-context.ts'
 import { type Reporter, rowsText } from '../../progress-bar.ts'
 import { type Checkpoint, removeCheckpoint, startCheckpoint } from '../checkpoint.ts'
-import { isTemporary, type MilvusConnection, MilvusRefusal } from '../milvus-connection.ts'
+import { isTemporary, type MilvusConnection } from '../milvus-connection.ts'
 import { discard, type ImportFlags, type Opened, open, type Run, runCommand, write } from '../run-import.ts'
 import { invalidInput, type Source } from '../source.ts'
 import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } from '../staging.ts'
@@ -38,8 +38,6 @@ export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
   PostgresFlags & { readonly table: readonly string[] }
 
 const TAG_DIGITS = 4
-/** The refusals of a constraint with options below cluster version 11, and by a node of an earlier release. */
-const NO_UNIQUE_OPTIONS = /ignoreCase or where requires cluster version|\}' cannot be unique/
 
 type Copy = {
   readonly openDatabase: () => Promise<SqlDatabase>
@@ -56,30 +54,16 @@ export function importDatabase(
   flags: DatabaseImportFlags,
   context: CommandContext,
 ): Promise<number> {
-  return runCommand('cannot import the database', flags, context, async (reporter, connect) => {
-    let connecting: ReturnType<typeof connect> | undefined
-    const copy = { openDatabase, flags, context, reporter, connect: () => (connecting ??= connect()) }
-    try {
-      return await copyDatabase(copy, true)
-    } catch (error) {
-      // The Milvus protocol does not report the cluster version, so only this refusal shows that it is too low.
-      if (!(error instanceof MilvusRefusal) || !NO_UNIQUE_OPTIONS.test(error.message)) throw error
-      reporter.warn(
-        'the cluster is not upgraded; copying again, without the unique constraints that need ignoreCase or where',
-      )
-      return copyDatabase(copy, false)
-    }
-  })
+  return runCommand('cannot import the database', flags, context, (reporter, connect) =>
+    copyDatabase({ openDatabase, flags, context, reporter, connect }),
+  )
 }
 
-/** Returns the declarations. Without `keepsRules`, it lists the unique indexes that need options as not copied. */
-async function copyDatabase(
-  { openDatabase, flags, context, reporter, connect }: Copy,
-  keepsRules: boolean,
-): Promise<string> {
+/** Returns the declarations. */
+async function copyDatabase({ openDatabase, flags, context, reporter, connect }: Copy): Promise<string> {
   const database = await openDatabase()
   try {
-    const plans = await planTables(database, flags, reporter, keepsRules)
+    const plans = await planTables(database, flags, reporter)
     const related = planRelations(plans)
     for (const { text } of related.notes) reporter.warn(showText(text))
     const notes = databaseNotes(database, flags)
@@ -183,7 +167,6 @@ async function planTables(
   database: SqlDatabase,
   flags: DatabaseImportFlags,
   reporter: Reporter,
-  keepsRules: boolean,
 ): Promise<TablePlan[]> {
   const { rename } = flags
   const tables = await selectTables(database, flags)
@@ -203,7 +186,7 @@ async function planTables(
     if (plans.some((plan) => plan.collection === collection))
       throw invalidInput(`two tables would be named ${collection}`, 'Correct --rename.')
     reporter.progress(`${collection}: choosing the types`, at / tables.length)
-    const plan = await planTable(database, keepsRules ? table : { ...table, rules: [] }, collection, flags)
+    const plan = await planTable(database, table, collection, flags)
     const notes = [
       ...(collection === name ? [] : [`becomes the table ${collection}`]),
       ...plan.notes.map(({ text }) => text),

@@ -1,3 +1,8 @@
+/** Finds the name that a misspelled one probably means. */
+
+/** Bounds the time of a comparison, because a client chooses the length of a name. */
+const COMPARED_CHARS_MAX = 64
+
 /** Suggests the known word closest to a misspelled `word`; null if none is close. */
 export function suggest(word: string, known: Iterable<string>): string | null {
   let best: string | null = null
@@ -13,10 +18,11 @@ export function suggest(word: string, known: Iterable<string>): string | null {
 }
 
 /**
- * The number of insertions, deletions and replacements that turn `left` into `right`. A swap of adjacent characters counts
- * as one edit.
+ * The number of insertions, deletions and replacements that turn `from` into `to`. A swap of adjacent characters counts
+ * as one edit. Only the start of a long name is compared.
  */
-export function editDistance(left: string, right: string): number {
+export function editDistance(from: string, to: string): number {
+  const [left, right] = [from.slice(0, COMPARED_CHARS_MAX), to.slice(0, COMPARED_CHARS_MAX)]
   let beforePrevious: number[] = []
   let previous = Array.from({ length: right.length + 1 }, (_, column) => column)
   for (let row = 1; row <= left.length; row++) {
