@@ -82,13 +82,9 @@ test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
 
   for (const [name, { db, run }] of Object.entries({ first, second }))
     await t.test(`the ${name} import has the values and rules of the source`, async () => {
-      const before = await run(['collections', 'list', '--json'])
+      const before = await run(['tables', 'list', '--json'])
       const tables = await openDeclared<keyof Tables>(db, declarations)
-      assert.deepEqual(
-        await run(['collections', 'list', '--json']),
-        before,
-        'the declarations change nothing',
-      )
+      assert.deepEqual(await run(['tables', 'list', '--json']), before, 'the declarations change nothing')
       assert.deepEqual((await db.tables.list()).sort(), Object.keys(tables).sort())
       await checkTables(tables)
       await checkOrders(db, sql)

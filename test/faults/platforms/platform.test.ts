@@ -91,7 +91,7 @@ test('a shared directory survives the kill of its owner, and serves the CLI and 
   const acknowledged = await kill()
   await checkRounds(db, acknowledged)
   assert.match(await holdfast('keys', 'scan', '--data-dir=shared'), /rounds/)
-  assert.match(await holdfast('collections', 'list', '--data-dir=shared'), /rows/)
+  assert.match(await holdfast('tables', 'list', '--data-dir=shared'), /rows/)
   await db.backup({ to: resolve('backups') })
   await holdfast('backup', 'restore', '--from', resolve('backups'), '--data-dir=restored')
   await checkRounds(await openDuring(t, { dataDir: 'restored' }), acknowledged)

@@ -74,19 +74,15 @@ test('the data of a demo', async (t) => {
 })
 
 async function checkCollections(cli: Cli): Promise<void> {
-  assert.match(await text(cli('collections', 'list')), /\nproducts +240 +vector FloatVector\(8\)/)
-  assert.match(
-    await text(cli('collections', 'describe', 'products')),
-    /\nid +integer +primary key\n[^]*COSINE/,
-  )
-  const query = ['collections', 'query', 'products', '--filter', 'price > 130 or id == 2', '--limit', '2']
+  assert.match(await text(cli('tables', 'list')), /\nproducts +240 +vector FloatVector\(8\)/)
+  assert.match(await text(cli('tables', 'describe', 'products')), /\nid +integer +primary key\n[^]*COSINE/)
+  const query = ['tables', 'query', 'products', '--filter', 'price > 130 or id == 2', '--limit', '2']
   const first = await cli(...query)
   assert.match(first.out, /^id +text +name +category +price +in_stock\n +2 .*red wool hat/)
   const after = /--after (\d+)/.exec(first.err)?.[1] ?? ''
   const next = await json<{ rows: { id: number }[] }>(cli, ...query, '--after', after, '--fields', 'id')
   assert.deepEqual([after, next.rows], ['13', [{ id: 19 }, { id: 55 }]])
-  const search = (...words: string[]): Promise<Hits> =>
-    json(cli, 'collections', 'search', 'products', ...words)
+  const search = (...words: string[]): Promise<Hits> => json(cli, 'tables', 'search', 'products', ...words)
   assert.equal((await search('--text', 'teal waterproof hammocks')).hits[0]?.row.name, 'teal nylon hammock')
   assert.equal((await search('--vector', '0.9,0.1,0.1,1,0.3,1,0,0.2')).hits[0]?.id, 1)
   for (const field of ['vector', 'text']) {
@@ -94,15 +90,15 @@ async function checkCollections(cli: Cli): Promise<void> {
     assert.deepEqual([hits.length, hits.some(({ id }) => id === 1)], [3, false])
   }
   assert.match(
-    await text(cli('collections', 'search', 'products', '--like', '1')),
+    await text(cli('tables', 'search', 'products', '--like', '1')),
     /^ *id +SCORE.*\n *\d+ +0\.9\d{3} /,
   )
-  await fails(cli('collections', 'query', 'products', '--filter', 'prize > 1'), /prize/)
-  await fails(cli('collections', 'query', 'products', '--limit', 'x'), /from 1 to 10000/)
-  await fails(cli('collections', 'query', 'none'), /collectionNotFound/)
-  await fails(cli('collections', 'search', 'products'), /exactly one of --text/)
-  await fails(cli('collections', 'search', 'products', '--like', '999'), /no row has the primary key 999/)
-  await fails(cli('collections', 'search', 'products', '--vector', '1,2'), /2 dimensions, not 8/)
+  await fails(cli('tables', 'query', 'products', '--filter', 'prize > 1'), /prize/)
+  await fails(cli('tables', 'query', 'products', '--limit', 'x'), /from 1 to 10000/)
+  await fails(cli('tables', 'query', 'none'), /collectionNotFound/)
+  await fails(cli('tables', 'search', 'products'), /exactly one of --text/)
+  await fails(cli('tables', 'search', 'products', '--like', '999'), /no row has the primary key 999/)
+  await fails(cli('tables', 'search', 'products', '--vector', '1,2'), /2 dimensions, not 8/)
 }
 
 async function checkVectors(t: TestContext, cli: Cli, directory: string): Promise<void> {
@@ -127,16 +123,16 @@ async function checkVectors(t: TestContext, cli: Cli, directory: string): Promis
     sparse: { 7: 0.1 },
   }))
   await succeeded(milvus.insert({ collection_name, data }))
-  assert.match(await text(cli('collections', 'list')), /\nkinds +- /)
-  await fails(cli('collections', 'query', 'kinds'), /not loaded/)
+  assert.match(await text(cli('tables', 'list')), /\nkinds +- /)
+  await fails(cli('tables', 'query', 'kinds'), /not loaded/)
   for (const { name, metric_type } of vectors)
     await succeeded(
       milvus.createIndex({ collection_name, field_name: name, index_type: 'AUTOINDEX', metric_type }),
     )
   await succeeded(milvus.loadCollection({ collection_name }))
-  assert.deepEqual((await json(cli, 'collections', 'query', 'kinds', '--fields', '*'))['rows'], data)
+  assert.deepEqual((await json(cli, 'tables', 'query', 'kinds', '--fields', '*'))['rows'], data)
   for (const { name } of vectors) {
-    const search = ['collections', 'search', 'kinds', '--field', name]
+    const search = ['tables', 'search', 'kinds', '--field', name]
     const vector = JSON.stringify(data[0]?.[name as 'half'])
     assert.equal((await json<Hits>(cli, ...search, '--vector', vector)).hits.length, 2)
     assert.equal((await json<Hits>(cli, ...search, '--like', '1')).hits[0]?.id, 2)
@@ -247,12 +243,12 @@ async function checkEscapes(cli: Cli, { keys, tables }: Database): Promise<void>
   await odd.insert(
     [ESCAPE, 'z'].map((id) => ({ id, vector: [0.1, 1], [ESCAPE]: [ESCAPE], big: 2n ** 63n - 1n })),
   )
-  assert.match(await text(cli('collections', 'query', 'odd', '--limit', '1')), /9223372036854775807/)
+  assert.match(await text(cli('tables', 'query', 'odd', '--limit', '1')), /9223372036854775807/)
   assert.match(
-    await text(cli('collections', 'search', 'odd', '--like', 'z', '--json')),
+    await text(cli('tables', 'search', 'odd', '--like', 'z', '--json')),
     /"big":9223372036854775807/,
   )
-  await fails(cli('collections', 'search', 'odd', '--like', `${ESCAPE}?`), /no row has/)
+  await fails(cli('tables', 'search', 'odd', '--like', `${ESCAPE}?`), /no row has/)
 }
 
 async function statusOf(
@@ -298,8 +294,8 @@ test("with a password, the data shown follows the user's privileges, and any hos
     await succeeded(node.root.createCollection({ collection_name, dimension: 2 }))
   const token = await addUser(node, 'anna', [['CollectionReadOnly', 'default', 'mine']])
   const anna = cliOf(node.directory, { HOLDFAST_USER: 'anna', HOLDFAST_PASSWORD: 'anna-secret' })
-  assert.match(await text(anna('collections', 'list')), /^NAME.*\nmine +0 .*\n$/)
-  await fails(anna('collections', 'query', 'theirs'), /permissionDenied/)
+  assert.match(await text(anna('tables', 'list')), /^NAME.*\nmine +0 .*\n$/)
+  await fails(anna('tables', 'query', 'theirs'), /permissionDenied/)
   await fails(anna('keys', 'scan'), /NOPERM/)
   await fails(cliOf(node.directory)('keys', 'scan'), /requires a password/)
   await fails(cliOf(node.directory, { HOLDFAST_PASSWORD: 'wrong' })('keys', 'scan'), /rejected the password/)

@@ -59,7 +59,7 @@ test('the reading commands open the directory that an open() program has closed'
     'tables list': /^posts +1 /m,
     'tables describe posts': /^rows: +1$/m,
     'tables query posts': /Growing basil/,
-    'collections search posts --text grow': /Growing basil/,
+    'tables search posts --text grow': /Growing basil/,
     'keys scan': /^greeting/m,
     'keys show greeting': /hello/,
     'queues list': /^mail +1 /m,

@@ -13,7 +13,7 @@ test('every --filter applies, and other repeated flags warn of a lost value', as
   await rows.insert([1, 2, 3, 4].map((id) => ({ id, tenant: id < 3 ? 'a' : 'b', n: id % 2 })))
   const cli = (line: string, second = 'n == 7 or n == 1') =>
     run([...line.split(' '), '--filter', 'tenant == "a"', '--filter', second])
-  const query = 'collections query t --fields=id'
+  const query = 'tables query t --fields=id'
   assert.deepEqual((await cli(query)).out.match(/\d/g), ['1'])
   assert.deepEqual((await cli(query, '')).out.match(/\d/g), ['1', '2'])
   const exported = await cli(`export table t --to ${join(directory, 't.csv')}`)
@@ -44,7 +44,7 @@ test('a row that --set gives microseconds matches its own date', async (t) => {
   const events = await db.tables.create('events', { schema: { at: 'date?', n: 'integer?' } })
   await events.insert([{ id: 1 }])
   const at = '2026-01-05T10:00:00.123456Z'
-  assert.equal((await run(['collections', 'update', 'events', '1', `--set=at=${at}`, '--yes'])).err, '')
+  assert.equal((await run(['tables', 'update', 'events', '1', `--set=at=${at}`, '--yes'])).err, '')
   assert.equal(await events.count({ where: { at: new Date(at) } }), 1)
   assert.deepEqual(await db.tables.get('events').get([1]), [{ id: 1, at, n: null }])
   await assert.rejects(db.tables.alterField('events', 'n', { microseconds: true }), /date field/)
@@ -60,7 +60,7 @@ test('rows are changed only after their count is confirmed', async (t) => {
   })
   await users.insert([1, 2, 3].map((id) => ({ id, code: `c${id}`, tags: ['a'] })))
   const cli = (line: string, ask?: (question: string) => Promise<string>) =>
-    run(['collections', ...line.split(' ')], ask && { ask })
+    run(['tables', ...line.split(' ')], ask && { ask })
   assert.match(
     (await cli('describe users')).out,
     /unique: +code\nindexes: +\(level, seen\)\n.*level +integer +default 1.*tags +string\[\]\?/s,
@@ -104,12 +104,9 @@ test('describe formats defaults for display, and keeps the stored values in JSON
     schema: { at: 'date', title: 'string' },
     defaults: { at: new Date(1_000), title: '' },
   })
+  assert.match((await run(['tables', 'describe', 'posts'])).out, /default 1970-01-01T00:00:01Z.*default ""/s)
   assert.match(
-    (await run(['collections', 'describe', 'posts'])).out,
-    /default 1970-01-01T00:00:01Z.*default ""/s,
-  )
-  assert.match(
-    (await run(['collections', 'describe', 'posts', '--json'])).out,
+    (await run(['tables', 'describe', 'posts', '--json'])).out,
     /"attributes":\["default 1000000"\].*"attributes":\["default "\]/,
   )
 })
@@ -133,7 +130,7 @@ test('pages shrink when small rows are followed by more than one result can hold
   const docs = await db.tables.create('docs', { schema: { body: 'string' } })
   const body = 'a'.repeat(16_000_000)
   for (let id = 0; id < 22; id++) await docs.insert([{ id, body: id < 4 ? '' : body }])
-  assert.match((await run(['collections', 'query', 'docs'])).err, /continue with --after/)
+  assert.match((await run(['tables', 'query', 'docs'])).err, /continue with --after/)
   const page = await fetch(
     `http://127.0.0.1:${(await readEndpointsJson(dataDir)).http.port}/data/api/rows?collection=docs`,
   )

@@ -44,7 +44,7 @@ test('an export of a sharded table imports as the same table', async (t) => {
   const plain = await db.tables.create('plain', { id: 'string', shardBy: 'id' })
   await plain.insert(ROWS.map(({ n }, at) => ({ id: `k${at}`, n })))
   const stateOf = async (name: string) => {
-    const { fields, unique, indexes, shards } = JSON.parse(await cli(`collections describe ${name} --json`))
+    const { fields, unique, indexes, shards } = JSON.parse(await cli(`tables describe ${name} --json`))
     return { fields, unique, indexes, shards, rows: await db.tables.get(name).query({ limit: 999 }) }
   }
   const names = ['notes', 'numbered', 'plain']
@@ -105,10 +105,7 @@ test('the commands and the browser name a row by its tenant and ID', async (t) =
     /^\[\["id","3"\],\["tenant","a\/b%2F"\]/,
   )
 
-  assert.match(
-    await cli('collections describe notes'),
-    /id +integer +primary key.*tenant +string.* shard key/s,
-  )
+  assert.match(await cli('tables describe notes'), /id +integer +primary key.*tenant +string.* shard key/s)
   await assert.rejects(cli('collections delete notes 3 --yes'), /name a row as TENANT\/ID/)
   assert.equal(await cli(`collections update notes ${nearest.id} --set n=99 --yes`), 'updated 1 row\n')
   assert.deepEqual(await notes.query({ where: { n: 99 }, fields: ['id'], limit: 9 }), [

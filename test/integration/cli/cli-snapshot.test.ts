@@ -184,7 +184,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   assert.match(await cli(`${restore} --prefix old:`), /omits the outbox/)
 
   for (const [name, line, output] of [
-    ['queried', 'collections query queried', /acme/],
+    ['queried', 'tables query queried', /acme/],
     ['exported', `export table exported --to ${join(files, 'notes.csv')}`, /2 rows/],
   ] as const) {
     await cli(`snapshot restore notes monday --to ${name}`)

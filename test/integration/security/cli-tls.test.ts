@@ -82,7 +82,7 @@ async function checkTransfers(node: TlsNode, tls: readonly string[]): Promise<vo
   await writeFile(at('rows.jsonl'), '{"id":1,"vector":[1,2]}\n')
   await succeeds(['import', 'files', at('rows.jsonl'), '--table', 'docs', ...remote], /1 row/)
   await succeeds(['export', 'table', 'docs', '--to', at('export'), ...local], /1 row/)
-  await succeeds(['collections', 'list', ...remote], /\ndocs /)
+  await succeeds(['tables', 'list', ...remote], /\ndocs /)
   await succeeds(['keys', 'scan', 'old:*', ...local], /\nold:/)
 }
 

@@ -41,7 +41,7 @@ test('a collection without vectors is exported, imported, browsed and described'
     const copy = db.tables.get('copy')
     await assert.rejects(copy.insert([{ ...ROWS[0], id: 3 }]), { code: 'uniqueViolation' })
     assert.deepEqual(await copy.listIndexes(), await db.tables.get('users').listIndexes())
-    assert.match(await run('collections', 'describe', 'copy'), /email/)
+    assert.match(await run('tables', 'describe', 'copy'), /email/)
     const page = await fetch(`http://127.0.0.1:${db.endpoints.http?.port}/data/api/rows?collection=copy`)
     assert.match(await page.text(), /b@example\.com/)
 
