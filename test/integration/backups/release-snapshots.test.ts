@@ -26,7 +26,16 @@ import { extract } from '../extract-fixture.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
 
-for (const fixture of ['format-4', 'format-5', 'format-6', 'format-7', 'format-8', 'format-9', 'format-10'])
+for (const fixture of [
+  'format-4',
+  'format-5',
+  'format-6',
+  'format-7',
+  'format-8',
+  'format-9',
+  'format-10',
+  'format-11',
+])
   test(`${fixture}: the snapshot is restored and the export is imported`, async (t) => {
     const data = await extract(t, fixture, 'data')
     await startNodeProcess(t, data)
