@@ -75,7 +75,7 @@ async function loadRows(db: Database, data: Rows): ReturnType<StoreClient['loadR
     replace: async (number) => {
       const rows = data.document(number)
       const old = { filter: 'doc == {doc}', values: { doc: documentOf(number) } }
-      const { ok } = await db.atomic().deleteRows(chunks, old).upsertRows(chunks, rows).commit()
+      const { ok } = await db.atomic().deleteManyRows(chunks, old).upsertRows(chunks, rows).commit()
       return ok ? rows.length : 0
     },
   }

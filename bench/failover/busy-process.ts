@@ -36,6 +36,10 @@ HostPool.prototype.countAttempt = function (host, operation, change): void {
   if (change === 1 && (operation === 'count' || operation === 'delete')) attempts += 1
 }
 
+/** Up to release 0.11, `delete` takes the conditions. */
+const deleteMatching = (table: Library.Collection): Promise<unknown> =>
+  Object.hasOwn(table, 'deleteMany') ? table.deleteMany(nextFilter()) : table.delete(nextFilter() as never)
+
 /** Gives each scan its own pattern, because a node caches the result of a filter. */
 const nextFilter = (): { filter: string } => ({ filter: `body like "%of%_absent ${scans++}%"` })
 let scans = 0
@@ -50,7 +54,7 @@ async function run({ call, url, options, callers, durationMs }: BusyTask): Promi
     do {
       if (call === 'update') await db.tables.get('counters').update([1], { n: increment(1) })
       else if (call === 'scan') await db.tables.get('texts').count(nextFilter())
-      else await db.tables.get('texts').delete(nextFilter())
+      else await deleteMatching(db.tables.get('texts'))
       calls += 1
     } while (performance.now() < startedMs + durationMs)
   }

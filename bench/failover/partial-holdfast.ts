@@ -10,7 +10,7 @@ import {
   type FaultClusterOptions,
   SLOW_SYNC_MS,
 } from '../../src/cli/drill/fault-cluster.ts'
-import { connect, increment } from '../../src/connect.ts'
+import { connect, type Database, increment, type Transaction } from '../../src/connect.ts'
 import type { PacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
 import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
 import { CLOCK_ERROR_MS, dropPackets, type Fault, type System } from './partial-faults.ts'
@@ -34,10 +34,29 @@ class NamespacedCluster extends FaultCluster {
   }
 }
 
+/** The load calls `updateMany`. In release 0.8, `update` takes its arguments. */
+function withUpdateMany(library: Library): Library {
+  const extend = (table: object): never =>
+    Object.assign(table, { updateMany: Reflect.get(table, 'update') as unknown }) as never
+  return {
+    increment: library.increment,
+    async connect(...args) {
+      const db = await library.connect(...args)
+      const create = async (name: string, options: never) => extend(await db.tables.create(name, options))
+      const transaction = (callback: (tx: Transaction) => unknown, options: never) =>
+        db.transaction(
+          (tx) => callback({ ...tx, table: (handle: never) => extend(tx.table(handle)) }),
+          options,
+        )
+      return { ...db, tables: { ...db.tables, create }, transaction } as unknown as Database
+    },
+  }
+}
+
 export async function holdfastSystem(version: '0.8.0' | 'checkout'): Promise<System> {
   const isReleased = version === '0.8.0'
   const library = isReleased
-    ? ((await importFromRelease(RELEASE_0_8, 'src/connect.ts')) as Library)
+    ? withUpdateMany((await importFromRelease(RELEASE_0_8, 'src/connect.ts')) as Library)
     : { connect, increment }
   return (fault, network, measure) => {
     const cluster = new NamespacedCluster(network, {

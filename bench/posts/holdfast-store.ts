@@ -20,7 +20,7 @@ export const POSTS = {
   analyzer: 'english',
 } as const
 const PASSWORD = 'benchmark-secret'
-const LOGIN = { username: USER, password: PASSWORD, strict: true, deadlineMs: 120_000 }
+const LOGIN = { username: USER, password: PASSWORD, strict: true, deadlineMs: 120_000 } as const
 export const NODE_VARIABLES = { HOLDFAST_PASSWORD: PASSWORD }
 
 const libraryOf = (checkout: string): Promise<typeof Library> => import(join(checkout, 'src/connect.ts'))
@@ -85,6 +85,8 @@ export async function holdfastClient(
   const { connect, increment } = await libraryOf(checkout)
   const db = await connect(url, options)
   const posts = db.tables.get('posts', POSTS)
+  // Up to release 0.11, `update` takes the conditions.
+  const { updateMany = posts.update as never } = posts as Partial<typeof posts>
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
     publish: (draft, options) =>
@@ -98,7 +100,7 @@ export async function holdfastClient(
     read: (slug, options) => posts.getBy({ slug }, options),
     like: async (slug, liked, options) =>
       (
-        await posts.update(
+        await updateMany(
           { where: { slug } },
           { likes: increment(1), liked },
           { returning: ['likes'], ...options },

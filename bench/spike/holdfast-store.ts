@@ -10,7 +10,7 @@ import { succeeded } from '../../test/integration/milvus-client.ts'
 import { temporaryDirectory } from '../application/servers.ts'
 import { DIMENSION, HITS, MAX_WAIT_MS, PRODUCTS, productOf, type Store, TIMEOUT_MS } from './workload.ts'
 
-const HANDLE = { strict: true, maxWaitMs: MAX_WAIT_MS }
+const HANDLE = { maxWaitMs: MAX_WAIT_MS }
 const NODE_MIB = 512
 const WRITE_PAUSE_MS = 200
 

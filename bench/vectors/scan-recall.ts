@@ -98,7 +98,7 @@ async function checkMetric(
   const phases = {
     loaded: () => loadFilteredRows(db, data, metric, flags['on-disk']),
     'after deletes': async () => {
-      await db.tables.get('items').delete({ filter: 'id % 5 == 0' })
+      await db.tables.get('items').deleteMany({ filter: 'id % 5 == 0' })
       live = live.filter((row) => row % 5 !== 0)
     },
     'after a restart': async () => {

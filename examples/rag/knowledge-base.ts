@@ -69,7 +69,7 @@ export class KnowledgeBase {
     const words = countWords(original)
     const steps = rows.map((row) => ({ owner, document: id, chunk: row.id }))
     await this.#db.transaction(async (tx) => {
-      await tx.table(this.#documents).delete({ where: { owner, name } })
+      await tx.table(this.#documents).deleteMany({ where: { owner, name } })
       await tx
         .table(this.#documents)
         .insert([{ id, owner, name, words, status: 'embedding', chunks: rows.length, embedded: 0 }])
@@ -82,7 +82,7 @@ export class KnowledgeBase {
   }
 
   async delete(owner: string, name: string): Promise<void> {
-    await this.#documents.delete({ where: { owner, name } })
+    await this.#documents.deleteMany({ where: { owner, name } })
   }
 
   list(owner: string): Promise<Document[]> {

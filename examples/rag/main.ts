@@ -25,8 +25,8 @@ const { values: flags } = parseArgs({
 // The only code that differs between one process and a cluster.
 const openDatabase = (maxWaitMs?: number) =>
   flags.url === undefined
-    ? open({ dataDir: flags['data-dir'], settings: { 'max-read-time': '30s' }, strict: true, maxWaitMs })
-    : connect(flags.url, { strict: true, maxWaitMs })
+    ? open({ dataDir: flags['data-dir'], settings: { 'max-read-time': '30s' }, maxWaitMs })
+    : connect(flags.url, { maxWaitMs })
 
 // During a traffic spike, requests are refused and jobs wait.
 const db = await openDatabase(1_000)

@@ -206,9 +206,11 @@ export class RowRounds {
         return id
       }
       case 'update':
-        return rows.update('field' in call.chosen ? whereOf(call.chosen) : call.chosen, call.values)
+        return 'field' in call.chosen
+          ? rows.updateMany(whereOf(call.chosen), call.values)
+          : rows.update(call.chosen, call.values)
       case 'delete':
-        return rows.delete('field' in call.chosen ? whereOf(call.chosen) : call.chosen)
+        return 'field' in call.chosen ? rows.deleteMany(whereOf(call.chosen)) : rows.delete(call.chosen)
       case 'read':
         return (
           await ('field' in call.chosen ? rows.query(whereOf(call.chosen)) : rows.get(call.chosen))

@@ -67,7 +67,7 @@ function drawStatement(random: SimRandom): Statement {
     (rows) => rows.get(IDS.filter((other) => other !== id)),
     (rows) => rows.get(IDS, { fields: ['table'] }),
     (rows) => rows.update([id], { n: increment(1) }),
-    (rows) => rows.update({ where }, { n: increment(1) }),
+    (rows) => rows.updateMany({ where }, { n: increment(1) }),
   ])
 }
 

@@ -74,6 +74,6 @@ export class SignUps implements LibraryWorkload {
     await Promise.all([...early, ...['a', 'b', 'c'].map((email) => insert(this.#admin, email))])
     await Promise.all(this.#writers.map((writer) => insert(writer, 'contested')))
     await Promise.all(this.#writers.map((writer) => insert(writer, FREED_EMAIL)))
-    await users.delete({ where: { email: FREED_EMAIL } }).catch(failureOf)
+    await users.deleteMany({ where: { email: FREED_EMAIL } }).catch(failureOf)
   }
 }

@@ -248,10 +248,11 @@ async function execute(tx: Handle, statement: Statement): Promise<unknown> {
   const rows = tx.table(TABLES[statement.table] as string)
   if (statement.kind === 'insert') return rows.insert([statement.row], { onConflict: statement.onConflict })
   const { where } = statement
-  const selection = 'id' in where ? [where.id] : { where }
-  if (statement.kind === 'update')
-    return rows.update(selection, { ...statement.changes, serial: increment(SERIAL_STEP) })
-  if (statement.kind === 'delete') return rows.delete(selection)
+  if (statement.kind === 'update') {
+    const changes = { ...statement.changes, serial: increment(SERIAL_STEP) }
+    return 'id' in where ? rows.update([where.id], changes) : rows.updateMany({ where }, changes)
+  }
+  if (statement.kind === 'delete') return 'id' in where ? rows.delete([where.id]) : rows.deleteMany({ where })
   if (statement.kind === 'count') return rows.count({ where })
   if (statement.kind === 'aggregate') return (await rows.aggregate({ where, sum: 'serial' })).sum.serial
   return 'id' in where ? rows.get([where.id]) : rows.query({ where })
@@ -263,11 +264,11 @@ async function commit(db: Database, statement: RowStatement, number: number): Pr
   if (statement.kind === 'insert')
     atomic.insertRows(name, [statement.row], { onConflict: statement.onConflict })
   else if (statement.kind === 'update')
-    atomic.updateRows(
+    atomic.updateManyRows(
       name,
       { where: statement.where },
       { ...statement.changes, serial: increment(SERIAL_STEP) },
     )
-  else atomic.deleteRows(name, { where: statement.where })
+  else atomic.deleteManyRows(name, { where: statement.where })
   assert((await atomic.commit()).ok)
 }

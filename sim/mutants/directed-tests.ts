@@ -279,7 +279,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'each node in turn is wiped and rejoins',
   },
   'callback-readers-take-turns': { file: CALLBACKS, title: 'only read an edited' },
-  'callback-writes-outside': { file: CALLBACKS, title: 'a strict handle' },
+  'callback-writes-outside': { file: CALLBACKS, title: 'a handle refuses writes' },
   'callback-reads-behind-command': { file: CALLBACKS, title: 'a command hides' },
   'claim-blocks-shard': { file: CONTENTION, title: 'delays no other tenant' },
   'claim-bypassed-early': { file: CONTENTION, title: 'delays no other tenant' },

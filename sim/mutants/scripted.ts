@@ -48,10 +48,10 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   ),
   bug(
     'callback-writes-outside',
-    'a strict handle refuses a write through db in a callback',
+    'a handle refuses a write through db in a callback',
     `${LIBRARY}/outside-writes.ts`,
-    'this.#transport.policy.isStrict',
-    'false',
+    'run === undefined || run.hasEnded',
+    'true',
   ),
   bug(
     'callback-reads-behind-command',

@@ -93,7 +93,7 @@ class ReplacementRun {
     await this.#world.user.insist((api) =>
       api.create({ database: 'default', collection: NAME, name: 'good' }, ''),
     )
-    await table.delete(SEEDED)
+    await table.deleteMany(SEEDED)
     await table.insert(TENANTS.map((tenant, at) => ({ serial: -100 - at, tenant, total: 0 })))
     await this.#awaitExports()
   }

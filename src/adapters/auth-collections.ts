@@ -11,7 +11,7 @@ import { create, once } from './create-once.ts'
 
 export type AuthCollection = Pick<
   TransactionCollection<Collection>,
-  'insert' | 'upsert' | 'get' | 'query' | 'count' | 'update' | 'delete'
+  'insert' | 'upsert' | 'get' | 'query' | 'count' | 'updateMany' | 'deleteMany'
 >
 type Opened = (tx: Transaction | undefined) => AuthCollection
 export type OpenTable = (name: string, table: AuthTable) => Promise<Opened>
@@ -200,8 +200,8 @@ function translator(columns: ReadonlyMap<string, Column>): (handle: AuthCollecti
       get: wrap('get'),
       query: wrap('query', encodeQuery),
       count: wrap('count', encodeQuery),
-      update: wrap('update', encodeQuery, encodeRow),
-      delete: wrap('delete', encodeQuery),
+      updateMany: wrap('updateMany', encodeQuery, encodeRow),
+      deleteMany: wrap('deleteMany', encodeQuery),
     }
   }
 }

@@ -53,7 +53,7 @@ export class AuthRows {
 
   async updateMany(name: string, where: Where, changes: Row): Promise<number> {
     if (Object.keys(changes).length === 0) return this.count(name, where)
-    return (await this.#collection(name)).update({ where }, changes).catch(rethrowForAuth)
+    return (await this.#collection(name)).updateMany({ where }, changes).catch(rethrowForAuth)
   }
 
   updateOne(name: string, clauses: readonly CleanedWhere[], changes: Row): Promise<Row | null> {
@@ -64,13 +64,13 @@ export class AuthRows {
       if (id !== undefined && (await rows.count(name, { and: [where], id: { ne: id as Id } })) > 0)
         throw new Error(`cannot change the ID of a row in ${name}`)
       if (Object.keys(fields).length === 0) return collection.query({ where })
-      return collection.update({ where }, fields, { returning: true }).catch(rethrowForAuth)
+      return collection.updateMany({ where }, fields, { returning: true }).catch(rethrowForAuth)
     })
   }
 
   async deleteMany(name: string, where: Where): Promise<number> {
     if (this.#referencesTo(name).length > 0) return (await this.#deleteReturning(name, where)).length
-    return (await (await this.#collection(name)).delete({ where })) ?? 0
+    return (await (await this.#collection(name)).deleteMany({ where })) ?? 0
   }
 
   deleteOne(name: string, clauses: readonly CleanedWhere[]): Promise<Row | null> {
@@ -80,7 +80,7 @@ export class AuthRows {
   /** Applies the `onDelete` rules in the same transaction, so that no credential outlives its user. */
   #deleteReturning(name: string, where: Where): Promise<Row[]> {
     return this.#atomically(async (rows) => {
-      const deleted = await (await rows.#collection(name)).delete({ where }, { returning: true })
+      const deleted = await (await rows.#collection(name)).deleteMany({ where }, { returning: true })
       if (deleted.length === 0) return deleted
       for (const { child, field, target, onDelete } of this.#referencesTo(name)) {
         const referring = { [field]: { in: deleted.flatMap((row) => (row[target] as Id | null) ?? []) } }

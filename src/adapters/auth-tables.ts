@@ -124,7 +124,7 @@ export function toWhere({ options }: AuthTable, clauses: readonly CleanedWhere[]
 
 function toCondition(clause: CleanedWhere): Where {
   const { field, operator = 'eq', value, mode } = clause
-  // A strict handle refuses null as an operand.
+  // The library refuses null as an operand.
   if (operator === 'eq' && value === null) return { [field]: null }
   if (operator === 'in' && Array.isArray(value) && (value as unknown[]).includes(null))
     return {

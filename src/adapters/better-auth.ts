@@ -3,6 +3,7 @@
  *
  * @module holdfast/better-auth
  */
+import { AsyncLocalStorage } from 'node:async_hooks'
 // A named import would fail on an unsupported release before `checkVersion` could explain it.
 import * as authContext from '@better-auth/core/context'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
@@ -83,12 +84,15 @@ async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<
     for (const cookie of cookies) headers?.append('set-cookie', cookie)
     context?.setNewSession(session)
   }
+  // Better Auth calls the application's hooks and its `secondaryStorage` inside the callback. They have no `tx`, so they run
+  // in the caller's context, where the library lets them use `db`.
+  const inCallerContext = AsyncLocalStorage.snapshot()
   let hasReturned = false
   try {
     return await db.transaction(async (tx) => {
       if (tx.attempt > 1) restoreResponse()
       hasReturned = false
-      const result = await run(tx)
+      const result = await inCallerContext(run, tx)
       hasReturned = true
       return result
     })

@@ -179,9 +179,9 @@ export class HoldfastSaver extends BaseCheckpointSaver {
     const rows = { where: { thread: scopeOf({ configurable: { thread_id: threadId } }).thread } }
     await this.#db
       .atomic()
-      .deleteRows(checkpoints, rows)
-      .deleteRows(blocks, rows)
-      .deleteRows(writes, rows)
+      .deleteManyRows(checkpoints, rows)
+      .deleteManyRows(blocks, rows)
+      .deleteManyRows(writes, rows)
       .commit()
   }
 

@@ -71,8 +71,8 @@ export async function deleteObsolete(
           checkpoints,
           step.map(({ id }) => id),
         )
-        .deleteRows(writes, { where: { thread, namespace, checkpoint: deleted } })
-        .updateRows(checkpoints, { where: { thread, namespace, parent: deleted } }, { parent: null })
+        .deleteManyRows(writes, { where: { thread, namespace, checkpoint: deleted } })
+        .updateManyRows(checkpoints, { where: { thread, namespace, parent: deleted } }, { parent: null })
         .commit()
     }
   // A running graph can refer to any block again, so each step reads the references in its transaction.

@@ -22,15 +22,21 @@ export function checkOptions<Options, Name extends string>(
 ): void {
   if (!isPlainObject(options))
     throw invalidArgument(`${what} takes an object with the options ${known.join(', ')}`)
-  const problem = unknownOptionIn(what, options, known)
-  if (problem !== null) throw invalidArgument(problem)
+  refuseUnknownOptions(what, options, known)
 }
 
-/** Describes the first unknown option. Null if there is none. */
-export function unknownOptionIn(what: string, options: object, known: readonly string[]): string | null {
-  const unknown = Object.keys(options).find((name) => !known.includes(name))
-  if (unknown === undefined) return null
-  return `${what} has no option '${unknown}'; ${known.length === 0 ? 'it takes none' : `its options are ${known.join(', ')}`}`
+/**
+ * Throws for an option that is not `known`. Unlike `checkOptions`, it ignores an argument that is not an object, such as
+ * the index that `batches.map(books.insert)` passes.
+ */
+export function refuseUnknownOptions(what: string, options: unknown, known: readonly string[]): void {
+  const unknown = isPlainObject(options)
+    ? Object.keys(options).find((name) => !known.includes(name))
+    : undefined
+  if (unknown !== undefined)
+    throw invalidArgument(
+      `${what} has no option '${unknown}'; ${known.length === 0 ? 'it takes none' : `its options are ${known.join(', ')}`}`,
+    )
 }
 
 /** The options of `tables.create()` that the node receives. */

@@ -1,7 +1,7 @@
 /** The types of `db.atomic()`. Part of the public API: see docs/guide/transactions.md#atomic-commits. */
 
 import type { BatchOptions, Job, JobOptions } from './queue-types.ts'
-import type { RowOfHandle, Selection } from './schema-types.ts'
+import type { RowCondition, RowOfHandle } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row, RowKey } from './value-types.ts'
 import type {
   Changes,
@@ -18,7 +18,7 @@ export type Revision = number | null
 /**
  * `replies` has one entry for each `set`, `setJson`, `delete`, `command`, `enqueue`, `enqueueBatch` and `complete`, in order.
  * On sharded tables, an entry is null if the job is committed but its queue's reply is unavailable.
- * `inserted` has the keys of each `insertRows`, and `updated` the count of each `updateRows`, if the commit has either.
+ * `inserted` has the keys of each `insertRows`, and `updated` the count of each `updateRows` and `updateManyRows`, if the commit has any.
  * `failedChecks` lists the keys whose revisions differed.
  */
 export type CommitResult =
@@ -29,6 +29,10 @@ export type CommitResult =
       readonly updated?: number[]
     }
   | { readonly ok: false; readonly failedChecks: Argument[] }
+
+type ChangesOfHandle<C> = C extends { update(ids: never, changes: infer Given): unknown }
+  ? Given
+  : Changes<Row>
 
 /** Collects checks and changes, which `commit` applies together or not at all. */
 export interface AtomicOperation {
@@ -74,7 +78,7 @@ export interface AtomicOperation {
    * @example
    * await db
    *   .atomic()
-   *   .deleteRows(books, { filter: 'doc == 7' })
+   *   .deleteManyRows(books, { filter: 'doc == 7' })
    *   .upsertRows(books, [{ id: 70, doc: 7, vector: [1, 0], text: 'New' }])
    *   .commit()
    */
@@ -101,19 +105,43 @@ export interface AtomicOperation {
    */
   updateRows<C extends string | { readonly name: string }>(
     collection: C,
-    rows: Selection<RowKey, RowOfHandle<C>>,
-    changes: C extends { update(rows: never, changes: infer Given): unknown } ? Given : Changes<Row>,
+    ids: readonly RowKey[],
+    changes: ChangesOfHandle<C>,
     options?: LimitOptions,
   ): this
   /**
-   * A filter matches the rows as they were before the commit, so it never deletes a row that the commit writes.
+   * Like `updateRows`, for the rows that match a condition.
+   *
+   * @example
+   * await db.atomic().updateManyRows(notes, { where: { views: 0 } }, { views: 1 }).set('last', 1).commit()
+   */
+  updateManyRows<C extends string | { readonly name: string }>(
+    collection: C,
+    rows: RowCondition<RowOfHandle<C>>,
+    changes: ChangesOfHandle<C>,
+    options?: LimitOptions,
+  ): this
+  /**
+   * Deletes the rows with these IDs.
    *
    * @example
    * await db.atomic().deleteRows(books, [7]).delete('book:7').commit()
    */
   deleteRows<C extends string | { readonly name: string }>(
     collection: C,
-    rows: Selection<RowKey, RowOfHandle<C>>,
+    ids: readonly RowKey[],
+    options?: LimitOptions,
+  ): this
+  /**
+   * Deletes the rows that match a condition. It sees the rows as they were before the commit, so it never deletes a row that the
+   * commit writes.
+   *
+   * @example
+   * await db.atomic().deleteManyRows(books, { where: { year: 2010 } }).delete('year:2010').commit()
+   */
+  deleteManyRows<C extends string | { readonly name: string }>(
+    collection: C,
+    rows: RowCondition<RowOfHandle<C>>,
     options?: LimitOptions,
   ): this
   /**

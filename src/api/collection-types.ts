@@ -1,7 +1,7 @@
 /** The handle of a table without a declared schema. Part of the public API: see docs/guide/queries.md. */
 
 import type { Aggregates } from './aggregate-types.ts'
-import type { Indexes, OrderBy, PageOptions, RowPage, Selection } from './schema-types.ts'
+import type { Indexes, OrderBy, PageOptions, RowCondition, RowPage } from './schema-types.ts'
 import type {
   Hit,
   HybridSearchOptions,
@@ -88,18 +88,18 @@ export interface Collection<R extends object = Row>
   upsert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
   update(
-    rows: Selection<RowKey, Row>,
+    ids: readonly RowKey[],
     changes: Changes<R>,
     options: WriteOptions & LimitOptions & Returning,
   ): Promise<R[]>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update(
-    rows: Selection<RowKey, Row>,
+    ids: readonly RowKey[],
     changes: Changes<R>,
     options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number>
   /**
-   * Sets some fields of the selected rows, and resolves with their number. Never inserts a row. `null` clears an optional
+   * Sets some fields of the rows with these IDs, and resolves with their number. Never inserts a row. `null` clears an optional
    * field. It rewrites up to 128 MiB of rows per shard in one atomic step.
    *
    * @example
@@ -107,7 +107,27 @@ export interface Collection<R extends object = Row>
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(rows: Selection<RowKey, Row>, changes: Changes<R>): Promise<number>
+  update(ids: readonly RowKey[], changes: Changes<R>): Promise<number>
+  /** Resolves with the rows as the update has left them, ordered by key. */
+  updateMany(
+    rows: RowCondition<Row>,
+    changes: Changes<R>,
+    options: WriteOptions & LimitOptions & Returning,
+  ): Promise<R[]>
+  /** With `limit`, updates only the matching rows with the lowest keys. */
+  updateMany(
+    rows: RowCondition<Row>,
+    changes: Changes<R>,
+    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
+  ): Promise<number>
+  /**
+   * Like `update`, for the rows that match a condition.
+   *
+   * @example
+   * const changed = await books.updateMany({ where: { year: 2010 } }, { year: 2011 })
+   * @throws The errors of `update`; `parameterInvalid` for a bad or empty condition.
+   */
+  updateMany(rows: RowCondition<Row>, changes: Changes<R>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -189,10 +209,10 @@ export interface Collection<R extends object = Row>
    */
   hybridSearch(queries: readonly SearchQuery[], options?: HybridSearchOptions & Matching): Promise<Hit<R>[]>
   /** Resolves with the deleted rows, ordered by key. */
-  delete(rows: Selection<RowKey, Row>, options: WriteOptions & LimitOptions & Returning): Promise<R[]>
+  delete(ids: readonly RowKey[], options: WriteOptions & LimitOptions & Returning): Promise<R[]>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete(
-    rows: Selection<RowKey, Row>,
+    ids: readonly RowKey[],
     options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
   ): Promise<number | null>
   /**
@@ -201,11 +221,24 @@ export interface Collection<R extends object = Row>
    *
    * @example
    * const isDeleted = (await books.delete([7])) === 1
-   * await books.delete({ filter: 'year < 2010' })
-   * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
-   * filter or key.
+   * @throws `collectionNotFound`; `parameterInvalid` for a bad key.
    */
-  delete(rows: Selection<RowKey, Row>): Promise<number | null>
+  delete(ids: readonly RowKey[]): Promise<number | null>
+  /** Resolves with the deleted rows, ordered by key. */
+  deleteMany(rows: RowCondition<Row>, options: WriteOptions & LimitOptions & Returning): Promise<R[]>
+  /** With `limit`, deletes only the matching rows with the lowest keys. */
+  deleteMany(
+    rows: RowCondition<Row>,
+    options: (WriteOptions & LimitOptions & Partial<Returning>) | undefined,
+  ): Promise<number | null>
+  /**
+   * Deletes the rows that match a condition, and resolves with their number.
+   *
+   * @example
+   * await books.deleteMany({ filter: 'year < 2010' })
+   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad or empty condition.
+   */
+  deleteMany(rows: RowCondition<Row>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

@@ -12,11 +12,8 @@ export type OpenOptions = {
    * `settings`. It has no effect on `:memory:`.
    */
   readonly shared?: boolean | undefined
-  /**
-   * Recommended. The handle refuses null in `eq` and `in`, unknown options, and writes outside `tx` in a transaction's callback.
-   * Its typed collections return and replace only their declared fields. Other handles on the database are not affected.
-   */
-  readonly strict?: boolean | undefined
+  /** Has no effect: every handle is strict. `false` is refused. */
+  readonly strict?: true | undefined
   /**
    * Recommended for a web server. The handle limits its calls in progress, and rejects a call with `overloaded` if it cannot start
    * within this time. By default, calls wait for as long as the database makes progress.
@@ -63,11 +60,11 @@ export type ConnectOptions = {
   readonly attemptTimeoutMs?: number
   /** A search or query without a reply after this long is also sent to another node. Default: 50. */
   readonly hedgeAfterMs?: number
-  /** Recommended. As `OpenOptions.strict`. */
-  readonly strict?: boolean | undefined
+  /** As `OpenOptions.strict`. */
+  readonly strict?: true | undefined
   /** As `OpenOptions.maxWaitMs`. */
   readonly maxWaitMs?: number | undefined
-  /** Receives the handle's warnings, such as that of an ignored option. By default they are written to standard error. */
+  /** Receives the handle's warnings. By default they are written to standard error. */
   readonly onLog?: (entry: LogEntry) => void
 }
 

@@ -238,11 +238,9 @@ export interface Indexes<Name extends string = string, R = Row> {
   explain(options: ExplainOptions<Name> & Matching<R>): Promise<Explanation>
 }
 
-/** Selects rows by primary key, or by `where` and `filter`. `where` needs the row type `R`. */
-export type Selection<Key, R = never> =
-  | readonly Key[]
-  | (Filter & { readonly filter: string; readonly where?: never })
-  | ([R] extends [never] ? never : Filter & { readonly where: Where<R> })
+/** The condition of `updateMany` and `deleteMany`: `where`, `filter` or both. `R` is the type of the rows. */
+export type RowCondition<R = Row> =
+  (Filter & { readonly filter: string; readonly where?: never }) | (Filter & { readonly where: Where<R> })
 
 /** The rows that a collection's handle reads. A collection's name has untyped rows. */
 export type RowOfHandle<C> = C extends { scan(): AsyncIterable<infer R> } ? R : Row
@@ -366,13 +364,13 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
   upsert(rows: readonly KeyedRowOf<O>[]): Promise<IdOf<O>[]>
   /** Resolves with the rows as the update has left them, ordered by key. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    ids: readonly KeyOf<O, ShardKey>[],
     changes: Changes<Flatten<Content<O>>>,
     options: WriteOptions & LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, updates only the selected rows with the lowest keys. */
   update<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    ids: readonly KeyOf<O, ShardKey>[],
     changes: Changes<Flatten<Content<O>>>,
     options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
@@ -384,10 +382,27 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
    * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` if `changes` has the primary
    * key or a value that does not fit.
    */
-  update(
-    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+  update(ids: readonly KeyOf<O, ShardKey>[], changes: Changes<Flatten<Content<O>>>): Promise<number>
+  /** Resolves with the rows as the update has left them, ordered by key. */
+  updateMany<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: RowCondition<RowOf<O>>,
     changes: Changes<Flatten<Content<O>>>,
+    options: WriteOptions & LimitOptions & Returning<Name>,
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
+  /** With `limit`, updates only the matching rows with the lowest keys. */
+  updateMany<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: RowCondition<RowOf<O>>,
+    changes: Changes<Flatten<Content<O>>>,
+    options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number>
+  /**
+   * Like `update`, for the rows that match a condition.
+   *
+   * @example
+   * const changed = await notes.updateMany({ where: { views: { lt: 20 } } }, { views: 20 })
+   * @throws The errors of `update`; `parameterInvalid` for a bad or empty condition.
+   */
+  updateMany(rows: RowCondition<RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
   /**
    * The rows that exist among `ids`, ordered by key.
    *
@@ -493,12 +508,12 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
   ): Promise<Hits<O, Name | ShardKey>>
   /** Resolves with the deleted rows, ordered by key. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    ids: readonly KeyOf<O, ShardKey>[],
     options: WriteOptions & LimitOptions & Returning<Name>,
   ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
   /** With `limit`, deletes only the selected rows with the lowest keys. */
   delete<Name extends FieldOf<O> = FieldOf<O>>(
-    rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>,
+    ids: readonly KeyOf<O, ShardKey>[],
     options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
   ): Promise<number | null>
   /**
@@ -506,11 +521,27 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
    *
    * @example
    * const isDeleted = (await notes.delete([7])) === 1
-   * await notes.delete({ where: { views: { lt: 20 } } })
-   * @throws `collectionNotFound`; `collectionNotLoaded` for a filter on a released collection; `parameterInvalid` for a bad
-   * filter or key.
+   * @throws `collectionNotFound`; `parameterInvalid` for a bad key.
    */
-  delete(rows: Selection<KeyOf<O, ShardKey>, RowOf<O>>): Promise<number | null>
+  delete(ids: readonly KeyOf<O, ShardKey>[]): Promise<number | null>
+  /** Resolves with the deleted rows, ordered by key. */
+  deleteMany<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: RowCondition<RowOf<O>>,
+    options: WriteOptions & LimitOptions & Returning<Name>,
+  ): Promise<Returned<Rows<O, Name | ShardKey>, Name>>
+  /** With `limit`, deletes only the matching rows with the lowest keys. */
+  deleteMany<Name extends FieldOf<O> = FieldOf<O>>(
+    rows: RowCondition<RowOf<O>>,
+    options: (WriteOptions & LimitOptions & Partial<Returning<Name>>) | undefined,
+  ): Promise<number | null>
+  /**
+   * Deletes the rows that match a condition, and resolves with their number.
+   *
+   * @example
+   * await notes.deleteMany({ where: { views: { lt: 20 } } })
+   * @throws `collectionNotFound`; `collectionNotLoaded` if it is released; `parameterInvalid` for a bad or empty condition.
+   */
+  deleteMany(rows: RowCondition<RowOf<O>>): Promise<number | null>
   /**
    * Loads a collection that was released, or that a Milvus client never loaded.
    *

@@ -32,7 +32,9 @@ export type TransactionCollection<C> = Pick<
     | 'insert'
     | 'upsert'
     | 'update'
+    | 'updateMany'
     | 'delete'
+    | 'deleteMany'
   ) &
     keyof C
 >

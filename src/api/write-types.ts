@@ -32,7 +32,7 @@ export type UpsertUpdate<R, C = Changes<R>> = {
    * A stored row takes only these values, which may have an `increment()`, and none from the given row. `{}` leaves it unchanged.
    * A function returns the values for each given row. Without `by`, rows match by their key.
    */
-  readonly update?: (C & NotFunction) | ((row: R) => C) | undefined
+  readonly update?: (C & NotFunction) | ((row: R) => C)
 }
 
 /** A function has a `name` and a `length`, so without this it could pass for the changes of a table with such a field. */

@@ -4,7 +4,7 @@
  */
 
 import type { Argument, Id } from '../api/api.ts'
-import { checkOptions, invalidArgument } from '../api/arguments.ts'
+import { checkOptions, invalidArgument, refuseUnknownOptions } from '../api/arguments.ts'
 import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { toJsonText } from '../api/json-text.ts'
@@ -22,9 +22,8 @@ import { type Lease, leaseOf } from './queues/lease.ts'
 import { addCommand, batchCommands } from './queues/queue-calls.ts'
 import { errorOf } from './reply-error.ts'
 import { declaredFields } from './tables/collections.ts'
-import { type RowChanges, rowChanges, type Selection } from './tables/row-changes.ts'
+import { type RowChanges, rowChanges } from './tables/row-changes.ts'
 import { trace } from './tracing.ts'
-import { reportUnknown } from './unknown-options.ts'
 
 type Named = string | { readonly name: string }
 type Send = (checks: Check[], commands: ByteString[][]) => ReturnType<Operations['commit']>
@@ -57,7 +56,7 @@ export class AtomicBuilder implements AtomicOperation {
 
   set(key: Argument, value: Argument, options: Expiry = {}): this {
     checkOptions('set() of an atomic commit', options, ['ttlMs'])
-    checkWrittenKey(this.#transport.policy, key)
+    checkWrittenKey(key)
     if (options.ttlMs === undefined) return this.command('set', key, value)
     this.#refusal ??= refuseTtl(options.ttlMs)
     return this.command('set', key, value, 'px', options.ttlMs)
@@ -86,8 +85,8 @@ export class AtomicBuilder implements AtomicOperation {
     rows: readonly object[],
     options?: { readonly by?: unknown; readonly update?: unknown },
   ): this {
-    reportUnknown(this.#transport.policy, 'upsertRows()', options, ['by', 'update'])
-    // An `update` that is present but undefined causes a warning, so an absent one must stay absent.
+    refuseUnknownOptions('upsertRows()', options, ['by', 'update'])
+    // An `update` that is present but undefined is refused, so an absent one must stay absent.
     const update = options?.update
     const hasUpdate = update !== undefined || Object.hasOwn(options ?? {}, 'update')
     return this.#put(collection, 'Upsert', rows, { by: options?.by, ...(hasUpdate && { update }) })
@@ -103,35 +102,43 @@ export class AtomicBuilder implements AtomicOperation {
     return this
   }
 
-  updateRows(collection: Named, rows: Selection, changes: unknown, options?: LimitOptions): this {
-    this.#add(
+  updateRows(collection: Named, ids: unknown, changes: unknown, options?: LimitOptions): this {
+    return this.#add(
       collection,
-      this.#changesTo(collection).update(rows, changes as object, this.#limitOf('updateRows()', options)),
+      this.#changesTo(collection).update(ids, changes, limitOf('updateRows()', options)),
     )
-    return this
   }
 
-  deleteRows(collection: Named, rows: Selection, options?: LimitOptions): this {
-    this.#add(collection, this.#changesTo(collection).delete(rows, this.#limitOf('deleteRows()', options)))
-    return this
+  updateManyRows(collection: Named, rows: unknown, changes: unknown, options?: LimitOptions): this {
+    return this.#add(
+      collection,
+      this.#changesTo(collection).updateMany(rows, changes, limitOf('updateManyRows()', options)),
+    )
+  }
+
+  deleteRows(collection: Named, ids: unknown, options?: LimitOptions): this {
+    return this.#add(collection, this.#changesTo(collection).delete(ids, limitOf('deleteRows()', options)))
+  }
+
+  deleteManyRows(collection: Named, rows: unknown, options?: LimitOptions): this {
+    return this.#add(
+      collection,
+      this.#changesTo(collection).deleteMany(rows, limitOf('deleteManyRows()', options)),
+    )
   }
 
   /** A commit reads nothing, so it cannot check a parent or find children. */
-  #add(collection: Named, change: RowChange): void {
+  #add(collection: Named, change: RowChange): this {
     if (declaredFields(collection).enforcer?.concerns(change))
       throw invalidArgument(
         `an atomic commit cannot enforce the relations of '${nameOf(collection)}' that have onDelete; use db.transaction()`,
       )
     this.#changes.push(change)
+    return this
   }
 
   #changesTo(collection: Named): RowChanges {
-    return rowChanges(nameOf(collection), declaredFields(collection), this.#transport.policy, copyOf)
-  }
-
-  #limitOf(what: string, options: LimitOptions | undefined): Required<LimitOptions> {
-    reportUnknown(this.#transport.policy, what, options, ['limit'])
-    return { limit: options?.limit }
+    return rowChanges(nameOf(collection), declaredFields(collection), copyOf, 'Rows')
   }
 
   enqueue(queue: Named, data: unknown, options?: JobOptions): this {
@@ -154,7 +161,7 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   async commit(options?: unknown): Promise<CommitResult> {
-    reportUnknown(this.#transport.policy, 'commit()', options, ['signal'])
+    refuseUnknownOptions('commit()', options, ['signal'])
     const send: Send = (checks, commands) =>
       droppable(this.#transport, options).call('commit', checks, commands, [...this.#changes])
     return this.#track(trace('atomic.commit', undefined, () => this.#commit(send)))
@@ -201,6 +208,11 @@ export class AtomicBuilder implements AtomicOperation {
         throw errorOf(result)
     }
   }
+}
+
+function limitOf(what: string, options: LimitOptions | undefined): Required<LimitOptions> {
+  refuseUnknownOptions(what, options, ['limit'])
+  return { limit: options?.limit }
 }
 
 function rowResults(results: readonly unknown[] | undefined): { inserted?: Id[][]; updated?: number[] } {

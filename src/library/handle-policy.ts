@@ -1,4 +1,4 @@
-/** The options that belong to one `Database` handle and are not stored: `strict`, `maxWaitMs` and the receiver of its warnings. */
+/** The options that belong to one `Database` handle and are not stored: `maxWaitMs` and the receiver of its warnings. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
 import type { Transport } from './transport.ts'
@@ -8,24 +8,22 @@ const WARNINGS_MAX = 1_000
 const TIMER_MS_MAX = 2 ** 31 - 1
 
 export type HandlePolicy = {
-  readonly isStrict: boolean
   readonly maxWaitMs?: number | undefined
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
-  /** Reports a questionable argument: a strict handle throws, and any other logs a warning once. */
-  readonly refuseOrWarn: (problem: string) => void
 }
 
 /** The transport that the parts of one `Database` share. */
 export type HandleTransport = Transport & { readonly policy: HandlePolicy }
 
 export function createPolicy({
-  strict = false,
+  strict = true,
   maxWaitMs,
   onLog = logToStandardError,
 }: Pick<ConnectOptions, 'strict' | 'maxWaitMs' | 'onLog'>): HandlePolicy {
-  if (typeof strict !== 'boolean') throw invalidArgument('strict must be a boolean')
+  if (strict !== true)
+    throw invalidArgument('every handle is strict, so strict can only be true; remove the option')
   if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
   if (
     maxWaitMs !== undefined &&
@@ -33,8 +31,7 @@ export function createPolicy({
   )
     throw invalidArgument(`maxWaitMs must be a number from 0 to ${TIMER_MS_MAX}`)
   const logged = new Set<string>()
-  const policy: HandlePolicy = {
-    isStrict: strict,
+  return {
     maxWaitMs,
     onLog,
     warnOnce(message, fields = {}) {
@@ -42,12 +39,7 @@ export function createPolicy({
       logged.add(message)
       onLog({ level: 'warning', message, fields })
     },
-    refuseOrWarn(problem) {
-      if (strict) throw invalidArgument(problem)
-      policy.warnOnce(problem, { hint: 'A handle with strict: true refuses this call.' })
-    },
   }
-  return policy
 }
 
 function logToStandardError({ level, message, fields }: LogEntry): void {

@@ -11,7 +11,7 @@ import { parseExactJson } from '../collections/values/exact-json.ts'
 import { isError, type Reply } from '../kv/reply.ts'
 import { abortable, droppable, signalOf } from './abortable.ts'
 import { runCommand } from './blocking-commands.ts'
-import type { HandlePolicy, HandleTransport } from './handle-policy.ts'
+import type { HandleTransport } from './handle-policy.ts'
 import { errorOf } from './reply-error.ts'
 import { trace } from './tracing.ts'
 import type { Transport } from './transport.ts'
@@ -19,7 +19,6 @@ import type { Transport } from './transport.ts'
 const SCAN_PAGE_KEYS = 5_000
 
 export function createKeys(thread: HandleTransport): Keys {
-  const written = (key: Argument): Argument => checkWrittenKey(thread.policy, key)
   const send = async (args: readonly Argument[], options?: unknown): Promise<Reply> =>
     orThrow(await droppable(thread, options).call('command', encodeCommand(args)))
   const run = async <Result extends CommandReply>(
@@ -27,7 +26,7 @@ export function createKeys(thread: HandleTransport): Keys {
     options?: unknown,
   ): Promise<Result> => decodeReply(await send(args, options)) as Result
   const set: Keys['set'] = async (key, value, options = {}) =>
-    (await send(['set', written(key), value, ...setFlags(options)], options)) !== null
+    (await send(['set', checkWrittenKey(key), value, ...setFlags(options)], options)) !== null
   const texts = createKeyReplies(thread, bytesToUtf8)
   const bytes = createKeyReplies<Uint8Array>(thread, bytesToBuffer)
   return {
@@ -44,13 +43,13 @@ export function createKeys(thread: HandleTransport): Keys {
     revision: async (key: Argument, options?: ReadOptions) =>
       orThrow(await abortable(thread, options).call('revision', encodeArgument(key))) as number | null,
     increment: async (key, by = 1, options?: unknown) =>
-      run<number | bigint>(['incrby', written(key), integer('the increment', by)], options),
+      run<number | bigint>(['incrby', checkWrittenKey(key), integer('the increment', by)], options),
     expire: async (key, ttlMs, options) =>
       (await send(['pexpire', key, integer('ttlMs', ttlMs)], options)) === 1,
     async setFields(key, fields, options) {
       if (!isPlainObject(fields)) throw invalidArgument('setFields() takes an object of fields')
       const pairs = Object.entries(fields).flat()
-      return pairs.length === 0 ? 0 : run<number>(['hset', written(key), ...pairs], options)
+      return pairs.length === 0 ? 0 : run<number>(['hset', checkWrittenKey(key), ...pairs], options)
     },
   }
 }
@@ -111,13 +110,13 @@ async function sendCommand(
 }
 
 /**
- * Returns the key, after a warning or refusal if it has an unpaired surrogate. Like other Redis clients, the library
+ * Returns the key, or throws if it has an unpaired surrogate. Like other Redis clients, the library
  * encodes all of those as U+FFFD, so different keys could collide.
  */
-export function checkWrittenKey(policy: HandlePolicy, key: Argument): Argument {
+export function checkWrittenKey(key: Argument): Argument {
   if (typeof key === 'string' && !key.isWellFormed())
-    policy.refuseOrWarn(
-      'a key has an unpaired surrogate, which UTF-8 cannot encode, so it may overwrite another key',
+    throw invalidArgument(
+      'a key has an unpaired surrogate, which UTF-8 cannot encode, so it may overwrite another key; cut strings between code points, or pass key.toWellFormed()',
     )
   return key
 }

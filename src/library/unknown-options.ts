@@ -1,13 +1,11 @@
 /**
- * A misspelled option should be an error, but some calls ignored unknown options in released versions and must keep
- * working. For those calls, a strict handle refuses an unknown option, and any other warns once. All other calls refuse
- * it for every handle, with `checkOptions`.
+ * Refuses a misspelled option of the calls that would otherwise ignore it, because they pass on only the options that they
+ * know. All other calls check their own, with `checkOptions`.
  */
 import type { Collection, Collections, Database, KeyReplies, Keys, Snapshots } from '../api/api.ts'
-import { CREATE_OPTIONS, isPlainObject, unknownOptionIn } from '../api/arguments.ts'
+import { CREATE_OPTIONS, refuseUnknownOptions } from '../api/arguments.ts'
 import type { Queue } from '../api/queue-types.ts'
 import type { TransactionKeys } from '../api/transaction-types.ts'
-import type { HandlePolicy } from './handle-policy.ts'
 
 /** The parameters of up to four overloads. */
 type ParametersOf<Method> = Method extends {
@@ -87,6 +85,8 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     insert: [1, { onConflict: true, returning: true, ...WRITE }],
     upsert: [1, { by: true, update: true, returning: true, ...WRITE }],
     update: [2, { limit: true, returning: true, ...WRITE }],
+    updateMany: [2, { limit: true, returning: true, ...WRITE }],
+    deleteMany: [1, { limit: true, returning: true, ...WRITE }],
     delete: [1, { limit: true, returning: true, ...WRITE }],
     createIndex: [1, { unique: true, ignoreCase: true, where: true }],
     dropIndex: [1, { permanent: true, ignoreCase: true, where: true }],
@@ -132,18 +132,14 @@ const GUARDS = new Map(
 )
 
 /** Wraps the methods of `handle` in place, so that each checks its options first. */
-export function guardOptions<Handle extends object>(
-  policy: HandlePolicy,
-  kind: keyof Handles,
-  handle: Handle,
-): Handle {
+export function guardOptions<Handle extends object>(kind: keyof Handles, handle: Handle): Handle {
   const methods = handle as Record<string, (...args: unknown[]) => unknown>
   for (const { name, position, known } of GUARDS.get(kind) ?? []) {
     const method = methods[name]
     if (method === undefined) continue
     methods[name] = (...args) => {
       try {
-        if (args.length > position) reportUnknown(policy, `${name}()`, args[position], known)
+        if (args.length > position) refuseUnknownOptions(`${name}()`, args[position], known)
       } catch (error) {
         if (SYNCHRONOUS.test(`${kind}.${name}`)) throw error
         return Promise.reject(error as Error)
@@ -154,27 +150,8 @@ export function guardOptions<Handle extends object>(
   return handle
 }
 
-/**
- * Refuses or warns of an option that is not `known`. It ignores an argument that is not an object, such as the index
- * that `batches.map(books.insert)` passes.
- */
-export function reportUnknown(
-  policy: HandlePolicy,
-  what: string,
-  options: unknown,
-  known: readonly string[] = [],
-): void {
-  const problem = isPlainObject(options) ? unknownOptionIn(what, options, known) : null
-  if (problem !== null) policy.refuseOrWarn(problem)
-}
-
 /** The check that `guardOptions` adds to one method. */
-export function checkUnknownOptions(
-  policy: HandlePolicy,
-  kind: keyof Handles,
-  method: string,
-  args: readonly unknown[],
-): void {
+export function checkUnknownOptions(kind: keyof Handles, method: string, args: readonly unknown[]): void {
   for (const { name, position, known } of GUARDS.get(kind) ?? [])
-    if (name === method && args.length > position) reportUnknown(policy, `${name}()`, args[position], known)
+    if (name === method && args.length > position) refuseUnknownOptions(`${name}()`, args[position], known)
 }

@@ -153,7 +153,9 @@ export async function setUpBackfill(
     write: async (inserts: number, deletes: number): Promise<void> => {
       await add(Array.from({ length: inserts }, (_, at) => `${idAt(at)}+`))
       if (deletes > 0)
-        await table.delete({ where: { id: { in: Array.from({ length: deletes }, (_, at) => idAt(at)) } } })
+        await table.deleteMany({
+          where: { id: { in: Array.from({ length: deletes }, (_, at) => idAt(at)) } },
+        })
     },
     /** Runs the whole step. Asserts that it has either stopped with `source` intact, or given every row its value once. */
     finish: async (db: Database, table = name): Promise<'finished' | 'stopped'> => {

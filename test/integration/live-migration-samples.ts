@@ -38,7 +38,7 @@ const copyInTransaction: Call = ({ db, a, b }) =>
 const backfillWithFax: Call = ({ backfill, a }) =>
   backfill(a, ({ name, fax }) => ({ first: [name, fax].join() }), { where: { first: null } })
 const copyInPlace = eachRow(({ a }, row) => a.update([row.id], firstOf(row)))
-const fill: Call = ({ a }) => a.update({ where: { price: null } }, { price: 1 })
+const fill: Call = ({ a }) => a.updateMany({ where: { price: null } }, { price: 1 })
 const backfillWith =
   (options: Parameters<Scene['backfill']>[2]): Call =>
   ({ backfill, a }) =>
@@ -58,7 +58,7 @@ const seed: Call = async ({ a }) => {
   assert.equal(row?.['name'], 'root')
 }
 const raise: Call = ({ transaction, a }) =>
-  transaction((tx) => tx.table(a).update({ where: { fax: 'old' } }, { price: increment(1) }), {
+  transaction((tx) => tx.table(a).updateMany({ where: { fax: 'old' } }, { price: increment(1) }), {
     name: 'raise',
   })
 const cents: Call = ({ backfill, a }) =>
@@ -136,7 +136,7 @@ export async function setUpLive(
     finish: (db: Database) => migrate(db, [...sample.before, ...sample.after]),
     async write() {
       await a.insert([3, 4, 5].map(person))
-      await a.update({ where: { name: 'n1' } }, { name: 'changed', first: null })
+      await a.updateMany({ where: { name: 'n1' } }, { name: 'changed', first: null })
     },
     async takeRows() {
       const rows = await Promise.all([a, b].map((table) => table.query({ limit: 99 })))

@@ -65,7 +65,7 @@ export async function writeAtRandom(
     () => posts.upsert([{ id, authorId: other, editorId: optional }]),
     () => posts.upsert([{ id, authorId: other, editorId: optional }]),
     () => posts.update([id], { authorId: other }),
-    () => posts.delete({ where: { authorId: other } }),
+    () => posts.deleteMany({ where: { authorId: other } }),
     () => comments.upsert([{ id, postId: other, parentId: optional }]),
     () => comments.upsert([{ id, postId: other, parentId: optional }]),
     () => invoices.upsert([{ id: 1, userId: other }]),

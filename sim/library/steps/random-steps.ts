@@ -144,7 +144,9 @@ class StepWriter {
       `if (!(await table.getBy({ tag: 't${this.#at}' }))) await table.${this.#insert()}`,
       once(`table.upsert([${this.#row(true)}])`),
       `await step.once('w${this.#at}', async () => { ${this.#eachRow('table', this.#template(COPIES)) ?? ''} })`,
-      changes && filter ? once(`table.update({ where: ${filter} }, ${changes})`) : once('table.delete([2])'),
+      changes && filter
+        ? once(`table.updateMany({ where: ${filter} }, ${changes})`)
+        : once('table.delete([2])'),
       `await db.keys.set(name + ':${this.#at}', 1)`,
     ])
   }

@@ -116,7 +116,7 @@ test('a timeout, a signal and close() end a blocking command during an outage', 
   const timed = orCode(db.keys.command('BLPOP', 'q', 20))
   const aborted = orCode(db.keys.command('BLPOP', 'q', 0, { signal: controller.signal }))
   const closed = orCode(db.keys.command('BLPOP', 'q', 0))
-  const commit = orCode(db.atomic().deleteRows('rows', { filter: 'id > 0' }).commit())
+  const commit = orCode(db.atomic().deleteManyRows('rows', { filter: 'id > 0' }).commit())
   assert.equal(await scenario.settle('the timeout', timed), 'deadlineExceeded')
   assert.equal(await scenario.settle('the commit', commit), 'deadlineExceeded')
   controller.abort({ code: 'aborted' })

@@ -52,7 +52,7 @@ test('a follower passes on the refusal of rows with its advice, and keys, reads 
     ),
   )
   await run(db.keys.set('key', 1))
-  await run(rows.delete({ filter: 'id == 1' }))
+  await run(rows.deleteMany({ filter: 'id == 1' }))
   assert.equal(await run(rows.count()), 1)
   assert.equal(await run(db.keys.get('lost')), null)
   assert.equal(leaderOf(scenario), leader)
@@ -163,8 +163,8 @@ test('large reads and writes wait their turn or are refused, and all succeed wit
       const largeCalls = [
         () => rows.query({ limit: 24 }),
         () => rows.get(DOCUMENTS.map(({ id }) => id)),
-        () => rows.update({ filter: 'id < 100' }, { seen: true }),
-        () => rows.update({ filter: 'id >= 100' }, { seen: value.slice(0, 1_024) }),
+        () => rows.updateMany({ filter: 'id < 100' }, { seen: true }),
+        () => rows.updateMany({ filter: 'id >= 100' }, { seen: value.slice(0, 1_024) }),
         () => rows.query({ orderBy: { body: 'asc' }, limit: 1_024 }),
         () => db.transaction((tx) => tx.table(rows).query({ limit: 24 })),
         () => rows.upsert(DOCUMENTS),
@@ -307,12 +307,17 @@ test('the reads of a retried commit with outbox jobs do not wait for the lease o
         t.mock.method(target, name, method, { times })
       }
       const where = { tenant: 'a' }
-      extend(CommitPlan.prototype, 'runAll', () => rival.tables.get('rows').update({ where }, { n: 1 }), 1)
+      extend(
+        CommitPlan.prototype,
+        'runAll',
+        () => rival.tables.get('rows').updateMany({ where }, { n: 1 }),
+        1,
+      )
       extend(OutboxRelay.prototype, 'check', readLargeValues)
       extend(OutboxRelay.prototype, 'deliver', readLargeValues, 1)
       const { ok } = await db
         .atomic()
-        .updateRows(rows, { where }, { text: 'x'.repeat(20_000) })
+        .updateManyRows(rows, { where }, { text: 'x'.repeat(20_000) })
         .enqueue('q', 1)
         .commit()
       assert(ok)

@@ -54,7 +54,7 @@ test('each call counts once under its shape, alone or in a batch, until it expir
       orders.query({ filter: 'status == "none"', orderBy: OPEN.orderBy, limit: 5 }),
     ])
     await orders.aggregate({ where: { total: { gt: 5 } }, sum: ['total'] })
-    await orders.update({ where: { status: 'secret' } }, { total: 1 })
+    await orders.updateMany({ where: { status: 'secret' } }, { total: 1 })
     const shape = 'where status == ? order by total desc'
     for (const [operation, expected] of Object.entries({
       query: {

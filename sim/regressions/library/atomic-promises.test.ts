@@ -96,7 +96,7 @@ test('a worker on a lagging node sees the whole commit of its job, and a search 
         const commit = writer
           .atomic()
           .command('RPUSH', 'jobs', version)
-          .deleteRows(rows, { filter: 'version >= 0' })
+          .deleteManyRows(rows, { filter: 'version >= 0' })
         for (const part of [0, 1])
           commit.upsertRows(rows, [{ id: 2 * version + part, vector: [1, part], version }])
         return commit.set('version', version).commit()

@@ -66,8 +66,12 @@ async function countExecutions(seed: string, { call, costMs, pauseMs }: Burst): 
 
 const BURSTS: Readonly<Record<string, Burst>> = {
   'long scans': { call: (rows) => rows.count(SLOW), costMs: 300 },
-  'long deletes': { call: (rows) => rows.delete(SLOW), costMs: 300 },
-  'deletes whose node pauses for a moment': { call: (rows) => rows.delete(SLOW), costMs: 300, pauseMs: 350 },
+  'long deletes': { call: (rows) => rows.deleteMany(SLOW), costMs: 300 },
+  'deletes whose node pauses for a moment': {
+    call: (rows) => rows.deleteMany(SLOW),
+    costMs: 300,
+    pauseMs: 350,
+  },
 }
 
 for (const [title, burst] of Object.entries(BURSTS))

@@ -78,7 +78,7 @@ test("a tenant's writes go to the leader of its bucket", (t) =>
       const before = lastIndexOf(1)
       const hosts = await receivers(t, WRITES, async () => {
         await rows.upsert([{ id: 1, tenant, n: 0 }])
-        await rows.update({ where: { tenant } }, { n: 1 })
+        await rows.updateMany({ where: { tenant } }, { n: 1 })
         await db.transaction((tx) => tx.table(rows).update([{ id: 1, tenant }], { n: 2 }))
       })
       const { host } = leaderOf(cluster, lastIndexOf(1) - before >= 9 ? 1 : 2)

@@ -16,7 +16,7 @@ test('the filter of a commit sees the rows of all earlier commits, also after a 
     const rows = await db.tables.create('rows', ROWS)
     const write = (version: number) => {
       const commit = db.atomic().upsertRows(rows, [{ id: version, vector: [1, 1], version }])
-      if (version % 3 > 0) commit.deleteRows(rows, { filter: 'version >= 0' })
+      if (version % 3 > 0) commit.deleteManyRows(rows, { filter: 'version >= 0' })
       return commit.command('APPEND', 'versions', version).commit()
     }
     await write(0)

@@ -72,7 +72,8 @@ for (const [title, { names, unmatched, move, counters }] of Object.entries(CASES
       })
       const commit = db.atomic()
       for (const name of names)
-        commit.updateRows(name, name === unmatched ? { where: { name: 'c' } } : [1], { n: increment(1) })
+        if (name === unmatched) commit.updateManyRows(name, { where: { name: 'c' } }, { n: increment(1) })
+        else commit.updateRows(name, [1], { n: increment(1) })
       const result = await commit.commit()
       assert.deepEqual(
         [result.ok && result.updated, attempts.callCount()],

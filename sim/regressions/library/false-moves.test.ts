@@ -66,7 +66,7 @@ const CONDITIONS: Readonly<Record<string, (rig: Rig) => Promise<unknown>>> = {
   },
   'long calls, one at a time': (rig) => {
     slowDown(rig, 1_200)
-    return inTurn(30, () => Promise.all([rig.rows.count(SLOW), rig.rows.delete(SLOW)]))
+    return inTurn(30, () => Promise.all([rig.rows.count(SLOW), rig.rows.deleteMany(SLOW)]))
   },
   'a spike of ten times the capacity': (rig) => {
     const { cluster, rows, wait } = rig
@@ -75,7 +75,7 @@ const CONDITIONS: Readonly<Record<string, (rig: Rig) => Promise<unknown>>> = {
     for (const { clock } of cluster.nodes) if (clock !== null) clock.turnMs = 10
     return Promise.all([
       mixedCalls(rig),
-      times(150, (at) => wait(10 * at).then(() => (at % 4 === 0 ? rows.count(SLOW) : rows.delete(SLOW)))),
+      times(150, (at) => wait(10 * at).then(() => (at % 4 === 0 ? rows.count(SLOW) : rows.deleteMany(SLOW)))),
     ])
   },
   "pauses of the client's event loop": async (rig) => {

@@ -12,7 +12,7 @@ test('a library that fails to load fails only the calls that analyze text with i
     await chinese.insert([{ id: 1, vector: [1, 0], text: '北京市' }])
     const failure = /failed to load the analyzer library 'jieba' .*no binary/
     await assert.rejects(chinese.search('北京'), failure)
-    await assert.rejects(chinese.delete({ filter: 'not text_match(text, "北京")' }), failure)
+    await assert.rejects(chinese.deleteMany({ filter: 'not text_match(text, "北京")' }), failure)
     assert.equal((await chinese.search([1, 0])).length, 1)
     const german = await db.tables.create('german', { analyzer: 'german' })
     await german.insert([{ id: 1, text: 'Häuser' }])
@@ -27,7 +27,7 @@ test('after a transient load failure, searches and filters see the rows that wer
       const texts = await db.tables.create(name, { analyzer: 'german' })
       await texts.insert(['Häuser', 'Haus', 'Buch'].map((text, id) => ({ id, text })))
       await texts.upsert([{ id: 3, text: 'Haus und Hof' }])
-      await texts.delete({ filter: 'id == 1' })
+      await texts.deleteMany({ filter: 'id == 1' })
       return texts
     }
     let isFailing = true

@@ -21,7 +21,7 @@ test('a call that times out during a load names the table and the progress', () 
       await assert.rejects(table.count(), { code: 'deadlineExceeded', message })
       await assert.rejects(table.get([1]), { code: 'deadlineExceeded', message })
     }
-    await assert.rejects(orders.delete({ where: { cents: 9 } }), { code: 'outcomeUnknown', message })
+    await assert.rejects(orders.deleteMany({ where: { cents: 9 } }), { code: 'outcomeUnknown', message })
     secondPage.resolve()
     assert.equal(await patient.count(), 4)
   }))

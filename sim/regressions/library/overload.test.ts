@@ -275,7 +275,7 @@ scenario(
   'max-read-time ends a read without a retry, but no write',
   { node: { maxReadTimeMs: 1_000 } },
   async ({ rows, scans, outcome }) => {
-    const calls = [rows.count(SLOW), rows.aggregate(SLOW), rows.get([0]), rows.update(SLOW, { n: 1 })]
+    const calls = [rows.count(SLOW), rows.aggregate(SLOW), rows.get([0]), rows.updateMany(SLOW, { n: 1 })]
     assert.deepEqual(await Promise.all(calls.map(outcome)), [
       'readTimeout 1',
       'readTimeout 1',

@@ -69,7 +69,7 @@ for (const holdClusterVersion of [7, 8])
         ] as const)
           await db.transaction(async (tx) => {
             assert.equal(tx.attempt, 1, `${table}: ${updated} updated, ${read} read`)
-            await tx.table(table).update({ where: { id: { lt: updated } } }, { n: read })
+            await tx.table(table).updateMany({ where: { id: { lt: updated } } }, { n: read })
             assert.equal((await tx.table(table).query({ where: { id: { lt: read } } })).length, read)
           })
       }

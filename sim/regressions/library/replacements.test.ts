@@ -47,7 +47,7 @@ function afterMistake(script: (scenario: Scenario) => Promise<void>, node: objec
     const table = await db.tables.create('rows', OPTIONS)
     await table.insert([{ value: 1 }, { value: 2 }])
     await db.snapshots.create('rows', 'good')
-    await table.delete({ where: { value: 2 } })
+    await table.deleteMany({ where: { value: 2 } })
     await script({
       ...scenario,
       db,
@@ -115,7 +115,7 @@ test('a write before the seal is in the replaced rows, and later writes wait for
 test('the retry of a write to the replaced rows does not reach the restored ones', () =>
   afterMistake(async ({ cluster, table, values, replace, delayNext, wait }) => {
     delayNext('reply', 'answered', 1_000_000)
-    const updated = table.update({ where: { value: 1 } }, { value: increment(10) })
+    const updated = table.updateMany({ where: { value: 1 } }, { value: increment(10) })
     await wait(300)
     await replace()
     for (const { host } of cluster.nodes) cluster.network.reset('application', host)
@@ -130,7 +130,7 @@ test('a write that the seal divides is not retried, and leaves the restored rows
     })
     await notes.insert(Array.from({ length: 64 }, (_, id) => ({ id, tenant: id, value: 0 })))
     await db.snapshots.create('notes', 'good')
-    const update = (): Promise<number> => notes.update({ where: { value: 0 } }, { value: increment(1) })
+    const update = (): Promise<number> => notes.updateMany({ where: { value: 0 } }, { value: increment(1) })
     const divided = Promise.withResolvers<number>()
     // The first shard is sealed after the write, and the others before it.
     intercept(t, SEAL, async (proceed) => {
@@ -229,7 +229,7 @@ test('the library loads a restored table on use, unless it was released; Milvus 
     const uses: Record<string, (copy: Scenario['table']) => Promise<unknown>> = {
       reads: (copy) => Promise.all([copy.get([1]), copy.get([2]), copy.query({ where })]),
       insert: (copy) => copy.insert([{ value: 9 }]),
-      update: (copy) => copy.update({ where }, { value: 9 }),
+      update: (copy) => copy.updateMany({ where }, { value: 9 }),
       commit: (copy) =>
         db
           .atomic()

@@ -48,7 +48,7 @@ async function countTrips(scenario: ConnectScenario, host: string): Promise<Reco
     get: (id) => counters.get([id]),
     update: (id) => counters.update([id], { hits: increment(1) }),
     'update without a match': (id) => counters.update([-id], { hits: 1 }),
-    'update by filter': () => counters.update({ where: { tenant: 'a' } }, { hits: 2 }),
+    'update by filter': () => counters.updateMany({ where: { tenant: 'a' } }, { hits: 2 }),
     'strict upsert': (id) => counters.upsert([row(id)]),
     'atomic commit': (id) => db.atomic().set('key', 'value').updateRows(counters, [id], { hits: 3 }).commit(),
     delete: (id) => counters.delete([id]),

@@ -50,7 +50,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
       { id, n: 2 },
     ])
     assert.deepEqual(
-      [added.length, await lost(() => rows.delete({ where: { n: 5 } }, { returning: true }))],
+      [added.length, await lost(() => rows.deleteMany({ where: { n: 5 } }, { returning: true }))],
       [1, added],
     )
     const result = await lost(() =>
@@ -73,7 +73,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
     await wait(2_000)
     delayNext('request', 'Insert', 5_000)
     await assert.rejects(rows.insert([{ n: 7 }]), VIOLATION)
-    await other.tables.get('rows').delete({ where: { n: 7 } })
+    await other.tables.get('rows').deleteMany({ where: { n: 7 } })
     await wait(6_000)
     assert.equal(await rows.count(), 1)
 
@@ -292,11 +292,11 @@ test('a delete by filter notices a row that starts to match, and finishes even i
     beforeNextWrite(t, () => same.insert([{ id: 1, n: 1 }]))
     await db
       .atomic()
-      .deleteRows(rows, { where: { n: 1 } })
+      .deleteManyRows(rows, { where: { n: 1 } })
       .upsertRows(rows, [{ id: 2, n: 1 }])
       .commit()
     beforeNextWrite(t, () => same.insert([{ id: 3, n: 1 }]))
-    assert.deepEqual(await rows.delete(positive, { returning: [] }), [{ id: 2 }, { id: 3 }])
+    assert.deepEqual(await rows.deleteMany(positive, { returning: [] }), [{ id: 2 }, { id: 3 }])
     await rows.insert([{ id: 4, n: 1 }])
     let attempts = 0
     const slowly = async (): Promise<void> => {
@@ -307,7 +307,7 @@ test('a delete by filter notices a row that starts to match, and finishes even i
     beforeNextWrite(t, slowly)
     // The first plan precedes the conflict loop, which times the next two.
     // A negation conflicts with every write.
-    assert.deepEqual([await rows.delete({ where: { n: { ne: 0 } } }), attempts], [1, 4])
+    assert.deepEqual([await rows.deleteMany({ where: { n: { ne: 0 } } }), attempts], [1, 4])
   }))
 
 test('a loop of calls in a transaction reads only the earlier writes that each call matches', ({ mock }) =>
@@ -323,7 +323,7 @@ test('a loop of calls in a transaction reads only the earlier writes that each c
       const own = tx.table(rows)
       for (let id = 0; id < 40; id++) {
         assert.deepEqual(await own.insert([{ id, n: 0, name: `u${id}`, size: 0.5 }], ignore), [id])
-        assert.equal(await own.update({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
+        assert.equal(await own.updateMany({ where: { name: `u${id}`, n: 0 } }, { n: 1 }), 1)
       }
       assert.deepEqual(
         await own.insert(
@@ -466,8 +466,8 @@ test('a collection with several shards takes transactions and onConflict, but no
     assert.deepEqual(await rows.insert(of(1, 2, 3, 4, 5), { onConflict: 'ignore' }), [1, 2, 4, 5])
     const seen = await db.transaction(async (tx) => {
       await tx.table(rows).insert(of(6, 7))
-      await tx.table(rows).update({ where: { id: { gt: 3 } } }, { serial: increment(-10) })
-      return tx.table(rows).delete({ where: { serial: { lt: 2 } } }, { returning: [] })
+      await tx.table(rows).updateMany({ where: { id: { gt: 3 } } }, { serial: increment(-10) })
+      return tx.table(rows).deleteMany({ where: { serial: { lt: 2 } } }, { returning: [] })
     })
     assert.deepEqual([seen.map(({ id }) => id), await rows.count()], [[1, 4, 5, 6, 7], 2])
     await assert.rejects(rows.createIndex('serial', { unique: true }), /requires one shard/)

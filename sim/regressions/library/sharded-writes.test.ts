@@ -21,7 +21,7 @@ test('a retried write to several tenants applies once, and returns its original 
     loseNextReply()
     await Promise.all(rows.map((row) => db.atomic().updateRows(table, [row], changes).commit()))
     loseNextReply()
-    assert.equal(await table.delete({ where: { n: 2 } }), TENANTS.length)
+    assert.equal(await table.deleteMany({ where: { n: 2 } }), TENANTS.length)
   }))
 
 test('reads by tenant or ID use an index that the table does not declare', () =>

@@ -49,11 +49,11 @@ scenario('two deletes with a limit remove different rows', PLAIN, async (db) => 
   const rows = db.tables.get('rows')
   for (const selection of [[1, 2, 3], { where: { serial: 0 } }]) {
     await rows.upsert([1, 2, 3].map((id) => rowOf(id, 0)))
-    await db
-      .atomic()
-      .deleteRows(rows, selection, { limit: 1 })
-      .deleteRows(rows, selection, { limit: 1 })
-      .commit()
+    const commit = db.atomic()
+    for (let count = 0; count < 2; count++)
+      if (Array.isArray(selection)) commit.deleteRows(rows, selection, { limit: 1 })
+      else commit.deleteManyRows(rows, selection, { limit: 1 })
+    await commit.commit()
     assert.deepEqual(await rows.get([1, 2, 3], { fields: ['id'] }), [{ id: 3 }])
   }
 })
@@ -86,7 +86,7 @@ scenario(
       const result = await db
         .atomic()
         .insertRows('rows', inserted)
-        .updateRows('rows', { where }, { n: increment(1) })
+        .updateManyRows('rows', { where }, { n: increment(1) })
         .commit()
       assert.deepEqual(result.ok && result.updated, [length])
       assert.equal(await db.tables.get('rows').count({ where: { ...where, n: 1 } }), length)

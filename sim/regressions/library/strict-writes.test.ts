@@ -54,7 +54,7 @@ test('a strict upsert and a write with a limit apply once after a lost reply', (
       () => older.upsert([{ id: 1, email: 'b' }]),
       async () => (await tables.create('users', NEWER)).update([1], { email: 'c' }),
     )
-    assert.equal(await retried(() => older.delete({ where: { email: 'a' } }, { limit: 1 })), 1)
+    assert.equal(await retried(() => older.deleteMany({ where: { email: 'a' } }, { limit: 1 })), 1)
     assert.deepEqual(await older.query({ limit: 9 }), [
       { id: 1, email: 'c' },
       { id: 3, email: 'a' },

@@ -73,7 +73,7 @@ const beforeReturn = (step: () => Promise<unknown>) => async (run: () => Promise
   return result
 }
 
-const bump = (db: Database) => db.atomic().updateRows('rows', { where: KEY }, { n: increment(1) })
+const bump = (db: Database) => db.atomic().updateManyRows('rows', { where: KEY }, { n: increment(1) })
 const counter = async (db: Database) => (await db.tables.get('rows', PLAIN).getBy(KEY))?.n
 const jobsOf = (db: Database, queue = 'q') => waitingJobs(db, queue)
 const dataOf = async (db: Database, queue = 'q') => (await jobsOf(db, queue)).map(({ data }) => data)

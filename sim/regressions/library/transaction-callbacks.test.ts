@@ -9,9 +9,9 @@ const NEVER = new Promise<never>(() => {})
 const add = (tx: Transaction, id: number, by: number) => tx.table('rows').update([id], { n: increment(by) })
 const duplicate = (tx: Transaction) => tx.table('rows').insert([{ id: 1, n: 0 }], { onConflict: 'error' })
 
-async function setUp({ connect, wait }: ConnectScenario, strict: boolean) {
+async function setUp({ connect, wait }: ConnectScenario) {
   const warnings: string[] = []
-  const db = await connect(undefined, { strict, onLog: ({ message }) => void warnings.push(message) })
+  const db = await connect(undefined, { onLog: ({ message }) => void warnings.push(message) })
   const rows = await db.tables.create('rows', { schema: { n: 'integer' } })
   await rows.insert([1, 2].map((id) => ({ id, n: 0 })))
   const other = (await connect()).tables.get('rows')
@@ -19,15 +19,9 @@ async function setUp({ connect, wait }: ConnectScenario, strict: boolean) {
   return { db, rows, wait, warnings, edit, values: async () => (await rows.get([1, 2])).map(({ n }) => n) }
 }
 
-function scenario(
-  name: string,
-  script: (parts: Awaited<ReturnType<typeof setUp>>) => Promise<void>,
-  strict = false,
-): void {
+function scenario(name: string, script: (parts: Awaited<ReturnType<typeof setUp>>) => Promise<void>): void {
   const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
-  test(name, () =>
-    runConnected({ seed: name, nodes: 1, node }, async (parts) => script(await setUp(parts, strict))),
-  )
+  test(name, () => runConnected({ seed: name, nodes: 1, node }, async (parts) => script(await setUp(parts))))
 }
 
 scenario(
@@ -79,8 +73,7 @@ scenario('an unawaited function commits whole', async ({ db, wait, values, warni
     await tx.table('rows').get([1, 2])
     for (const pauseMs of [0, 50]) void pay(tx, pauseMs)
   })
-  await db.transaction((tx) => void pay(tx).then(() => NEVER))
-  assert.deepEqual(await values(), [-5, 5])
+  assert.deepEqual(await values(), [-4, 4])
   assert.equal(warnings.filter((one) => one.includes('await each')).length, 1)
 })
 
@@ -108,7 +101,7 @@ scenario(
 )
 
 scenario(
-  'a strict handle refuses writes outside tx, but only inside the callback',
+  'a handle refuses writes outside tx, but only inside the callback',
   async ({ db, rows, wait, values }) => {
     const writes = [
       () => rows.update([1], { n: increment(1) }),
@@ -133,23 +126,6 @@ scenario(
       return { later: wait(100).then(() => db.keys.increment('key')) }
     })
     assert.deepEqual(await Promise.all([db.keys.increment('key'), later, slow]), [1, 2, undefined])
-  },
-  true,
-)
-
-scenario(
-  'another handle warns of repeated outside writes, and its error counts them',
-  async ({ db, rows, values, warnings }) => {
-    await db.transaction(() => db.keys.set('key', 1))
-    assert.equal(warnings.length, 0)
-    const debit = (tx: Transaction) =>
-      tx
-        .table(rows)
-        .get([1])
-        .then(() => rows.update([1], { n: increment(1) }))
-    const error = await db.transaction(debit, { deadlineMs: 500 }).catch(String)
-    assert.match(String(error), new RegExp(`outside tx were applied in ${(await values())[0]} of its runs`))
-    assert.equal(warnings.length, 1)
   },
 )
 

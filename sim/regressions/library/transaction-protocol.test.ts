@@ -329,7 +329,7 @@ scenario(
 scenario('a read that has seen a row of the transaction has no guard', async ({ run, outside }) => {
   await outside.update([1], { n: 1 })
   const result = await run(async (rows, tx) => {
-    await rows.update({ where: { n: 1 } }, { n: increment(6) })
+    await rows.updateMany({ where: { n: 1 } }, { n: increment(6) })
     // At the commit, the update still changes one row, but another one.
     if (tx.attempt === 1)
       await outside.upsert([

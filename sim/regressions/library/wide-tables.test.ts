@@ -23,7 +23,7 @@ test('every node serves a table of 512 fields, and refuses another field', () =>
     const row = { id: 1, ...fieldsOf(511, (at) => (at % 7 === 0 ? null : at)) }
     await wide.insert([row])
     await assert.rejects(wide.insert([{ id: 2, f300: 300 }]), { code: 'uniqueViolation' })
-    await db.transaction((tx) => tx.table(wide).update({ where: { f509: 509 } }, { f510: -1 }))
+    await db.transaction((tx) => tx.table(wide).updateMany({ where: { f509: 509 } }, { f510: -1 }))
     await db.tables.rebuild('wide', tableOf(512))
     for (const { host } of cluster.nodes)
       assert.deepEqual(await (await connect(host)).tables.get('wide').get([1]), [{ ...row, f510: -1 }])

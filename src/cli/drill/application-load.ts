@@ -53,7 +53,7 @@ export class ApplicationLoad {
   async start(url: string): Promise<void> {
     for (let number = 1; number <= INSTANCES; number++) {
       const name = `instance-${number}`
-      const db = await this.#library.connect(url, { strict: true })
+      const db = await this.#library.connect(url, {})
       const posts = await db.tables.create('posts', POSTS)
       this.#instances.push({ name, db, posts, visits: new CheckedCounter(), views: new CheckedCounter() })
       await posts.insert([{ ...NEW_POST, slug: name }])
@@ -79,7 +79,7 @@ export class ApplicationLoad {
   #startVisitors({ name, db, posts, visits, views }: Instance): void {
     const countView = async (): Promise<number> => {
       const changes = { views: this.#library.increment(1) }
-      const [post] = await posts.update({ where: { slug: name } }, changes, { returning: ['views'] })
+      const [post] = await posts.updateMany({ where: { slug: name } }, changes, { returning: ['views'] })
       return post?.views ?? 0
     }
     const calls = {
@@ -94,7 +94,7 @@ export class ApplicationLoad {
     const worker = db.queues.get<{ slug: string }>(name).work(
       (job) =>
         db.transaction(async (tx) => {
-          await tx.table(posts).update({ where: job.data }, { announcements: this.#library.increment(1) })
+          await tx.table(posts).updateMany({ where: job.data }, { announcements: this.#library.increment(1) })
           tx.complete(job)
         }),
       { onError: (error) => this.callers.recordFailure('worker', error) },

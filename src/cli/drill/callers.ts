@@ -156,7 +156,7 @@ export async function auditThrough(
 ): Promise<Audit> {
   const audits: Audit[] = []
   for (const url of urls) {
-    const db = await connect(url, { strict: true })
+    const db = await connect(url, {})
     try {
       audits.push(await audit(db))
     } finally {

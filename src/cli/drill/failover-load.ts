@@ -92,7 +92,7 @@ export class FailoverLoad {
     const emit = (name: string): void => {
       if (name === 'retry') this.#retries += 1
     }
-    const db = await connectDatabase(url, { strict: true }, { policy: POLICY, env: ENV, emit })
+    const db = await connectDatabase(url, {}, { policy: POLICY, env: ENV, emit })
     this.#handles.push(db)
     return db
   }

@@ -217,7 +217,7 @@ export class LoadedCluster extends FaultCluster {
   }
 
   async #withDatabase<Result>(use: (db: Database) => Promise<Result>): Promise<Result> {
-    const db = await connectDatabase(this.url(this.running), { strict: true, deadlineMs: LOAD_DEADLINE_MS })
+    const db = await connectDatabase(this.url(this.running), { deadlineMs: LOAD_DEADLINE_MS })
     try {
       return await use(db)
     } finally {

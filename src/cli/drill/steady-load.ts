@@ -56,7 +56,7 @@ export class SteadyLoad {
   }
 
   async start(url: string, writesPerSecond: number): Promise<void> {
-    const db = await connectDatabase(url, { strict: true })
+    const db = await connectDatabase(url, {})
     this.#db = db
     for (let reader = 0; reader < READERS; reader++) this.callers.add(() => this.#read(db))
     this.#startMs = performance.now()

@@ -86,19 +86,20 @@ export class Journal {
     const isDead = this.#nodeId !== undefined && nodeId !== this.#nodeId
     return (
       (isDead || nowMs - this.#seen.sinceMs >= LOCK_TIMEOUT_MS) &&
-      (await this.#rows.update({ where: held }, { value })) === 1
+      (await this.#rows.updateMany({ where: held }, { value })) === 1
     )
   }
 
   /** Shows that the holder is alive. Returns false if another process has taken the lock. */
   async renew(): Promise<boolean> {
     return (
-      (await this.#rows.update({ where: { id: LOCK, value: this.#owner } }, { count: increment(1) })) === 1
+      (await this.#rows.updateMany({ where: { id: LOCK, value: this.#owner } }, { count: increment(1) })) ===
+      1
     )
   }
 
   async unlock(): Promise<void> {
-    await this.#rows.delete({ where: { id: LOCK, value: this.#owner } })
+    await this.#rows.deleteMany({ where: { id: LOCK, value: this.#owner } })
   }
 
   /** Records the step, and deletes its entries. False if another process has taken the lock. */
@@ -108,7 +109,7 @@ export class Journal {
     if (!(await this.#writeLocked([row], ids))) return false
     // These rows may be too many for one transaction. They go last, because a step that is not recorded needs them to run again.
     if (entries.some(({ call }) => call === 'backfill'))
-      await this.#rows.delete(startingWith(passedPrefix(name)))
+      await this.#rows.deleteMany(startingWith(passedPrefix(name)))
     return true
   }
 
@@ -156,7 +157,7 @@ export class Journal {
         ])
       }),
       erasePassed: AsyncLocalStorage.bind(async (backfill: string) => {
-        await this.#rows.delete(startingWith(`${passedPrefix(name)} ${digestOf(backfill)}`))
+        await this.#rows.deleteMany(startingWith(`${passedPrefix(name)} ${digestOf(backfill)}`))
       }),
       passed: AsyncLocalStorage.bind(async (backfill: string) => {
         const passed = { batches: [] as string[], count: 0 }

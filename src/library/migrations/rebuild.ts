@@ -93,7 +93,7 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
       transport.env.uniqueId().slice(0, TOKEN_CHARS),
       currentStep(),
     ]
-    const { stored, rules } = splitOptions(options, transport.policy)
+    const { stored, rules } = splitOptions(options)
     const request = { transport, get, name, options: stored, rules, transform, settings, token }
     await (step === undefined ? rebuild(request, key) : outsideStep(() => rebuildInStep(request, key, step)))
     return handle

@@ -60,11 +60,7 @@ export function createQueues(transport: BatchingTransport & HandleTransport, nod
     ...traced<Omit<Queue<unknown>, 'work'>>(
       'queue',
       {
-        ...guardOptions(
-          transport.policy,
-          'queue',
-          createQueue(transport, checkText('the name of a queue', name)),
-        ),
+        ...guardOptions('queue', createQueue(transport, checkText('the name of a queue', name))),
         name,
         async add(data, options) {
           const command = addCommand(name, data, withoutSignal(options)).map(encodeArgument)

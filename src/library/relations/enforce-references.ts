@@ -14,7 +14,6 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { partsOf } from '../../api/write-arguments.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
-import type { HandlePolicy } from '../handle-policy.ts'
 import type { RunStatement } from '../tables/declaration.ts'
 import { rowChanges } from '../tables/row-changes.ts'
 import { batchesOf, type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
@@ -34,7 +33,6 @@ type Keys = { readonly reference: Reference; readonly keys: readonly JoinKey[] }
 
 export class EnforcedWrite {
   readonly #run: RunStatement
-  readonly #policy: HandlePolicy
   /** The keys of deleted parents, whose children still need their action. */
   readonly #deleted: Keys[] = []
   /** The keys that must end with a parent or without children. */
@@ -42,9 +40,8 @@ export class EnforcedWrite {
   /** The keys to which written children refer, each of which must end with a parent. */
   readonly #referring: Keys[] = []
 
-  constructor(run: RunStatement, policy: HandlePolicy) {
+  constructor(run: RunStatement) {
     this.#run = run
-    this.#policy = policy
   }
 
   /** Resolves with the result of `change` alone. */
@@ -110,13 +107,14 @@ export class EnforcedWrite {
 
   async #applyAction({ reference, keys }: Keys): Promise<void> {
     const { source, from, onDelete } = reference
-    const changes = rowChanges(source.handle.name, source.declaration, this.#policy)
+    const changes = rowChanges(source.handle.name, source.declaration)
     const nulls = Object.fromEntries(clearedFields(reference).map((name) => [name, null]))
     // Unless the referenced fields are the key, another row may have the same values, and remain their parent.
     const lost = refersToKey(reference) ? keys : await this.#withoutParent(reference, keys)
     for (const batch of inBatches(lost)) {
-      const children = { where: { and: whereKeyIn(from, batch) } } as never
-      const change = onDelete === 'cascade' ? changes.delete(children) : changes.update(children, nulls)
+      const children = { where: { and: whereKeyIn(from, batch) } }
+      const change =
+        onDelete === 'cascade' ? changes.deleteMany(children) : changes.updateMany(children, nulls)
       // The children's `onUpdate` may assign another reference.
       const assigned = childReferences(source, change).filter(
         (other) => !other.from.some((name) => Object.hasOwn(nulls, name)),

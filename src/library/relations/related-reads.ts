@@ -181,7 +181,7 @@ async function search({ table, subject, options, run, signal }: Call, plain: Pla
     const found = await run(async (matcher) => {
       const rows = await matcher.query(table, among, {}, fieldsToRead(output))
       const byKey = new Map(rows.map((row) => [textIn(row, key), row]))
-      // A strict handle has removed the shard key, because a wrapper has replaced `fields`.
+      // The handle has removed the shard key, because a wrapper has replaced `fields`.
       if (byKey.size < rows.length)
         throw invalidArgument(
           `the hits of '${table.handle.name}' lack its shard key, and several tenants have their IDs; declare the shard key in the handle's schema`,

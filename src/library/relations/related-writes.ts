@@ -49,7 +49,7 @@ export function enforcerOf(transport: HandleTransport, table: Table): Enforcer |
     concerns: (change) => childReferences(table, change).length + parentReferences(table, change).length > 0,
     async run(change, run) {
       await (expiryCheck ??= checkExpiry())
-      return new EnforcedWrite(run, transport.policy).run(table, change).catch(explainLimit(change))
+      return new EnforcedWrite(run).run(table, change).catch(explainLimit(change))
     },
   }
 }
@@ -79,8 +79,8 @@ export function relatedWrites(
   // A method that no reference concerns stays, so that an application's wrapper around it still runs.
   const mayAssign = table.parents.length > 0 || parentReferences(table, ['Upsert', name, [], []]).length > 0
   const replaced = [
-    ...(mayAssign ? ['insert', 'upsert', 'update'] : []),
-    ...(table.children.length > 0 ? ['delete'] : []),
+    ...(mayAssign ? ['insert', 'upsert', 'update', 'updateMany'] : []),
+    ...(table.children.length > 0 ? ['delete', 'deleteMany'] : []),
   ]
   const methods = Object.entries(handle).filter(([method]) => replaced.includes(method))
   return traced('collection', Object.fromEntries(methods), name)

@@ -13,7 +13,7 @@ export type Table = {
   readonly handle: Collection
   readonly declaration: Declaration
   /**
-   * Reads like `handle`, but keeps the fields that a strict handle does not declare. The shard key may be one of them, and
+   * Reads like `handle`, but keeps the fields that the handle does not declare. The shard key may be one of them, and
    * is part of a row's key. `attach` removes those fields from the results.
    */
   readonly reader: Collection

@@ -6,7 +6,6 @@ import { parseSchema, type SchemaField } from '../../api/field-types.ts'
 import type { Statement } from '../../api/operations/transaction-statements.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { FieldRules, type HandleOptions, hasRules } from '../field-rules.ts'
-import type { HandlePolicy } from '../handle-policy.ts'
 import type { Transport } from '../transport.ts'
 import type { SchemaFollower } from './schema-follower.ts'
 import { type DeclaredUnique, declaredUnique } from './unique-options.ts'
@@ -18,7 +17,7 @@ export type Declaration = {
   readonly shardBy?: string | undefined
   readonly unique?: readonly DeclaredUnique[] | undefined
   readonly expiryField?: string | undefined
-  /** The only fields that a strict handle reads and writes, including `id`, `vector` and `text`. Null for any other handle. */
+  /** The only fields that the handle reads and writes, including `id`, `vector` and `text`. Null for a handle without a schema. */
   readonly strictFields: readonly string[] | null
   /** Null unless the handle generates or validates a field. */
   readonly rules: FieldRules | null
@@ -56,7 +55,7 @@ export type ReadScope = {
 
 export const UNTYPED: Declaration = { fields: [], names: [], strictFields: null, rules: null }
 
-export function declarationOf(options: HandleOptions | undefined, { isStrict }: HandlePolicy): Declaration {
+export function declarationOf(options: HandleOptions | undefined): Declaration {
   if (options?.schema === undefined) {
     if (hasRules(options))
       throw invalidArgument('onUpdate, validate and a function in defaults require a schema')
@@ -73,16 +72,16 @@ export function declarationOf(options: HandleOptions | undefined, { isStrict }: 
     shardBy: options.shardBy,
     expiryField: options.expiryField ?? undefined,
     unique: declaredUnique(options, fields),
-    strictFields: isStrict ? names : null,
+    strictFields: names,
     rules,
   }
 }
 
 /** Separates the rules of a handle from the options that the node receives. */
-export function splitOptions(
-  options: HandleOptions,
-  policy: HandlePolicy,
-): { readonly stored: HandleOptions; readonly rules: FieldRules | null } {
-  const { rules } = hasRules(options) ? declarationOf(options, policy) : UNTYPED
+export function splitOptions(options: HandleOptions): {
+  readonly stored: HandleOptions
+  readonly rules: FieldRules | null
+} {
+  const { rules } = hasRules(options) ? declarationOf(options) : UNTYPED
   return { stored: rules?.storedOptions ?? options, rules }
 }

@@ -8,18 +8,19 @@ import type { ChangeOptions, ChangeResult, RowChange } from '../../api/operation
 import type { Amount } from '../../collections/executor/increments.ts'
 import { setMember } from '../../collections/values/stored-values.ts'
 import { withoutSignal } from '../abortable.ts'
-import type { HandlePolicy } from '../handle-policy.ts'
 import type { Transport } from '../transport.ts'
 import type { Declaration } from './declaration.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
-import { refuseNullOperands } from './strict-conditions.ts'
+import { checkSelection, type SelectingMethod } from './strict-conditions.ts'
 
-export type Selection = readonly RowKey[] | Filter
+type Selection = readonly RowKey[] | Filter
 
 export type RowChanges = {
   put(method: 'Insert' | 'Upsert', rows: readonly object[], options?: unknown): RowChange
-  update(rows: Selection, changes: object, options?: unknown): RowChange
-  delete(rows: Selection, options?: unknown): RowChange
+  update(ids: unknown, changes: unknown, options?: unknown): RowChange
+  updateMany(condition: unknown, changes: unknown, options?: unknown): RowChange
+  delete(ids: unknown, options?: unknown): RowChange
+  deleteMany(condition: unknown, options?: unknown): RowChange
 }
 
 type Convert = (rows: readonly object[]) => Row[]
@@ -33,19 +34,19 @@ export function hasGeneratedIds(rows: object): boolean {
 
 /**
  * Returns the builders for one table. A caller that keeps a change after the call has returned passes `copy`, which is
- * applied to each value.
+ * applied to each value. `suffix` completes the names of the methods in errors, as in `deleteRows()`.
  */
 export function rowChanges(
   name: string,
   declaration: Declaration,
-  policy: HandlePolicy,
   copy?: (value: unknown) => unknown,
+  suffix: '' | 'Rows' = '',
 ): RowChanges {
   const { fields, strictFields, rules } = declaration
   const required = requiredNames(fields)
-  const selected = (rows: Selection): Selection => {
+  const selected = (method: SelectingMethod, rows: unknown): Selection => {
     const plain = toPlainData(rows, 'IDs and filter values')
-    if (policy.isStrict) refuseNullOperands(plain)
+    checkSelection(method, suffix, plain)
     return (copy?.(plain) ?? plain) as Selection
   }
   const converted: Convert = (rows) => {
@@ -53,9 +54,15 @@ export function rowChanges(
     if (strictFields !== null) for (const row of plain) refuseUndeclared(row, strictFields)
     return plain
   }
+  const update = (rows: Selection, input: unknown, options: unknown): RowChange => {
+    if (!isPlainObject(input)) throw invalidArgument('update() takes an object with the new values')
+    const { changes, increments } = updateOf(input, 'the update', declaration, converted)
+    const checked = Object.values(changes).includes(null) ? required : []
+    return ['Update', name, rows, checked, { changes, increments, ...withLimit(options) }]
+  }
   return {
     put(method, given, options) {
-      if (method === 'Upsert') warnOfUndefinedUpdate(policy, name, options)
+      if (method === 'Upsert') refuseUndefinedUpdate(options)
       if (
         method === 'Upsert' &&
         isPlainObject(options) &&
@@ -83,26 +90,19 @@ export function rowChanges(
       // Send the names of the required fields only if a row lacks one. The node needs them for nothing else.
       return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
     },
-    update(rows, input, options) {
-      if (!isPlainObject(input)) throw invalidArgument('update() takes an object with the new values')
-      const { changes, increments } = updateOf(input, 'the update', declaration, converted)
-      return [
-        'Update',
-        name,
-        selected(rows),
-        Object.values(changes).includes(null) ? required : [],
-        { changes, increments, ...withLimit(options) },
-      ]
-    },
-    delete: (rows, options) => ['Delete', name, selected(rows), [], withLimit(options)],
+    update: (ids, input, options) => update(selected('update', ids), input, options),
+    updateMany: (rows, input, options) => update(selected('updateMany', rows), input, options),
+    delete: (ids, options) => ['Delete', name, selected('delete', ids), [], withLimit(options)],
+    deleteMany: (rows, options) => ['Delete', name, selected('deleteMany', rows), [], withLimit(options)],
   }
 }
 
-/** A strict handle only warns too, because an application may pass undefined on purpose. */
-function warnOfUndefinedUpdate(policy: HandlePolicy, name: string, options: unknown): void {
-  if (!isPlainObject(options) || !('update' in options) || options['update'] !== undefined) return
-  const hint = 'Pass update: {} to leave a stored row unchanged, or omit the option to overwrite it.'
-  policy.warnOnce(`an upsert into '${name}' has update: undefined, so it overwrites a stored row`, { hint })
+/** An undefined `update` may stand for "change nothing" or for "take the given fields", so the handle does not guess. */
+function refuseUndefinedUpdate(options: unknown): void {
+  if (isPlainObject(options) && 'update' in options && options['update'] === undefined)
+    throw invalidArgument(
+      'the option update of an upsert is undefined; pass update: {} to leave a stored row unchanged, or omit the option to give it the fields of the new row',
+    )
 }
 
 /** Applies the rules to the new values of a stored row, and separates the increments. `what` names the values in errors. */
@@ -178,7 +178,10 @@ function hasValues(row: Row, names: readonly string[]): boolean {
 
 function refuseUndeclared(row: Row, declared: readonly string[]): void {
   const name = Object.keys(row).find((each) => !declared.includes(each) && row[each] !== undefined)
-  if (name !== undefined) throw invalidArgument(`the schema of this strict handle has no field '${name}'`)
+  if (name !== undefined)
+    throw invalidArgument(
+      `the schema of this handle has no field '${name}'; declare it there, or use a handle without a schema`,
+    )
 }
 
 function withLimit(options: unknown): ChangeOptions {

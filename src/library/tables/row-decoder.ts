@@ -13,7 +13,7 @@ export type RowDecoder = (row: Row, selected: readonly string[] | undefined) => 
 const wholeKeys = new WeakSet<readonly string[]>()
 
 /**
- * Returns a value for the option `fields` that selects the ID, and keeps the shard key even if a strict handle does not declare
+ * Returns a value for the option `fields` that selects the ID, and keeps the shard key even if the handle does not declare
  * it. The array itself carries that request, so it passes through an application's wrapper around the handle.
  */
 export function wholeKey(): string[] {

@@ -3,7 +3,7 @@ import { isDate } from 'node:util/types'
 import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { Where } from '../../api/where-types.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
-import type { HandleTransport } from '../handle-policy.ts'
+import type { Transport } from '../transport.ts'
 
 const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']
 
@@ -26,11 +26,30 @@ export function equalTo(values: unknown): Where {
   return where as Where
 }
 
-/** The transport for the reads of a collection. For a strict handle, it checks the `where` of every argument. */
-export function checkingReads(
-  transport: Pick<HandleTransport, 'call' | 'policy'>,
-): Pick<HandleTransport, 'call'> {
-  if (!transport.policy.isStrict) return transport
+export type SelectingMethod = 'update' | 'updateMany' | 'delete' | 'deleteMany'
+
+/**
+ * Checks the argument that selects the rows of a write. Lists of IDs and conditions go to different methods, so that a
+ * request cannot supply a condition where the application expects IDs. `rows` must be plain data.
+ */
+export function checkSelection(method: SelectingMethod, suffix: string, rows: unknown): void {
+  if (!method.endsWith('Many')) {
+    if (Array.isArray(rows)) return
+    throw invalidArgument(
+      isPlainObject(rows) && ('where' in rows || 'filter' in rows)
+        ? `${method}${suffix}() takes a list of IDs; pass a condition to ${method}Many${suffix}()`
+        : `${method}${suffix}() takes a list of IDs, such as [id], not ${showValue(rows)}`,
+    )
+  }
+  if (Array.isArray(rows))
+    throw invalidArgument(
+      `${method}${suffix}() takes a condition, such as { where }; pass a list of IDs to ${method.replace('Many', suffix)}()`,
+    )
+  refuseNullOperands(rows)
+}
+
+/** The transport for the reads of a collection. It checks the `where` of every argument. */
+export function checkingReads(transport: Pick<Transport, 'call'>): Pick<Transport, 'call'> {
   return {
     call(operation, ...args) {
       for (const argument of args) refuseNullOperands(argument)
@@ -43,7 +62,7 @@ export function checkingReads(
  * Throws if `options.where` has a null in `eq` or `in`. `options` must be plain data. The node refuses malformed
  * conditions, and null in the operators that cannot match it.
  */
-export function refuseNullOperands(options: unknown): void {
+function refuseNullOperands(options: unknown): void {
   if (isPlainObject(options)) checkConditions(options['where'], 'where')
 }
 
@@ -64,6 +83,6 @@ function checkOperators({ eq, in: list }: Record<string, unknown>, what: string)
   const at = Array.isArray(list) ? list.indexOf(null) : -1
   if (eq === null || at >= 0)
     throw invalidArgument(
-      `${what}.${eq === null ? 'eq' : `in[${at}]`} is null, which a strict handle refuses; to select the rows without a value, set ${what} to null`,
+      `${what}.${eq === null ? 'eq' : `in[${at}]`} is null, which may stand for a missing value; to select the rows without a value, set ${what} to null`,
     )
 }

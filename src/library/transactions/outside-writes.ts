@@ -54,35 +54,27 @@ export class Callbacks {
     transport.addJob = (command) => check('command', command) ?? inner.addJob(command)
   }
 
-  /**
-   * Checks a write that bypasses `tx`, and returns null if it may proceed. Inside a callback, a strict handle returns a
-   * rejection, and any other records the write for a later warning.
-   */
+  /** Checks a write that bypasses `tx`. Returns a rejection inside a callback, and otherwise null. */
   refusal(what: string): Promise<never> | null {
     const run = this.#context.getStore()
     if (run === undefined || run.hasEnded) return null
-    if (this.#transport.policy.isStrict)
-      return Promise.reject(
-        new OutsideWriteError({
-          code: 'parameterInvalid',
-          message: `${what} inside a transaction callback is not part of the transaction; use tx, or move it out of the callback`,
-        }),
-      )
-    run.hasOutsideWrites = true
-    return null
+    return Promise.reject(
+      new OutsideWriteError({
+        code: 'parameterInvalid',
+        message: `${what} inside a transaction callback is not part of the transaction; use tx, or move it out of the callback`,
+      }),
+    )
   }
 
   async run<Result>(
     callback: (tx: Transaction) => Result | Promise<Result>,
     attempt: Attempt,
-    onOutsideWrites: () => void,
   ): Promise<Result> {
     const run = new CallbackRun(this.#transport, this.#context)
     this.#count += 1
     try {
       return await run.run(callback, attempt.transactionFor(run))
     } finally {
-      if (run.hasOutsideWrites) onOutsideWrites()
       // On Node.js 22, an enabled AsyncLocalStorage slows down every promise of the process.
       if (--this.#count === 0) this.#context.disable()
     }

@@ -10,7 +10,7 @@ const initializer = {
   createCheckpointer: () => new HoldfastSaver(db),
   destroyCheckpointer: async () => {
     for (const name of await db.tables.list())
-      await db.tables.get(name).delete({ where: { id: { ne: null } } })
+      await db.tables.get(name).deleteMany({ where: { id: { ne: null } } })
   },
 }
 validate(initializer)

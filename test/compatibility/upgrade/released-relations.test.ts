@@ -30,8 +30,10 @@ const READS: Readonly<Record<string, readonly unknown[]>> = {
 }
 
 /** Makes every read with and without a relation, and returns the results and the calls that the wrapper has seen. */
-async function readAll(release: typeof current, strict: boolean, kind: 'copy' | 'Proxy') {
-  await using db = await release.connect(`holdfast://127.0.0.1:${root.endpoints.redis?.port}`, { strict })
+async function readAll(release: typeof current, kind: 'copy' | 'Proxy') {
+  await using db = await release.connect(`holdfast://127.0.0.1:${root.endpoints.redis?.port}`, {
+    strict: true,
+  })
   const plain = db.tables.get('docs', DOCS)
   const seen: string[] = []
   const embed = (query: unknown): unknown => (Array.isArray(query) ? query.map(embed) : [1, 0])
@@ -64,14 +66,13 @@ async function readAll(release: typeof current, strict: boolean, kind: 'copy' | 
 }
 
 for (const kind of ['copy', 'Proxy'] as const)
-  for (const strict of [false, true])
-    test(`the methods of a ${kind} run as on 0.9.0 (strict: ${strict})`, async () => {
-      const now = await readAll(current, strict, kind)
-      assert.deepEqual(now, await readAll(previous, strict, kind))
-      for (const name of ['search', 'hybridSearch'])
-        for (const hits of now.results[name] as current.Hit[][])
-          assert.deepEqual(
-            hits.map(({ row }) => row['id']),
-            [2],
-          )
-    })
+  test(`the methods of a ${kind} run as on 0.9.0`, async () => {
+    const now = await readAll(current, kind)
+    assert.deepEqual(now, await readAll(previous, kind))
+    for (const name of ['search', 'hybridSearch'])
+      for (const hits of now.results[name] as current.Hit[][])
+        assert.deepEqual(
+          hits.map(({ row }) => row['id']),
+          [2],
+        )
+  })

@@ -32,33 +32,26 @@ const CLIENT_PAIRS = [
   ['released connect()', 'current connect()'],
 ] as const
 type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
-type Side = { readonly runner: StatementRunner; readonly lenient: Clients; readonly strict: Clients }
+type Side = { readonly runner: StatementRunner; readonly clients: Clients }
 
 async function startSide(
   stack: AsyncDisposableStack,
   library: typeof current,
   dataDir: string,
 ): Promise<Side> {
-  const openClients = async (strict: boolean): Promise<Clients> => {
-    const options = {
-      strict,
-      onLog: (entry: current.LogEntry) => entry.level === 'error' && console.error(entry),
-    }
-    const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...options }))
-    const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
-    return {
-      'open()': db,
-      'current connect()': stack.use(await current.connect(url, options)),
-      'released connect()': stack.use(await released.connect(url, options)),
-    }
+  const options = {
+    strict: true,
+    onLog: (entry: current.LogEntry) => entry.level === 'error' && console.error(entry),
+  } as const
+  const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...options }))
+  const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
+  const clients = {
+    'open()': db,
+    'current connect()': stack.use(await current.connect(url, options)),
+    'released connect()': stack.use(await released.connect(url, options)),
   }
-  const side = {
-    runner: new StatementRunner(),
-    lenient: await openClients(false),
-    strict: await openClients(true),
-  }
-  await createTables(side.lenient['open()'])
-  return side
+  await createTables(db)
+  return { runner: new StatementRunner(), clients }
 }
 
 const show = (value: unknown): string =>
@@ -88,7 +81,7 @@ function describe({ form, writesKey, callers }: Step, [ours, theirs]: readonly O
 
 async function compareRows(sides: readonly Side[], table: Table, context: () => string): Promise<void> {
   const [ours = [], theirs = []] = await Promise.all(
-    sides.map(({ runner, lenient }) => runner.rowsOf(lenient['open()'], table)),
+    sides.map(({ runner, clients }) => runner.rowsOf(clients['open()'], table)),
   )
   for (let at = 0; at < Math.max(ours.length, theirs.length); at++)
     if (!isDeepStrictEqual(ours[at], theirs[at]))
@@ -115,7 +108,7 @@ for (let seed = SEED; seed < SEED + SEEDS; seed++)
     const sides: Side[] = []
     for (const library of [current, released])
       sides.push(await startSide(stack, library, await temporaryDirectory(t)))
-    const catalogs = sides.map(({ lenient }) => lenient['open()'].tables)
+    const catalogs = sides.map(({ clients }) => clients['open()'].tables)
     const random = createSimRandom(seed)
     const generator = new StatementGenerator(random.fork('statements'))
     const tables = [...TABLES]
@@ -131,12 +124,11 @@ for (let seed = SEED; seed < SEED + SEEDS; seed++)
       }
       const step = generator.step(tables)
       const clients = random.pick(CLIENT_PAIRS)
-      const policy = random.pick(['lenient', 'strict'] as const)
       const outcomes = await Promise.all(
-        sides.map((side, at) => side.runner.run(side[policy][clients[at as 0 | 1]], step)),
+        sides.map((side, at) => side.runner.run(side.clients[clients[at as 0 | 1]], step)),
       )
       const context = (): string =>
-        `SEED=${seed} STEPS=${number}: ${policy} ${clients[0]} on this build, ${clients[1]} on ${LATEST_RELEASE.name}\n${describe(step, outcomes)}`
+        `SEED=${seed} STEPS=${number}: ${clients[0]} on this build, ${clients[1]} on ${LATEST_RELEASE.name}\n${describe(step, outcomes)}`
       if (!isDeepStrictEqual(outcomes[0], outcomes[1])) assert.fail(`the results differ\n${context()}`)
       for (const table of new Set(step.callers.flat().map((statement) => statement.table)))
         await compareRows(sides, table, context)

@@ -25,7 +25,7 @@ test('neither a client of release 0.6.0 nor a Milvus client confuses tenants tha
     await assert.rejects(call, { code: 'parameterInvalid', message: /sharded by 'tenant'/ })
   const change = (n: number, ...tenants: string[]) =>
     old.transaction(async (tx) => {
-      for (const tenant of tenants) await tx.table(notes).update({ where: { tenant, id: 1 } }, { n })
+      for (const tenant of tenants) await tx.table(notes).update({ where: { tenant, id: 1 } } as never, { n })
     })
   await change(1, 'a', 'a')
   await assert.rejects(change(9, 'a', 'b'), { code: 'crossShard' })
@@ -37,7 +37,7 @@ test('neither a client of release 0.6.0 nor a Milvus client confuses tenants tha
         .commit(),
     ),
   )
-  assert.equal(await notes.delete({ where: { n: 2 } }), 3)
+  assert.equal(await notes.delete({ where: { n: 2 } } as never), 3)
   const scanned = new Set<unknown>()
   for await (const one of notes.scan()) scanned.add(one)
   assert.deepEqual(scanned, new Set([row('a', 1), row('b'), row('c')]))

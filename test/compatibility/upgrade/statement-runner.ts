@@ -36,6 +36,12 @@ const handleOf = ({ tables }: Database, { table, isTyped }: Statement): Collecti
 const invoke = (target: object, method: string, args: readonly unknown[]): unknown =>
   Reflect.apply(Reflect.get(target, method) as () => unknown, target, args)
 
+/** Release 0.11 has no `updateMany` and `deleteMany`, and passes conditions to `update` and `delete`. */
+function methodOn(target: object, { method, args }: Statement, suffix = ''): string {
+  const many = `${method}Many${suffix}`
+  return !Array.isArray(args[0]) && many in target ? many : `${method}${suffix}`
+}
+
 function sorted<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[] {
   return items.toSorted((left, right) => keyOf(left).localeCompare(keyOf(right)))
 }
@@ -95,13 +101,16 @@ export class StatementRunner {
   }
 
   async #call(handle: object, statement: Statement): Promise<unknown> {
-    return this.#resultOf(statement, await invoke(handle, statement.method, this.#argumentsOf(statement)))
+    return this.#resultOf(
+      statement,
+      await invoke(handle, methodOn(handle, statement), this.#argumentsOf(statement)),
+    )
   }
 
   async #commit(db: Database, statements: readonly Statement[], key: string | null): Promise<Outcome> {
     const commit = db.atomic()
     for (const one of statements)
-      invoke(commit, `${one.method}Rows`, [handleOf(db, one), ...this.#argumentsOf(one)])
+      invoke(commit, methodOn(commit, one, 'Rows'), [handleOf(db, one), ...this.#argumentsOf(one)])
     if (key !== null) commit.command('incr', key)
     const result = await commit.commit()
     if (!result.ok) return { results: [], end: result }

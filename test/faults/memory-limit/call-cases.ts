@@ -138,7 +138,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   'library update': [
     1,
     24_000,
-    async (c, n) => assert.equal(await rows(c).update({ filter: `id < ${n}` }, { rank: 1 }), n),
+    async (c, n) => assert.equal(await rows(c).updateMany({ filter: `id < ${n}` }, { rank: 1 }), n),
   ],
   'library update to a large value': [
     1,
@@ -262,5 +262,5 @@ export const CASES: Readonly<Record<string, Case>> = {
       ),
   ],
   export: [1, 1, ({ exportRows }) => exportRows('rows')],
-  'library delete by filter': [1_024, 100_000, (c, n) => rows(c).delete({ filter: `id < ${n}` })],
+  'library delete by filter': [1_024, 100_000, (c, n) => rows(c).deleteMany({ filter: `id < ${n}` })],
 }

@@ -32,7 +32,7 @@ export const LONE_CALLS: Readonly<Record<string, (db: Database) => Promise<void>
     await rows.insert(rowsOf(range(7_000)))
     await rows.insert(rowsOf(range(2_000, 7_000)))
     assert.equal((await rows.query({ limit: 9_000 })).length, 9_000)
-    assert.equal(await rows.update({ filter: 'id < 6000' }, { rank: 1 }), 6_000)
+    assert.equal(await rows.updateMany({ filter: 'id < 6000' }, { rank: 1 }), 6_000)
   },
 }
 

@@ -21,7 +21,7 @@ export const ATOMIC_CASES: Cases = {
     const result = await db
       .atomic()
       .upsertRows(chunks, [{ ...chunk(2), added }, chunk(5)])
-      .deleteRows(chunks, { filter: 'doc == {doc}', values: { doc: 7 } })
+      .deleteManyRows(chunks, { filter: 'doc == {doc}', values: { doc: 7 } })
       .deleteRows('atomic_replace', [4])
       .upsertRows(chunks, [])
       .deleteRows(chunks, [])
@@ -106,9 +106,8 @@ export const ATOMIC_CASES: Cases = {
       [write().command('EVAL', 'return 1', 0), 'parameterInvalid', /instead of a script/],
       [write().command('FLUSHALL'), 'parameterInvalid', /spans all groups/],
       [write().upsertRows('atomic_absent', [chunk(1)]), 'collectionNotFound', /atomic_absent/],
-      [write().deleteRows(chunks, { filter: 'doc ==' }), 'parameterInvalid', /expression/],
-      // @ts-expect-error -- a misspelt field
-      [write().upsertRows(chunks, [{ id: 2, vector: [1, 1], dock: 7 }]), 'parameterInvalid', /doc/],
+      [write().deleteManyRows(chunks, { filter: 'doc ==' }), 'parameterInvalid', /expression/],
+      [write().upsertRows(chunks.name, [{ id: 2, vector: [1, 1], dock: 7 }]), 'parameterInvalid', /doc/],
       // @ts-expect-error -- a row without its key
       [write().upsertRows(chunks, [{ vector: [1, 1], doc: 7 }]), 'parameterInvalid', /id/],
       // @ts-expect-error -- a revision is a number or null
@@ -116,6 +115,8 @@ export const ATOMIC_CASES: Cases = {
     ] as const
     for (const [operation, code, message] of rejections)
       await assert.rejects(operation.commit(), { code, message })
+    // @ts-expect-error -- a misspelt field
+    assert.throws(() => write().upsertRows(chunks, [{ id: 2, vector: [1, 1], dock: 7 }]), /no field 'dock'/)
     assert.deepEqual([await chunks.count(), await db.keys.has(key)], [0, false])
   },
 
@@ -129,7 +130,7 @@ export const ATOMIC_CASES: Cases = {
         ;({ ok } = await handle
           .atomic()
           .check(key, revision)
-          .deleteRows('atomic_races', { filter: 'doc == 7' })
+          .deleteManyRows('atomic_races', { filter: 'doc == 7' })
           .upsertRows('atomic_races', [chunk(10 * version), chunk(10 * version + 1)])
           .set(key, version)
           .commit())
@@ -152,7 +153,7 @@ export const ATOMIC_CASES: Cases = {
     const append = (text: string) =>
       handle
         .atomic()
-        .deleteRows('atomic_order', { filter: 'doc == 0' })
+        .deleteManyRows('atomic_order', { filter: 'doc == 0' })
         .upsertRows('atomic_order', [row])
         .command('APPEND', key, text)
         .commit()

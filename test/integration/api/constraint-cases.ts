@@ -46,7 +46,7 @@ export const CONSTRAINT_CASES: Cases = {
     await assert.rejects(users.insert([{ email: 'twice' }, { email: 'twice' }]), VIOLATION)
     await assert.rejects(users.upsert([{ id: bob, email: 'ada' }]), VIOLATION)
     await assert.rejects(users.update([bob], { tenant: increment(-1) }), VIOLATION)
-    await assert.rejects(users.update({ where: { tenant: 1 } }, { email: 'same' }), VIOLATION)
+    await assert.rejects(users.updateMany({ where: { tenant: 1 } }, { email: 'same' }), VIOLATION)
     await assert.rejects(
       db
         .atomic()
@@ -177,8 +177,8 @@ export const CONSTRAINT_CASES: Cases = {
     const result = await db
       .atomic()
       .insertRows(rows, [{ n: 1 }, { n: 5 }])
-      .updateRows(rows, { where: { n: 1 } }, { n: increment(4) })
-      .updateRows(rows, { where: { n: 5 } }, { n: increment(1) })
+      .updateManyRows(rows, { where: { n: 1 } }, { n: increment(4) })
+      .updateManyRows(rows, { where: { n: 5 } }, { n: increment(1) })
       .set('commit:rows', 1)
       .commit()
     const stored = await rows.query({ where: { n: 6 } })

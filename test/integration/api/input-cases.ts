@@ -49,7 +49,7 @@ export const INPUT_CASES: Cases = {
     circular['self'] = [circular, circular]
     for (const bad of [circular, { toJSON: () => assert.fail('broken') }, { toJSON: () => new Map() }])
       await assert.rejects(rows.insert([{ id: 5, vector, bad }]), { code: 'parameterInvalid' })
-    await db.atomic().deleteRows(rows, matching).commit()
+    await db.atomic().deleteManyRows(rows, matching).commit()
     assert.equal(await rows.count(), 0)
   },
 

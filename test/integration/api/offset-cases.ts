@@ -1,5 +1,7 @@
 /** Queries whose offset plus limit exceeds the 16,384 rows of one result. */
+
 import assert from 'node:assert/strict'
+import { outside } from './outside.ts'
 import type { Cases } from './suite.ts'
 
 const SCHEMA = { tenant: 'string', rank: 'integer?' } as const
@@ -32,7 +34,7 @@ export const OFFSET_CASES: Cases = {
     // A change to a skipped row shifts the result, so the transaction runs again.
     const seen = await db.transaction(async (tx) => {
       const row = await tx.table(table).first({ offset: 17_000 })
-      if (tx.attempt === 1) await table.delete([3])
+      if (tx.attempt === 1) await outside(() => table.delete([3]))
       await tx.keys.set('offsets:seen', String(row?.id))
       return row?.id
     })

@@ -49,7 +49,7 @@ export const READ_ONLY_CASES: Cases = {
       assert.equal(await tx.table(first).count(), 0)
       await first.insert([{ id: 1, n: 1 }])
       for (let round = 1; round <= 3; round++) {
-        await notes.update({ where: { n: round } }, { n: increment(1) })
+        await notes.updateMany({ where: { n: round } }, { n: increment(1) })
         await notes.delete([round - 1])
         if (round > 1) await notes.upsert(version(round))
         assert.deepEqual(

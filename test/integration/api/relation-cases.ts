@@ -103,9 +103,9 @@ export const RELATION_CASES: Cases = {
       // A missing condition must not match every row. Only exactOptionalPropertyTypes makes this a compile error.
       () => posts.count({ where: { comments: { some: undefined as never } } }),
       // @ts-expect-error A write cannot test a relation.
-      () => posts.delete({ where: { id: 0, comments: { none: {} } } }),
+      () => posts.deleteMany({ where: { id: 0, comments: { none: {} } } }),
       // @ts-expect-error A write cannot test a relation.
-      () => posts.update({ where: { id: 0, author: { is: null } } }, { likes: 1 }),
+      () => posts.updateMany({ where: { id: 0, author: { is: null } } }, { likes: 1 }),
       // @ts-expect-error A search cannot test a relation.
       () => posts.search('raft', { where: { comments: { none: {} } } }),
       // @ts-expect-error An unknown table.

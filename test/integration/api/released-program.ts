@@ -1,6 +1,6 @@
 /**
- * A program written against the types of release 0.3.0. It must keep compiling and running, so do not adapt it to
- * later APIs.
+ * A program written against the types of release 0.3.0. It must keep compiling and running, so change it only as the
+ * upgrade notes require.
  */
 import assert from 'node:assert/strict'
 import type {
@@ -67,7 +67,7 @@ export async function runReleasedProgram(db: Database): Promise<void> {
     events.map(({ at }) => new Date(at)),
     [new Date(0)],
   )
-  await widened.delete({ filter: 'id in {ids}', values: { ids } })
+  await widened.deleteMany({ filter: 'id in {ids}', values: { ids } })
   assert.equal(await widened.count(), 2)
 
   const step: number | bigint = ids.length > 1 ? 1 : 2n

@@ -40,7 +40,7 @@ export const ROW_CASES: Cases = {
       { id: 2n ** 62n, score: 0, row: { id: 2n ** 62n } },
       { id: 2, score: 128, row: { id: 2 } },
     ])
-    await points.delete({ filter: 'id < {id}', values: { id: 3 } })
+    await points.deleteMany({ filter: 'id < {id}', values: { id: 3 } })
     assert.equal(await points.count(), 1)
     await tables.drop('r_points')
     assert(!(await tables.list()).includes('r_points'))

@@ -13,7 +13,7 @@ export const SCHEMA_CASES: Cases = {
       { id: 1, email: 'a' },
       { id: 2, email: 'b' },
     ])
-    assert.equal(await users.update({ filter: 'email == "b"' }, { age: 7 }), 1)
+    assert.equal(await users.updateMany({ filter: 'email == "b"' }, { age: 7 }), 1)
     assert.deepEqual((await users.explain({ filter: 'email == "b"' })).indexes, ['email'])
     for (const search of [() => users.search([1]), () => users.hybridSearch(['a'])])
       await assert.rejects(search(), { code: 'parameterInvalid', message: /no vector or full-text field/ })
@@ -76,8 +76,8 @@ export const SCHEMA_CASES: Cases = {
       [await rows.delete([1, 1, 99]), await rows.delete([1]), await rows.delete([])],
       [1, 0, 0],
     )
-    assert.equal(await rows.delete({ filter: 'id in [1, 2]' }), 1)
-    assert.equal(await rows.delete({ filter: 'id < 5' }), 2)
+    assert.equal(await rows.deleteMany({ filter: 'id in [1, 2]' }), 1)
+    assert.equal(await rows.deleteMany({ filter: 'id < 5' }), 2)
     const racing = await Promise.all([1, 2, 3, 4, 5].map(() => rows.delete([5, 6])))
     assert.deepEqual(
       racing.filter((count) => count !== 0),

@@ -59,22 +59,22 @@ export const SELECTION_CASES: Cases = {
     const tasks = await db.tables.create('sel_limit', TASKS)
     await tasks.insert(descending(10))
     for (const limit of [0, -1, 1.5, null, '1', Number.NaN] as number[])
-      await assert.rejects(tasks.delete(FREE, { limit }), INVALID)
-    assert.equal(await tasks.delete(FREE, { limit: 1 }), 1)
+      await assert.rejects(tasks.deleteMany(FREE, { limit }), INVALID)
+    assert.equal(await tasks.deleteMany(FREE, { limit: 1 }), 1)
     assert.equal(await tasks.delete([3, 2, 1], { limit: 1 }), 1)
-    assert.equal(await tasks.update(FREE, { owner: 1 }, { limit: 2 }), 2)
+    assert.equal(await tasks.updateMany(FREE, { owner: 1 }, { limit: 2 }), 2)
     await db
       .atomic()
-      .deleteRows(tasks, FREE, { limit: 1 })
-      .updateRows(tasks, FREE, { owner: 2 }, { limit: 1 })
+      .deleteManyRows(tasks, FREE, { limit: 1 })
+      .updateManyRows(tasks, FREE, { owner: 2 }, { limit: 1 })
       .commit()
     await db.transaction(async (tx) => {
       assert.equal(await tx.table(tasks).update([8, 7], { owner: 3 }, { limit: 1 }), 1)
-      assert.deepEqual(await tx.table(tasks).delete(FREE, { limit: 1, returning: [] }), [{ id: 8 }])
+      assert.deepEqual(await tx.table(tasks).deleteMany(FREE, { limit: 1, returning: [] }), [{ id: 8 }])
       await tx.table(tasks).get([9, 10])
       assert.equal(await tx.table(tasks).delete([9, 10], { limit: 1 }), 1)
     })
-    const left = await tasks.delete({ where: { id: { gt: 0 } } }, { limit: 100_000, returning: true })
+    const left = await tasks.deleteMany({ where: { id: { gt: 0 } } }, { limit: 100_000, returning: true })
     assert.equal(left.map(({ id, owner }) => `${id}:${owner}`).join(' '), '3:1 4:1 6:2 7:3 10:null')
   },
 
@@ -84,7 +84,7 @@ export const SELECTION_CASES: Cases = {
     const one = { limit: 1, returning: true } as const
     const taken = await Promise.all(
       descending(20).map(({ id }) =>
-        id % 2 === 0 ? tasks.update(FREE, { owner: id }, one) : tasks.delete(FREE, one),
+        id % 2 === 0 ? tasks.updateMany(FREE, { owner: id }, one) : tasks.deleteMany(FREE, one),
       ),
     )
     assert.equal(new Set(taken.flat().map(({ id }) => id)).size, 20)
@@ -106,7 +106,7 @@ export const SELECTION_CASES: Cases = {
     assert.deepEqual(await rows.get([id, 'a😀'], { fields: [] }), [{ id: 'a😀' }])
     assert.deepEqual(await db.transaction((tx) => tx.table(rows).get([id])), [])
     assert.equal(await rows.getBy({ id }), null)
-    assert.equal(await rows.delete({ where: { id } }), 0)
+    assert.equal(await rows.deleteMany({ where: { id } }), 0)
     assert.equal(await rows.count({ where: { id: { in: [id, 'a😀'] } } }), 1)
     assert.equal(await rows.count({ where: { id: { ne: id } } }), 2)
     assert.equal(await rows.count({ where: { owner: 1 } }), 1)
@@ -148,11 +148,11 @@ export const SELECTION_CASES: Cases = {
       for (const selection of selections) {
         const what = `${name} ${JSON.stringify(selection)}`
         assert.deepEqual(await rows.query({ ...selection, limit: 9 }), [], what)
-        assert.equal(await rows.update(selection, { owner: 1 }), 0, what)
-        assert.equal(await rows.delete(selection), 0, what)
+        assert.equal(await rows.updateMany(selection, { owner: 1 }), 0, what)
+        assert.equal(await rows.deleteMany(selection), 0, what)
         if (shardBy !== undefined) continue
-        assert.equal(await db.transaction((tx) => tx.table(rows).delete(selection)), 0, what)
-        await db.atomic().deleteRows(rows, selection).commit()
+        assert.equal(await db.transaction((tx) => tx.table(rows).deleteMany(selection)), 0, what)
+        await db.atomic().deleteManyRows(rows, selection).commit()
       }
       const count = (filter: string) => rows.count({ filter: filter.replace('KEY', field), values })
       const filters = [
@@ -213,14 +213,14 @@ export const SELECTION_CASES: Cases = {
         assert.deepEqual([given, found.map(({ id }) => id)], [given, ids])
       }
     }
-    assert.equal(await db.transaction((tx) => tx.table(rows).delete({ where: { [key]: { gte: 0 } } })), 1)
+    assert.equal(await db.transaction((tx) => tx.table(rows).deleteMany({ where: { [key]: { gte: 0 } } })), 1)
   },
 
   async 'the condition that an empty where suggests selects every row of a typed handle'(db) {
     const rows = await db.tables.create('sel_every', TASKS)
     await rows.insert([{ id: 1 }, { id: 2 }])
-    await assert.rejects(rows.delete({ where: {} }), /pass \{ id: \{ notIn: \[\] \} \}/)
-    assert.equal(await rows.delete({ where: { id: { notIn: [] } } }), 2)
+    await assert.rejects(rows.deleteMany({ where: {} }), /pass \{ id: \{ notIn: \[\] \} \}/)
+    assert.equal(await rows.deleteMany({ where: { id: { notIn: [] } } }), 2)
   },
 
   async 'a table can have a scalar field named vector'(db) {

@@ -40,7 +40,10 @@ export const SHARDED_CASES: Cases = {
     await assert.rejects(untyped.upsert([{ ...key, n: 1, holdfast_key: 'x' }]), invalid(/no field/))
     await assert.rejects(table.upsert([{ id: 1, tenant: '\ud800', n: 1 }]), invalid(/surrogate/))
     await assert.rejects(table.upsert([{ id: 1, tenant: 'x'.repeat(65_535), n: 1 }]), invalid(/exceed/))
-    await assert.rejects(table.delete({ where: { n: 0 } }, { limit: 1 }), invalid(/one value of 'tenant'/))
+    await assert.rejects(
+      table.deleteMany({ where: { n: 0 } }, { limit: 1 }),
+      invalid(/one value of 'tenant'/),
+    )
     await assert.rejects(table.createIndex('n', { unique: true }), invalid(/must include the shard key/))
     for (const field of ['tenant', 'id'])
       await assert.rejects(db.tables.dropField(table.name, field), invalid(/rebuild/))
@@ -139,7 +142,7 @@ export const SHARDED_CASES: Cases = {
       (tx) => tx.command('holdfast.qremove', 'sh_queue', 1),
       (tx) => tx.table(local).count(),
       (tx) => tx.table(table).count(),
-      (tx) => tx.table(table).delete({ where: { n: 1 } }),
+      (tx) => tx.table(table).deleteMany({ where: { n: 1 } }),
       ...TENANTS.map((tenant) => (tx: Transaction) => tx.table(table).get([{ tenant, id: 1 }])),
     ]
     const commit = () => db.atomic().upsertRows(table, [row])
@@ -176,7 +179,7 @@ export const SHARDED_CASES: Cases = {
     await table.insert([row, other])
     const changes = { tenant: 'a', n: increment(1) }
     assert.equal(await table.update([row], { tenant: row.tenant, n: 5 }), 1)
-    assert.equal(await table.update({ where: { tenant: 'a' } }, changes), 1)
+    assert.equal(await table.updateMany({ where: { tenant: 'a' } }, changes), 1)
     await db.atomic().updateRows(table, [row], changes).commit()
     const transact = (tenant: string) =>
       db.transaction(async (tx) =>
@@ -186,7 +189,7 @@ export const SHARDED_CASES: Cases = {
     const refused = [
       transact('b'),
       table.update([row, other], changes),
-      table.update({ where: { id: 1 } }, changes),
+      table.updateMany({ where: { id: 1 } }, changes),
     ]
     await Promise.all(refused.map((call) => assert.rejects(call, invalid(/cannot change the shard key/))))
     assert.deepEqual(await table.query({ limit: 9 }), [{ ...row, n: 9 }, other])
@@ -242,7 +245,7 @@ export const SHARDED_CASES: Cases = {
     await db.transaction(async (tx) => {
       const rows = tx.table(narrow)
       for (let id = 2; id <= 20; id++) await rows.upsert([{ ...where, id, n: id }])
-      await rows.delete({ where: { ...where, id: { lt: 4 } } })
+      await rows.deleteMany({ where: { ...where, id: { lt: 4 } } })
       const added = await rows.insert(
         [1, 9].map((id) => ({ ...where, id, n: 0 })),
         { onConflict: 'ignore' },
@@ -283,7 +286,7 @@ export const SHARDED_CASES: Cases = {
         assert.deepEqual(await rows.get([]), [])
         await assert.rejects(rows.count(), CROSS_SHARD)
         assert.equal(await rows.count({ where }), 1)
-        await table.delete({ where })
+        await table.deleteMany({ where })
         await empty.insert(rowsWith(1))
         assert.deepEqual(await rows.get([{ ...where, id: 1 }]), [{ ...where, id: 1, n: 1 }])
         assert.deepEqual(await rows.countBy('n', { where }), [{ value: 1, count: 1 }])
@@ -311,7 +314,7 @@ export const SHARDED_CASES: Cases = {
         .commit(),
       CROSS_SHARD,
     )
-    assert.equal(await table.delete({ where: { name: 'x' } }), 4)
+    assert.equal(await table.deleteMany({ where: { name: 'x' } }), 4)
   },
 
   async 'the fields and the expiry of a sharded table change in place'(db) {
@@ -323,7 +326,7 @@ export const SHARDED_CASES: Cases = {
     await db.tables.alterField(name, 'plan', { optional: false })
     await db.tables.renameField(name, 'n', 'seats')
     await db.tables.setExpiry(name, 'until')
-    assert.equal(await table.update({ where: { seats: { gt: 0 } } }, { until: new Date(1) }), 19)
+    assert.equal(await table.updateMany({ where: { seats: { gt: 0 } } }, { until: new Date(1) }), 19)
     await db.tables.dropField(name, 'seats')
     assert.deepEqual(await table.query({ limit: 9 }), [{ id: 1, tenant: 't10', until: null, plan: 'free' }])
   },

@@ -1,6 +1,6 @@
 /** Test stubs and unions of handles must compile. */
 import assert from 'node:assert/strict'
-import type { Collection, Database, Returning, Selection, TypedCollection } from 'holdfast'
+import type { Collection, Database, Returning, TypedCollection } from 'holdfast'
 import type { Cases } from './suite.ts'
 
 type Note = { id: number; title: string }
@@ -11,7 +11,7 @@ const typed: Pick<TypedCollection<typeof NOTES>, Writes> = {
   insert: async (rows: readonly Note[]) => rows.map(({ id }) => id),
   upsert: async () => [],
   update: async (_rows: unknown, _changes: unknown, _options?: Returning) => 1,
-  delete: async (rows: Selection<number>) => (typeof rows.filter === 'string' ? null : 1),
+  delete: async (ids: readonly number[]) => ids.length,
 }
 
 function save<R extends object>(rows: Collection<R>, row: R, options: Returning): Promise<R[]> {
@@ -52,7 +52,7 @@ export const STUB_CASES: Cases = {
     const note = { id: 1, title: 'a' }
     for (const each of [notes, other] as const) {
       assert.deepEqual([await each.insert([note]), await each.upsert([note])], [[1], [1]])
-      assert.equal(await each.delete({ where: { title: 'a' } }), 1)
+      assert.equal(await each.deleteMany({ where: { title: 'a' } }), 1)
     }
     for (const each of plain) {
       assert.deepEqual([await each.insert([note]), await each.upsert([note])], [[1], [1]])

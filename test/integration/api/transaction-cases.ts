@@ -1,6 +1,8 @@
 /** `db.transaction()`. */
+
 import assert from 'node:assert/strict'
 import { increment } from './increment.ts'
+import { outside } from './outside.ts'
 import type { Cases } from './suite.ts'
 
 const COUNTERS = { schema: { n: 'integer' } } as const
@@ -21,7 +23,10 @@ export const TRANSACTION_CASES: Cases = {
       const own = tx.table(notes)
       const [id = 0] = await own.insert([note(0, 'electing leaders')])
       assert.equal(await own.delete([two, -1]), 1)
-      assert.equal(await own.update({ where: { n: { lt: 3 } } }, { n: increment(10), at: new Date(7) }), 2)
+      assert.equal(
+        await own.updateMany({ where: { n: { lt: 3 } } }, { n: increment(10), at: new Date(7) }),
+        2,
+      )
       assert.deepEqual(
         (await own.query({ orderBy: { n: 'desc' }, limit: 2, offset: 1 })).map(({ n }) => n),
         [10, 3],
@@ -39,7 +44,10 @@ export const TRANSACTION_CASES: Cases = {
         ]),
         [3, 1, 1],
       )
-      assert.deepEqual([await own.get([two]), await own.get([]), await notes.get([id])], [[], [], []])
+      assert.deepEqual(
+        [await own.get([two]), await own.get([]), await outside(() => notes.get([id]))],
+        [[], [], []],
+      )
       return id
     })
     assert.deepEqual(
@@ -81,7 +89,7 @@ export const TRANSACTION_CASES: Cases = {
       db
         .transaction(async (tx) => {
           const [row] = await tx.table(rows).get([job.data])
-          if (tx.attempt === 1) await rows.update([1], { n: increment(1) })
+          if (tx.attempt === 1) await outside(() => rows.update([1], { n: increment(1) }))
           await tx.table(rows).update([1], { n: (row?.n ?? 0) * 2 })
           tx.complete(job)
           return tx.attempt
@@ -126,7 +134,7 @@ export const TRANSACTION_CASES: Cases = {
     const attempts = await db.transaction(async (tx) => {
       const [row] = await tx.table(rows).get([1], { fields: ['text'] })
       await tx.table(rows).update([1], { n: increment(1) })
-      await rows.update([1], { n: increment(10), text: 'b' })
+      await outside(() => rows.update([1], { n: increment(10), text: 'b' }))
       assert.equal(row?.text, 'b')
       return tx.attempt
     })
@@ -169,7 +177,7 @@ export const TRANSACTION_CASES: Cases = {
     const conflicting = db.transaction(
       async (tx) => {
         await tx.keys.increment('tx:deadline', 1_000_000)
-        await db.keys.increment('tx:deadline')
+        await outside(() => db.keys.increment('tx:deadline'))
       },
       { deadlineMs: 20 },
     )

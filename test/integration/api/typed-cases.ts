@@ -168,18 +168,18 @@ export const TYPED_CASES: Readonly<Record<string, (db: Database) => Promise<void
     ])
     assert.deepEqual(idsOf(await books.search('manuals')), ['a'])
     assert.deepEqual(
-      [await books.update([], { year: 0 }), await books.update({ filter: 'year > 0' }, { sold: 1n })],
+      [await books.update([], { year: 0 }), await books.updateMany({ filter: 'year > 0' }, { sold: 1n })],
       [0, 2],
     )
     const claims = await Promise.all(
-      [3, 4, 5, 6].map((year) => books.update({ filter: 'year == 2' }, { year })),
+      [3, 4, 5, 6].map((year) => books.updateMany({ filter: 'year == 2' }, { year })),
     )
     assert.deepEqual(
       claims.toSorted((a, b) => a - b),
       [0, 0, 0, 1],
     )
     assert.equal((await books.get(['b']))[0]?.year, 3 + claims.indexOf(1))
-    await assert.rejects(books.update({ filter: '' }, { year: 0 }), /requires a filter/)
+    await assert.rejects(books.updateMany({ filter: '' }, { year: 0 }), /requires a filter/)
     const loose = await tables.create('updated_loose', { dimension: 2 })
     await loose.insert([{ id: 1, vector: [1, 2], a: 1, b: 2 }])
     await Promise.all([loose.update([1], { a: 3 }), loose.update([1], { c: 4 })])

@@ -76,7 +76,7 @@ export const UPSERT_CASES: Cases = {
       () => clicks.upsert([added], { ...ADD_ONE, by: [] }),
       () => clicks.upsert([added, ...stored], ADD_ONE),
     ])
-      await assert.rejects(refused, { code: 'parameterInvalid' }, String(refused))
+      await assert.rejects(async () => refused(), { code: 'parameterInvalid' }, String(refused))
     await assert.rejects(clicks.upsert([added, ...stored], { update: { link: 'b' } }), {
       code: 'uniqueViolation',
     })

@@ -59,7 +59,7 @@ const MATCHES: readonly (readonly [Where<Person>, number[], 'scans'?])[] = [
   [{ joined: { in: [day(1)] } }, [1]],
   [{ age: null }, [3]],
   [{ age: { ne: null } }, [1, 2]],
-  [{ age: { in: [40, null] } }, [2, 3]],
+  [{ or: [{ age: { in: [40] } }, { age: null }] }, [2, 3]],
   [{ age: { ne: 30 } }, [2, 3], 'scans'],
   [{ age: { notIn: [30, null] } }, [2], 'scans'],
   [{ age: { in: [] } }, []],
@@ -117,11 +117,11 @@ export const WHERE_CASES: Cases = {
     assert.deepEqual(idsOf(await people.hybridSearch([[0, 1]], { where })), [3, 2])
     assert.equal(await people.count({ where, filter: 'id == 1 or id == {id}', values: { id: 2 } }), 1)
     await refused(people.count({ where, filter: 'true) or (true' }), /expected an operator/)
-    assert.equal(await people.update({ where }, { age: 7 }), 2)
-    assert.equal(await people.delete({ where: { age: { ne: 7 } } }), 1)
+    assert.equal(await people.updateMany({ where }, { age: 7 }), 2)
+    assert.equal(await people.deleteMany({ where: { age: { ne: 7 } } }), 1)
     await db
       .atomic()
-      .deleteRows(people, { where: { isAdmin: true } })
+      .deleteManyRows(people, { where: { isAdmin: true } })
       .commit()
     assert.deepEqual(idsOf(await people.query({ where: {}, limit: 9 })), [2])
 
@@ -139,11 +139,11 @@ export const WHERE_CASES: Cases = {
   async 'a mistake in where fails to compile, and is refused at run time'(db) {
     const people = await createPeople(db, 'where_mistakes')
     // @ts-expect-error A misspelt field.
-    await refused(people.delete({ where: { age: 30, nmae: 'x' } }), /'nmae', which is not a field.* name/)
+    await refused(people.deleteMany({ where: { age: 30, nmae: 'x' } }), /'nmae', which is not a field.* name/)
     // @ts-expect-error A misspelt field in a nested condition.
     await refused(people.query({ where: { or: [{ agee: 1 }] } }), /where.or\[0\] has 'agee'/)
     // @ts-expect-error A misspelt field in a commit.
-    const commit = db.atomic().deleteRows(people, { where: { agee: 1 } })
+    const commit = db.atomic().deleteManyRows(people, { where: { agee: 1 } })
     await refused(commit.commit(), /agee/)
     // @ts-expect-error A misspelt operator.
     await refused(people.count({ where: { age: { gt: 1, lessThan: 3 } } }), /not an operator/)
@@ -167,7 +167,7 @@ export const WHERE_CASES: Cases = {
       { or: undefined },
     ]
     for (const where of undefineds)
-      await refused(people.delete({ filter: 'id > 0', where } as never), /undefined/)
+      await refused(people.deleteMany({ filter: 'id > 0', where } as never), /undefined/)
     for (const where of [
       {},
       { and: [] },
@@ -176,9 +176,9 @@ export const WHERE_CASES: Cases = {
       { not: {} },
       { name: { ignoreCase: true } },
     ])
-      await refused(people.delete({ where }), /condition/)
+      await refused(people.deleteMany({ where }), /condition/)
     for (const where of [null, [], { age: Number.NaN }, { name: { eq: { ne: '' } } }])
-      await refused(people.delete({ where } as never), /must be/)
+      await refused(people.deleteMany({ where } as never), /must be/)
     assert.equal(await people.count(), 3)
   },
 
@@ -221,12 +221,12 @@ export const WHERE_CASES: Cases = {
       `joined > ${now / 1000}`,
       "joined + INTERVAL 'P1D' > {now}",
     ])
-      await refused(people.delete({ filter, values: { now } }), /pass a Date/)
+      await refused(people.deleteMany({ filter, values: { now } }), /pass a Date/)
     assert.equal(await people.count({ filter: 'joined > {now}', values: { now: now * 1_000 } }), 2)
     const early = `joined > 0 and joined > ISO "1970-01-20" and joined > {date} and id < ${now}`
     assert.equal(await people.count({ filter: early, values: { date: new Date('1970-01-20') } }), 3)
     for (const filter of ['name != "{x}"', "not (name like '%{x}%')"])
-      await refused(people.delete({ filter, values: { x: 'Émile' } }), /only inside quotes/)
+      await refused(people.deleteMany({ filter, values: { x: 'Émile' } }), /only inside quotes/)
     assert.equal(await people.count({ filter: 'name like "%{x}%"', values: { unused: 1 } }), 1)
     assert.equal(
       await people.count({ filter: 'name like "%{x}%" or name == {x}', values: { x: 'Émile' } }),

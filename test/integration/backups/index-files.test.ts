@@ -88,7 +88,7 @@ test('index files in backups and snapshots', async (t) => {
 
   await t.test('an undo after all rows were deleted, and the restore of one table, get them', async () => {
     await withNode(data, async (db) => {
-      await db.tables.get('notes').delete({ filter: 'id >= 0' })
+      await db.tables.get('notes').deleteMany({ filter: 'id >= 0' })
       for (const path of indexPaths(data)) rmSync(path, { force: true })
       await db.snapshots.restore({ table: 'notes', snapshot: 'encrypted' }, 'notes', { replace: true })
       assert.deepEqual(indexContents(data).slice(-2), original)

@@ -163,7 +163,7 @@ test('a sharded table is replaced from a snapshot and a backup, and a restored c
   ])
   await db.snapshots.create('notes', 'monday')
   await db.backup({ to: join(files, 'backups') })
-  await notes.delete({ where: { tenant: 'acme' } })
+  await notes.deleteMany({ where: { tenant: 'acme' } })
 
   assert.match(await cli('snapshot describe notes monday'), /^table +notes$/m)
   assert.match(await cli('snapshot restore notes monday', 1), /in place with --replace/)

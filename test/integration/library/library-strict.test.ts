@@ -1,4 +1,4 @@
-/** Strict handles, beside a default handle on the same database. */
+/** The input that every handle refuses, and the fields that a typed handle leaves alone. */
 
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -12,11 +12,10 @@ import { connect, type Database, increment, type LogEntry, open } from '../../..
 const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-strict-'))
 const warnings: string[] = []
 const onLog = ({ message }: LogEntry): void => void warnings.push(message)
-const embedded = (strict: boolean): Promise<Database> =>
-  open({ dataDir, listen: { redis: 0 }, strict, onLog })
-const local = [await embedded(true), await embedded(false)] as const
+const embedded = (): Promise<Database> => open({ dataDir, listen: { redis: 0 }, onLog })
+const local = [await embedded(), await embedded()] as const
 const url = `holdfast://127.0.0.1:${local[0].endpoints.redis?.port}`
-const remote = [await connect(url, { strict: true }), await connect(url, { onLog })] as const
+const remote = [await connect(url), await connect(url, { onLog })] as const
 after(async () => {
   for (const db of [...remote, ...local]) await db.close()
   rmSync(dataDir, { recursive: true })
@@ -27,9 +26,9 @@ const logged = (pattern: RegExp): string[] => warnings.splice(0).filter((message
 const OLDER = { schema: { email: 'string', token: 'string?' } } as const
 const NEWER = { schema: { ...OLDER.schema, secret: 'integer?' } } as const
 
-const CASES: Record<string, (strict: Database, lax: Database, name: string) => Promise<void>> = {
-  async 'eq, in and contains refuse null in every call that takes a condition'(strict, lax, name) {
-    const users = await strict.tables.create(name, { ...OLDER, dimension: 2 })
+const CASES: Record<string, (db: Database, other: Database, name: string) => Promise<void>> = {
+  async 'eq, in and contains refuse null in every call that takes a condition'(db, _, name) {
+    const users = await db.tables.create(name, { ...OLDER, dimension: 2 })
     await users.insert([{ id: 1, email: 'a', vector: [1, 0] }])
     const missing = { token: { eq: null } }
     const others = [{ in: ['x', null] }, { contains: null }, { eq: { toJSON: () => null } }].map((token) => ({
@@ -46,24 +45,25 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
         () => users.search([1, 0], { where }),
         () => users.searchMany([[1, 0]], { where }),
         () => users.hybridSearch([[1, 0]], { where }),
-        () => users.update({ where }, { email: 'b' }),
-        () => users.delete({ where }),
-        async () => strict.atomic().deleteRows(name, { where }).commit(),
-        () => strict.transaction((tx) => tx.table(name).query({ where })),
-        () => strict.transaction((tx) => tx.table(users).update({ where }, { email: 'b' })),
+        () => users.updateMany({ where }, { email: 'b' }),
+        () => users.deleteMany({ where }),
+        async () => db.atomic().deleteManyRows(name, { where }).commit(),
+        () => db.transaction((tx) => tx.table(name).query({ where })),
+        () => db.transaction((tx) => tx.table(users).updateMany({ where }, { email: 'b' })),
       ])
         await assert.rejects(call(), invalid(/token\.(eq|in\[1\]|contains) .*null/))
     assert.equal(await users.count({ where: { token: null, email: 'a', not: { token: { ne: null } } } }), 1)
-    assert.equal(await lax.tables.get(name).count({ where: missing }), 1)
   },
 
-  async 'an unknown option is refused, or else logged once'(strict, lax, name) {
-    const rows = await lax.tables.create(name, {})
-    const callsOf = (db: Database): (readonly [object, string, ...unknown[]])[] => [
+  async 'an unknown option is refused'(db, other, name) {
+    const rows = await other.tables.create(name, {})
+    const callsOf = (): (readonly [object, string, ...unknown[]])[] => [
       [db.tables.get(name), 'insert', [{ id: 1 }]],
       [db.tables.get(name), 'upsert', [{ id: 2 }]],
       [db.tables.get(name), 'update', [1], { n: 1 }],
       [db.tables.get(name), 'delete', [2]],
+      [db.tables.get(name), 'updateMany', { where: { id: 1 } }, { n: 1 }],
+      [db.tables.get(name), 'deleteMany', { where: { id: 2 } }],
       [db.tables.get(name), 'createIndex', 'n'],
       [db.tables, 'get', name],
       [db.keys, 'increment', name, 1],
@@ -78,25 +78,22 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
     const run = async ([handle, method, ...args]: ReturnType<typeof callsOf>[number]): Promise<unknown> =>
       Reflect.apply(Reflect.get(handle, method) as () => unknown, handle, [...args, options])
     const refusal = invalid(/has no option 'typo'/)
-    for (const call of callsOf(strict)) await assert.rejects(run(call), refusal)
+    for (const call of callsOf()) await assert.rejects(run(call), refusal)
     await assert.rejects(
-      strict.transaction((tx) => tx.table(name).insert([{ id: 1 }], options)),
+      db.transaction((tx) => tx.table(name).insert([{ id: 1 }], options)),
       refusal,
     )
     await assert.rejects(
-      strict.transaction((tx) => run([tx.keys, 'increment', name, 1])),
+      db.transaction((tx) => run([tx.keys, 'increment', name, 1])),
       refusal,
     )
     assert.equal(await rows.count(), 0)
-    for (const call of [...callsOf(lax), ...callsOf(lax)]) await run(call)
-    assert.equal(logged(/'typo'/).length, callsOf(lax).length)
-    assert.deepEqual(await rows.get([1, 2]), [{ id: 1, n: 1 }])
   },
 
-  async 'a typed handle neither returns nor writes the fields that a newer one has added'(strict, lax, name) {
+  async 'a typed handle neither returns nor writes the fields that a newer one has added'(db, other, name) {
     const search = { dimension: 2, analyzer: 'standard' } as const
-    const older = await strict.tables.create(name, { ...OLDER, ...search })
-    const newer = await lax.tables.create(name, { ...NEWER, ...search })
+    const older = await db.tables.create(name, { ...OLDER, ...search })
+    const newer = await other.tables.create(name, { ...NEWER, ...search })
     const row = { id: 1, email: 'a', token: null, vector: [1, 0], text: 'word' }
     await newer.insert([{ ...row, secret: 7 }])
     for (const secret of [1, increment(1)])
@@ -110,18 +107,17 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       await Readable.from(older.scan()).toArray(),
       (await older.search('word')).map((hit) => hit.row),
       await older.update([1], { email: 'a' }, { returning: true }),
-      await strict.transaction((tx) => tx.table(older).get([1])),
+      await db.transaction((tx) => tx.table(older).get([1])),
     ])
       assert.deepEqual(found, [row])
-    for (const other of [lax.tables.get(name, OLDER), strict.tables.get(name)])
-      assert.deepEqual(await other.get([1]), [{ ...row, secret: 7 }])
+    assert.deepEqual(await db.tables.get(name).get([1]), [{ ...row, secret: 7 }])
   },
 
-  async 'an upsert replaces the declared fields and keeps the others'(strict, lax, name) {
-    await lax.tables.create(name, NEWER)
-    await lax.tables.create(`${name}_dynamic`, {})
+  async 'an upsert replaces the declared fields and keeps the others'(db, other, name) {
+    await other.tables.create(name, NEWER)
+    await other.tables.create(`${name}_dynamic`, {})
     for (const table of [name, `${name}_dynamic`]) {
-      const [older, newer] = [strict.tables.get(table, OLDER), lax.tables.get(table, NEWER)]
+      const [older, newer] = [db.tables.get(table, OLDER), other.tables.get(table, NEWER)]
       const rows = [
         { id: 2, email: 'new' },
         { id: 1, email: 'b' },
@@ -132,13 +128,13 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
       ]
       for (const upsert of [
         async () => assert.deepEqual(await older.upsert(rows), [2, 1]),
-        () => Promise.all([...rows, ...rows].map((row) => strict.atomic().upsertRows(older, [row]).commit())),
-        () => strict.transaction((tx) => tx.table(older).upsert(rows)),
+        () => Promise.all([...rows, ...rows].map((row) => db.atomic().upsertRows(older, [row]).commit())),
+        () => db.transaction((tx) => tx.table(older).upsert(rows)),
         () =>
-          strict.transaction(async (tx) => {
+          db.transaction(async (tx) => {
             await tx.table(newer).update([1], { secret: 6 })
             assert.deepEqual(await tx.table(older).upsert(rows), [2, 1])
-            assert.equal(await tx.table(newer).update({ where: { secret: 6 } }, { secret: 7 }), 1)
+            assert.equal(await tx.table(newer).updateMany({ where: { secret: 6 } }, { secret: 7 }), 1)
             assert.deepEqual(await tx.table(newer).get([1, 2]), expected)
           }),
       ]) {
@@ -150,28 +146,28 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
     }
   },
 
-  async 'a handle keeps working after fields are renamed, or added with a default'(strict, lax, name) {
-    const older = await strict.tables.create(name, OLDER)
+  async 'a handle keeps working after fields are renamed, or added with a default'(db, other, name) {
+    const older = await db.tables.create(name, OLDER)
     await older.insert([{ id: 1, email: 'a' }])
-    await lax.tables.renameField(name, 'email', 'address')
-    await lax.tables.addField(name, 'level', 'integer', { default: 5 })
-    await lax.tables.get(name).update([1], { level: 6 })
+    await other.tables.renameField(name, 'email', 'address')
+    await other.tables.addField(name, 'level', 'integer', { default: 5 })
+    await other.tables.get(name).update([1], { level: 6 })
     const rows = [
       { id: 1, email: 'b', token: null },
       { id: 2, email: 'c', token: null },
     ]
     assert.deepEqual(await older.upsert(rows, { returning: true }), rows)
     assert.deepEqual(await older.getBy({ email: 'b' }), rows[0])
-    assert.deepEqual(await lax.tables.get(name).get([1, 2], { fields: ['level'] }), [
+    assert.deepEqual(await other.tables.get(name).get([1, 2], { fields: ['level'] }), [
       { id: 1, level: 6 },
       { id: 2, level: 5 },
     ])
   },
 
-  async 'upserts lose no concurrent update of another field'(strict, lax, name) {
-    const newer = await lax.tables.create(name, NEWER)
+  async 'upserts lose no concurrent update of another field'(db, other, name) {
+    const newer = await other.tables.create(name, NEWER)
     await newer.insert([{ id: 1, email: 'a', secret: 0 }])
-    const older = strict.tables.get(name, OLDER)
+    const older = db.tables.get(name, OLDER)
     const both = (): Promise<unknown>[] => [
       newer.update([1], { secret: increment(1) }),
       older.upsert([{ id: 1, email: 'b' }]),
@@ -180,39 +176,45 @@ const CASES: Record<string, (strict: Database, lax: Database, name: string) => P
     assert.deepEqual(await newer.get([1]), [{ id: 1, email: 'b', token: null, secret: 20 }])
   },
 
-  async 'a key with an unpaired surrogate is refused, or else logged once'(strict, lax, name) {
+  async 'a key with an unpaired surrogate is refused'(db, other, name) {
     const [key, refusal] = [`${name}\ud83d`, invalid(/unpaired surrogate/)]
-    await assert.rejects(strict.keys.set(key, 1), refusal)
+    await assert.rejects(db.keys.set(key, 1), refusal)
     await assert.rejects(
-      strict.transaction((tx) => tx.keys.set(key, 1)),
+      db.transaction((tx) => tx.keys.set(key, 1)),
       refusal,
     )
-    await lax.keys.set(key, 1)
-    assert.equal(await lax.keys.increment(key), 2)
-    assert.equal(logged(/surrogate/).length, 1)
+    assert.equal(await other.keys.increment(`${key}\ude00`), 1)
   },
 
-  async 'dropIndex warns of an index that has the fields in another order'(_, lax, name) {
-    const rows = await lax.tables.create(name, {
+  async 'dropIndex warns of an index that has the fields in another order'(_, other, name) {
+    const rows = await other.tables.create(name, {
       ...NEWER,
       indexes: [['email', 'token']],
       unique: [['email', 'secret']],
     })
-    for (const other of ['token', 'secret']) {
-      await rows.dropIndex([other, 'email'])
-      assert.match(logged(/dropIndex/).join(), new RegExp(`as \\(email, ${other}\\)$`))
-      await rows.dropIndex(['email', other])
-      await rows.dropIndex(['email', other])
+    for (const second of ['token', 'secret']) {
+      await rows.dropIndex([second, 'email'])
+      assert.match(logged(/dropIndex/).join(), new RegExp(`as \\(email, ${second}\\)$`))
+      await rows.dropIndex(['email', second])
+      await rows.dropIndex(['email', second])
       assert.deepEqual(logged(/dropIndex/), [])
     }
   },
 }
 
-for (const [kind, [strict, lax]] of Object.entries({ open: local, connect: remote }))
+for (const [kind, [db, other]] of Object.entries({ open: local, connect: remote }))
   describe(`${kind}()`, () => {
     for (const [at, [title, run]] of Object.entries(CASES).entries())
-      it(title, () => run(strict, lax, `${kind}_${at}`))
+      it(title, () => run(db, other, `${kind}_${at}`))
   })
+
+it('strict: true has no effect, and strict: false is refused', async () => {
+  await (await connect(url, { strict: true })).close()
+  // @ts-expect-error Only true is accepted.
+  await assert.rejects(connect(url, { strict: false }), invalid(/remove the option/))
+  // @ts-expect-error Only true is accepted.
+  await assert.rejects(open({ dataDir: ':memory:', strict: false }), invalid(/remove the option/))
+})
 
 it('a list of options that omits one of the type does not compile', () => {
   // @ts-expect-error The list lacks 'added'.

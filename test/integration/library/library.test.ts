@@ -87,7 +87,7 @@ test('a collection stores, filters, searches and deletes rows', async () => {
     { id: 1, score: 25, row: { id: 1, tag: 'a' } },
   ])
   await points.delete([])
-  await points.delete({ filter: 'tag == {tag}', values: { tag: hostile } })
+  await points.deleteMany({ filter: 'tag == {tag}', values: { tag: hostile } })
   assert.equal(await points.count(), 1)
   await assert.rejects(tables.create('points', { dimension: 3 }), /dimension 2, not 3/)
   await assert.rejects(tables.create('points', { dimension: 2 }), /metric L2, not COSINE/)
@@ -247,7 +247,7 @@ test('update() keeps rows in their partitions and shards, and sets and clears a 
     partition_name: 'own',
     data: [4, 5, 6].map((key) => ({ ...row(key), vector: [1, 1] })),
   })
-  assert.equal(await rows.update({ filter: 'key > 1' }, { state: 7 }), 5)
+  assert.equal(await rows.updateMany({ filter: 'key > 1' }, { state: 7 }), 5)
   assert.deepEqual(
     [await rows.update([2], { vector: [3, 4] }), await rows.update([4], { vector: null })],
     [1, 1],

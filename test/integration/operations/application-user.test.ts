@@ -148,7 +148,7 @@ async function needsPrivileges(db: Database, node: RbacNode): Promise<void> {
   const calls = {
     Search: () => posts.search('basil'),
     Insert: () => posts.insert([{ slug: 'mint', text: 'Mint', announced: true }]),
-    Upsert: () => posts.update({ where: { slug: 'basil' } }, { announced: true }),
+    Upsert: () => posts.updateMany({ where: { slug: 'basil' } }, { announced: true }),
     Query: () => posts.getBy({ slug: 'basil' }),
   }
   for (const [privilege, call] of Object.entries(calls)) {

@@ -229,7 +229,7 @@ async function checkCommits(t: TestContext, { root, user }: Fixture): Promise<vo
     allowed().check('secret', null),
     allowed().set('secret', 1),
     allowed().delete('app:doc'),
-    allowed().deleteRows('upserted', { filter: 'id > 1' }),
+    allowed().deleteManyRows('upserted', { filter: 'id > 1' }),
     allowed().upsertRows('shortcut', [row]),
   ])
     assert(await isDenied(denied.commit()))

@@ -3,31 +3,26 @@ import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { open } from '../../../src/index.ts'
 
-const warnings: string[] = []
-const db = await open({ dataDir: ':memory:', strict: true, onLog: ({ message }) => warnings.push(message) })
+const db = await open({ dataDir: ':memory:' })
 after(() => db.close())
 
-test('an upsert with update: undefined overwrites the row and warns, in every call form', async () => {
+test('an upsert with update: undefined is refused in every call form', async () => {
+  const table = await db.tables.create('accounts', { schema: { credits: 'integer' } })
+  await table.insert([{ id: 1, credits: 90 }])
   const rows = [{ id: 1, credits: 0 }]
   const options = { update: undefined } as never
-  for (const [name, upsert] of Object.entries({
-    direct: () => db.tables.get('direct').upsert(rows, options),
-    keyed: () => db.tables.get('keyed').upsert(rows, { by: 'id', update: undefined } as never),
-    transacted: () => db.transaction((tx) => tx.table('transacted').upsert(rows, options)),
-    committed: () => db.atomic().upsertRows('committed', rows, options).commit(),
-  })) {
-    const table = await db.tables.create(name, { schema: { credits: 'integer' } })
-    const logged = () => warnings.filter((one) => one.includes(`'${name}' has update: undefined`)).length
-    await table.upsert([{ id: 1, credits: 90 }], { returning: true })
-    await table.upsert(rows, { update: {} })
-    await db
-      .atomic()
-      .upsertRows(table, [{ id: 1, credits: 90 }])
-      .commit()
-    assert.equal(logged(), 0)
-    await upsert()
-    assert.deepEqual([await table.get([1]), logged()], [rows, 1], name)
-  }
+  for (const upsert of [
+    // @ts-expect-error With exactOptionalPropertyTypes, the compiler reports it too.
+    () => table.upsert(rows, { update: undefined }),
+    () => table.upsert(rows, { by: 'id', update: undefined } as never),
+    () => db.transaction((tx) => tx.table(table).upsert(rows, options)),
+    async () => db.atomic().upsertRows(table, rows, options).commit(),
+  ])
+    await assert.rejects(upsert(), { code: 'parameterInvalid', message: /pass update: \{\}/ })
+  await table.upsert(rows, { update: {} })
+  assert.deepEqual(await table.get([1]), [{ id: 1, credits: 90 }])
+  await db.atomic().upsertRows(table, rows).commit()
+  assert.deepEqual(await table.get([1]), rows)
 })
 
 test('the error for a misspelt field says that its list of fields is incomplete', async () => {

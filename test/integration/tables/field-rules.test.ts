@@ -85,9 +85,9 @@ const INSERTS: Record<string, Write> = {
   transaction: (db, orders, row) => db.transaction((tx) => tx.table(orders).insert([row])),
 }
 const UPDATES: Record<string, Write> = {
-  update: (_, orders, changes) => orders.update(ALL, changes),
-  updateRows: async (db, orders, changes) => db.atomic().updateRows(orders, ALL, changes).commit(),
-  transaction: (db, orders, changes) => db.transaction((tx) => tx.table(orders).update(ALL, changes)),
+  update: (_, orders, changes) => orders.updateMany(ALL, changes),
+  updateRows: async (db, orders, changes) => db.atomic().updateManyRows(orders, ALL, changes).commit(),
+  transaction: (db, orders, changes) => db.transaction((tx) => tx.table(orders).updateMany(ALL, changes)),
   backfill: (db, orders, changes) =>
     db.migrate([{ name: orders.name, run: ({ backfill }) => backfill(orders, () => changes) }]),
 }

@@ -74,7 +74,7 @@ test('where tests each type of value, and survives its name', async () => {
   const others = [{ on: false }, { big: 2n ** 60n + 1n }, { ratio: 0.2 }, { at: new Date(6) }, { note: 'a' }]
   await table.insert([row, ...others.map((other) => ({ ...row, ...other }))])
   await assert.rejects(table.insert([row]), DUPLICATE)
-  await assert.rejects(table.update({ where: { on: false } }, { on: true }), DUPLICATE)
+  await assert.rejects(table.updateMany({ where: { on: false } }, { on: true }), DUPLICATE)
   await table.dropIndex((await table.listIndexes())[0] as string)
   await table.insert([row])
 })

@@ -230,7 +230,7 @@ test('after a skipped write, a new dropField is refused, and the drop of a scrat
   const run =
     (added?: () => Promise<void>) =>
     async ({ backfill }: MigrationStep) => {
-      await table.update({ where: { tax: null } }, { price: 6 })
+      await table.updateMany({ where: { tax: null } }, { price: 6 })
       await (await tables.create('scratch', PRICES)).count()
       await tables.drop('scratch')
       await added?.()
@@ -269,7 +269,8 @@ test('a step that reverts its calls after a failure makes them again', async () 
 
 test('a repeated step repeats the writes that no later call has superseded', async () => {
   const { table, deploy, interrupt, values } = await setUp()
-  const run = () => table.update({ where: { tax: null } }, { tax: 1 }).then(() => table.createIndex('tax'))
+  const run = () =>
+    table.updateMany({ where: { tax: null } }, { tax: 1 }).then(() => table.createIndex('tax'))
   await interrupt(run)
   await table.insert([{ id: 99, price: 7 }])
   await deploy(run)

@@ -123,7 +123,7 @@ for (const place of [{}, { tenant: 't0' }, { hashTag: 'my-app' }])
       (last = (): void => {}): Call =>
       ({ transaction }) =>
         transaction(async (tx) => {
-          await tx.table(table).update({ where: { tenant: 't0' } }, { price: increment(1) })
+          await tx.table(table).updateMany({ where: { tenant: 't0' } }, { price: increment(1) })
           tx.enqueue(name, 1)
           last()
         }, place)
@@ -446,7 +446,7 @@ test("requireNames refuses a step's only change if it could apply twice", async 
     await assert.rejects(deploy(change), /could apply twice/)
   assert.deepEqual([await counts(), await db.keys.has(name)], [{ 5: 100 }, false])
   await interrupt(() => db.keys.set(name, 1))
-  await deploy(() => table.update({ where: { tax: null } }, { tax: 1 }))
+  await deploy(() => table.updateMany({ where: { tax: null } }, { tax: 1 }))
 })
 
 const SOURCE_LOSSES: Record<string, (name: string, step: MigrationStep) => Promise<unknown>> = {

@@ -68,7 +68,7 @@ test('every kind of write marks its rows', async () => {
     commit: (name) => db.atomic().updateRows(name, [1], { price: 4 }).insertRows(name, [row]).commit(),
     returning: (name) => db.tables.get(name).insert([row], { returning: true }),
     by: (name) => db.tables.get(name, options).upsert([{ price: 6, ...moved }, row], { by: 'price' }),
-    limit: (name) => db.tables.get(name).update({ where: { cents: null } }, moved, { limit: 1 }),
+    limit: (name) => db.tables.get(name).updateMany({ where: { cents: null } }, moved, { limit: 1 }),
     transaction: (name, { transaction }) =>
       transaction((tx) => tx.table(name).insert([row, { ...row, price: 8 }])),
   }
@@ -135,7 +135,7 @@ test('a step that has missed a row stops again after its later changes have touc
   const first: Call = ({ backfill }) =>
     backfill(name, (row) => ({ price: toCents(row)['cents'] }), { name: 'cents' })
   const second: Call = ({ transaction }) =>
-    transaction((tx) => tx.table(name).update({ where: { id: { gt: 0 } } }, { price: increment(1) }), {
+    transaction((tx) => tx.table(name).updateMany({ where: { id: { gt: 0 } } }, { price: increment(1) }), {
       name: 'all',
     })
   await interrupt(first)

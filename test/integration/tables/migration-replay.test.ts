@@ -149,7 +149,7 @@ for (const unsent of ['dropField', 'rename'] as const)
     const migrate = (db: Database): Promise<string[]> => {
       const run = async ({ backfill }: MigrationStep): Promise<void> => {
         await backfill(name, ({ source }) => ({ filled: source }), { where: { filled: null } })
-        await db.tables.get(name).update({ where: { source: 7 } }, { updated: 7 })
+        await db.tables.get(name).updateMany({ where: { source: 7 } }, { updated: 7 })
         if (final !== name) await db.tables.rename(name, final)
         await db.tables.dropField(final, 'source')
       }

@@ -99,8 +99,9 @@ function drawStatement(random: SimRandom, shape: Shape, fixed: Id | null): State
     ({ key }, rows) => rows.update(keys.map(key), { n: increment(1) }),
     ({ key }, rows) => rows.update(keys.map(key), { slug: 'a' }),
     ({ key }, rows) => rows.delete(keys.map(key)),
-    (side, rows) => rows.update({ where: where(side) }, { slug: null }, limited).then(side.read),
-    (side, rows) => rows.delete({ where: { and: [where(side), { n: { gt: 6 } }] } }, limited).then(side.read),
+    (side, rows) => rows.updateMany({ where: where(side) }, { slug: null }, limited).then(side.read),
+    (side, rows) =>
+      rows.deleteMany({ where: { and: [where(side), { n: { gt: 6 } }] } }, limited).then(side.read),
     (side, rows) =>
       rows.query({ where: where(side), orderBy: { n: 'desc' }, limit: 5, offset: 1 }).then(side.read),
     (side, rows) => rows.count({ where: where(side) }),

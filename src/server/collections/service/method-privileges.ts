@@ -278,7 +278,7 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
     'Upsert',
     (subject, { db_name, collection_name: name }) =>
       has(subject, 'Upsert', db_name, name) && has(subject, 'Query', db_name, name),
-    'Also needs `Query`. Only `update()` of the library calls it',
+    "Also needs `Query`. Only the library's updates call it",
   ),
   ChangeField: custom('Upsert', mayWrite, 'Or `Insert` or `Delete`. Only the library calls it'),
   Delete: onCollection('Delete'),
