@@ -4,10 +4,11 @@
  * The directory entry is made durable before any content. Otherwise a power loss could remove the directory,
  * and the node would bootstrap a second cluster.
  */
-import { rm, writeFile } from 'node:fs/promises'
+import { chmod, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from '../env/logger.ts'
 import { type DataDirectoryLock, lockDataDirectory } from '../env-node/locks/directory-lock.ts'
+import { INDEX_DIRECTORY } from '../server/collections/index-copies/index-directory.ts'
 import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 import { removeEndpoints } from './endpoints-file.ts'
 import { makeDirectory } from './make-directory.ts'
@@ -31,6 +32,39 @@ export async function acquireDataDirectory(
     throw error
   }
   return { directory, lock }
+}
+
+/** The directories that hold stored data. Other entries may belong to the operator, as may the data directory itself. */
+const DATA_DIRECTORY = /^(log|log-history|engines|indexes|backup|snapshots|evidence)$/
+const GROUP_AND_OTHERS = 0o077
+
+/**
+ * Removes other users' access to the stored data. Earlier releases created `indexes` readable by all, and a copy or a volume
+ * mount can loosen any mode. A failure does not prevent the start, because some file systems have no modes.
+ */
+export async function makeDataPrivate(directory: string, logger: Logger): Promise<void> {
+  if (process.platform === 'win32') return
+  try {
+    for (const name of await readdir(directory)) {
+      const path = join(directory, name)
+      if (!DATA_DIRECTORY.test(name) || (await isPrivate(path))) continue
+      // The directory comes last, so that the next start completes an interrupted correction.
+      if (name === INDEX_DIRECTORY) for (const file of await readdir(path)) await restrict(join(path, file))
+      await restrict(path)
+    }
+  } catch (error) {
+    logger.warning('other users may be able to read the data directory; restrict it with chmod 700', {
+      error,
+    })
+  }
+}
+
+async function isPrivate(path: string): Promise<boolean> {
+  return ((await stat(path)).mode & GROUP_AND_OTHERS) === 0
+}
+
+async function restrict(path: string): Promise<void> {
+  await chmod(path, (await stat(path)).mode & ~GROUP_AND_OTHERS)
 }
 
 /**

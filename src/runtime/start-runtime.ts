@@ -28,7 +28,7 @@ import { startNode } from '../server/node.ts'
 import type { NodeOptions, RunningNode, World } from '../server/node-options.ts'
 import { composeWorld, type WorldParts } from './compose-world.ts'
 import { makeAssetLoader } from './dashboard/load-assets.ts'
-import { acquireDataDirectory } from './data-directory.ts'
+import { acquireDataDirectory, makeDataPrivate } from './data-directory.ts'
 import { Diagnostics } from './diagnostics/diagnostics.ts'
 import { type Endpoints, removeEndpoints, writeEndpoints } from './endpoints-file.ts'
 import { explainDirectory, explainFailure } from './explain-failure.ts'
@@ -226,6 +226,7 @@ async function lockDirectory(
   if (isEmbedded) defer(waitForFileCalls)
   defer(() => lock.release())
   if (isEmbedded) defer(() => clearHolder(lock.fence))
+  await makeDataPrivate(directory, logger)
   return lock.fence
 }
 

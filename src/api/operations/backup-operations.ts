@@ -37,7 +37,7 @@ export function backupOperations({ node, toStoreUrl }: AdminContext): BackupOper
  * backup then reports the missing directory.
  */
 async function createDestination(url: string): Promise<void> {
-  await mkdir(new URL(url)).catch((error: NodeJS.ErrnoException) => {
+  await mkdir(new URL(url), 0o700).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST' && error.code !== 'ENOENT') throw error
   })
 }

@@ -171,7 +171,7 @@ export async function writeExport(
   { database, filter, spreadsheet = false }: Omit<ExportFlags, 'to'>,
 ): Promise<ExportManifest> {
   const directory = format === null ? to : path.dirname(to)
-  await makeDirectory(directory)
+  await makeDirectory(directory, 0o700)
   if (format === null && (await readdir(to)).length > 0)
     throw storageError('invalidConfiguration', {
       message: `--to ${to} is not empty`,
@@ -201,7 +201,7 @@ export async function writeExport(
     ...(spreadsheet ? { escapesFormulas: true } : {}),
   }
   const manifestPath = format === null ? path.join(to, 'manifest.json') : to + MANIFEST_SUFFIX
-  await writeFile(manifestPath, `${JSON.stringify(manifest, null, 2)}\n`, { flush: true })
+  await writeFile(manifestPath, `${JSON.stringify(manifest, null, 2)}\n`, { flush: true, mode: 0o600 })
   await syncFolder(directory)
   return manifest
 }
@@ -217,7 +217,7 @@ async function writeRows(
   const temporary = `${target}.partial`
   const hash = createHash('sha256')
   const summary = { name: path.basename(target), rowCount: 0, firstKey: '', lastKey: '', sizeBytes: 0 }
-  const file = await open(temporary, 'w')
+  const file = await open(temporary, 'w', 0o600)
   const append = (bytes: Uint8Array): Promise<void> => {
     hash.update(bytes)
     summary.sizeBytes += bytes.length

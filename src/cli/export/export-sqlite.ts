@@ -5,7 +5,7 @@
  */
 
 import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { afterKey } from '../../api/operations/reads/row-pages.ts'
@@ -151,8 +151,10 @@ async function writeDatabase(
   fill: (copy: Copy) => Promise<void>,
 ): Promise<void> {
   const partial = `${path}.partial`
-  await makeDirectory(dirname(path))
+  await makeDirectory(dirname(path), 0o700)
   await rm(partial, { force: true })
+  // SQLite would create the file readable by all users. It keeps the mode of an existing one, also for its journal.
+  await writeFile(partial, '', { flag: 'wx', mode: 0o600 })
   const file = new (loadSqlite().DatabaseSync)(partial)
   try {
     const tables = new SqliteTables(file)

@@ -80,7 +80,10 @@ export async function readCheckpoint(path: string): Promise<Checkpoint | null> {
 
 export async function saveCheckpoint(path: string, checkpoint: Checkpoint): Promise<void> {
   await makeDirectory(dirname(path), 0o700)
-  await writeFile(`${path}.new`, JSON.stringify({ ...checkpoint, processId: process.pid }), { flush: true })
+  await writeFile(`${path}.new`, JSON.stringify({ ...checkpoint, processId: process.pid }), {
+    flush: true,
+    mode: 0o600,
+  })
   await rename(`${path}.new`, path)
   await syncFolder(dirname(path))
 }

@@ -37,7 +37,7 @@ export function createPostingsFolder(
     },
     append: (name, bytes) => {
       beforeChange()
-      appendFileSync(join(directory, name), bytes)
+      appendFileSync(join(directory, name), bytes, { mode: 0o600 })
       Atomics.sub(diskAvailable, 0, BigInt(bytes.length))
     },
     rename: (from, to) => {

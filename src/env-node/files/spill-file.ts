@@ -48,7 +48,7 @@ export class DescriptorCache {
     this.#beforeOpen()
     for (;;) {
       try {
-        return openSync(path, flags)
+        return openSync(path, flags, 0o600)
       } catch (error) {
         if (!isOutOfDescriptors(error) || this.#descriptors.size === 0) throw error
         this.#evict()

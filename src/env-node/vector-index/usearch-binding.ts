@@ -2,6 +2,7 @@
  * The part of usearch that Holdfast uses. Loading the addon and every call into it are guarded against process exit
  * (exit-gate.ts).
  */
+import { writeFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import type * as Usearch from 'usearch'
 import { storageError } from '../../base/errors/errors.ts'
@@ -41,6 +42,8 @@ export class Index {
   }
 
   save(file: string): void {
+    // usearch would create the file readable by all users, but keeps the mode of an existing one.
+    writeFileSync(file, '', { mode: 0o600 })
     withNativePath(file, (path) => this.#native.save(path))
   }
 
