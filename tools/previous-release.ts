@@ -1,6 +1,7 @@
 /**
  * Installs earlier releases from this repository's history into `.releases/`, each with its own locked dependencies, for the
- * upgrade tests. `node tools/previous-release.ts` installs all of them and prints the paths of their entry points.
+ * upgrade tests. `node tools/previous-release.ts [NAME…]` installs the named ones, or all, and prints the paths of their entry points.
+ * A cluster rolls forward only from the latest; the others write the old data that every later release must open.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
@@ -22,7 +23,7 @@ export const RELEASE_0_1: PreviousRelease = {
   commit: 'defc193cd2c9a6df1de1e542d6eab45b8f4b1abd',
   clusterVersion: 1,
 }
-export const RELEASE_0_3: PreviousRelease = {
+const RELEASE_0_3: PreviousRelease = {
   name: '0.3.0',
   commit: '93cb55b3de750f21c1357aac41428d47c2f230f8',
   clusterVersion: 3,
@@ -31,43 +32,41 @@ export const RELEASE_0_4: PreviousRelease = {
   name: '0.4.0',
   commit: '827c83553879be3aabbe104c9817633c24c6d378',
   clusterVersion: 4,
-  extraPaths: ['test/integration/api'],
 }
 export const RELEASE_0_5: PreviousRelease = {
   name: '0.5.0',
   commit: 'a157109d894c0f4ad47020785e4ede70f2e3eb26',
   clusterVersion: 5,
-  extraPaths: ['test/integration/api'],
 }
-export const RELEASE_0_6: PreviousRelease = {
+const RELEASE_0_6: PreviousRelease = {
   name: '0.6.0',
   commit: '360d80473452d905977ba8f4d56b60c821d9dc44',
   clusterVersion: 6,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native'],
 }
-export const RELEASE_0_7: PreviousRelease = {
+const RELEASE_0_7: PreviousRelease = {
   name: '0.7.0',
   commit: 'ded370a1aeb31c9f1fe69bb4ab4e2fbf52c2b7ec',
   clusterVersion: 7,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native'],
 }
 export const RELEASE_0_8: PreviousRelease = {
   name: '0.8.0',
   commit: '29ba87c53ed821a8c379c5e2cf06d4eb789f804e',
   clusterVersion: 8,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native'],
 }
-export const RELEASE_0_9: PreviousRelease = {
+const RELEASE_0_9: PreviousRelease = {
   name: '0.9.0',
   commit: '2a80b9ff8ec3237fae74431a787d35ea88b677af',
   clusterVersion: 9,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native'],
 }
 export const RELEASE_0_10: PreviousRelease = {
   name: '0.10.0',
   commit: '5ff15337408127db8f92490c97c00186f6b2e88e',
   clusterVersion: 10,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native'],
 }
 export const RELEASE_0_11: PreviousRelease = {
   name: '0.11.0',
@@ -90,34 +89,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
-const DAY_MS = 86_400_000
 const FETCH_TIMEOUT_MS = 120_000
-
-/** Includes `first`. */
-export function releasesSince(first: PreviousRelease): readonly PreviousRelease[] {
-  return PREVIOUS_RELEASES.slice(PREVIOUS_RELEASES.indexOf(first))
-}
-
-/**
- * The releases since `first` from which a test upgrades real nodes. `UPGRADE_FROM` selects them:
- *
- * - `gate`, the default: the oldest and the last two.
- * - `rotation`: one of the others, and the next one on each day.
- * - A name, such as `0.5.0`: that release.
- */
-export function releasesToUpgrade(
-  first: PreviousRelease,
-  selection: string = process.env['UPGRADE_FROM'] ?? 'gate',
-  day: number = Math.floor(Date.now() / DAY_MS),
-): readonly PreviousRelease[] {
-  const all = releasesSince(first)
-  const others = all.slice(1, -2)
-  if (selection === 'gate') return all.filter((release) => !others.includes(release))
-  if (selection === 'rotation') return others.filter((_, at) => at === day % others.length)
-  if (PREVIOUS_RELEASES.some(({ name }) => name === selection))
-    return all.filter(({ name }) => name === selection)
-  throw new Error(`UPGRADE_FROM must be gate, rotation or the name of a release, not ${selection}`)
-}
 
 /** The entry point, to be run with Node. Installs the release on first use. */
 export function entryPointOf(release: PreviousRelease): string {
@@ -171,7 +143,13 @@ function requireCommit(commit: string): void {
 
 if (import.meta.main) {
   try {
-    for (const release of PREVIOUS_RELEASES) process.stdout.write(`${entryPointOf(release)}\n`)
+    const names = process.argv.slice(2)
+    const unknown = names.find((name) => !PREVIOUS_RELEASES.some((release) => release.name === name))
+    if (unknown !== undefined)
+      throw new Error(`${unknown} is not the name of an earlier release, such as ${LATEST_RELEASE.name}`)
+    for (const release of PREVIOUS_RELEASES)
+      if (names.length === 0 || names.includes(release.name))
+        process.stdout.write(`${entryPointOf(release)}\n`)
   } catch (error) {
     process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`)
     process.exitCode = 1

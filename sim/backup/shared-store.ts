@@ -46,7 +46,6 @@ type Origin = {
   readonly archives?: boolean
   readonly backsUp?: boolean
   readonly backsUpAtStop?: boolean
-  readonly holdClusterVersion?: number
 }
 
 export class SharedStore {
@@ -65,7 +64,7 @@ export class SharedStore {
       keepMs = NO_SCHEDULE.keepMs,
       intervalMs = NO_SCHEDULE.intervalMs,
     } = origin
-    const { archives = true, backsUp = true, holdClusterVersion } = origin
+    const { archives = true, backsUp = true } = origin
     const scheduled = {
       ...NO_SCHEDULE,
       to: 'sim://objects',
@@ -84,7 +83,6 @@ export class SharedStore {
         logSegmentBytes: SEGMENT_BYTES,
         dataGroups: 1,
         backup: backsUp ? scheduled : NO_SCHEDULE,
-        ...(holdClusterVersion && { holdClusterVersion }),
       },
     })
     await cluster.run(this.#nowMs)

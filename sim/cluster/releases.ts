@@ -5,13 +5,18 @@
  * Every later version behaves like the product's newest. The check is that no binary ever reads a state whose
  * version it does not know, because a real one would misread it.
  */
+
 import assert from 'node:assert/strict'
+import { CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import type { Context, Machine } from '../../src/base/machine.ts'
 import type { KvCommand } from '../../src/kv/command.ts'
 import { makeMachines } from '../../src/server/machines.ts'
 
 /** A release that knows every future version. */
 export const NEWEST_RELEASE = Number.MAX_SAFE_INTEGER
+
+/** Only a node that serves sends these commands, so they must never be applied below `CLUSTER_VERSION_MIN`. */
+const CLIENT_KINDS: ReadonlySet<string> = new Set(['client', 'transaction', 'shard'])
 
 /** `onUnknown` is called when a command runs on a state whose version the release does not know. */
 export function machinesOfRelease(
@@ -27,7 +32,10 @@ export function machinesOfRelease(
       ...machine,
       version: release,
       execute: (view, command, context) => {
-        const required = machine.minimumVersion?.(command) ?? 1
+        const required = Math.max(
+          machine.minimumVersion?.(command) ?? 1,
+          CLIENT_KINDS.has((command as KvCommand).kind) ? CLUSTER_VERSION_MIN : 1,
+        )
         assert(
           required <= context.machineVersion,
           `a command of version ${required} was applied at ${context.machineVersion}`,

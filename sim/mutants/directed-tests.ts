@@ -121,9 +121,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is not quiescent while a reply awaits its flush',
   },
   'library-redirected-write-overtaken': { file: PINNED, title: 'a slot that has just returned' },
-  'copy-rate-before-its-version': {
-    file: 'sim/regressions/cluster/copy-rate.test.ts',
-    title: 'cannot be set while a node runs release 0.9',
+  'v1-value-limit-forgotten': { file: 'src/server/upgrade/upgrade.test.ts', title: 'version-1 entries' },
+  'old-version-rises-beside-older-release': {
+    file: 'src/server/upgrade/upgrade.test.ts',
+    title: 'an old version rises',
   },
   'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
   'library-overtaken-write-applied': {
@@ -295,7 +296,6 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'callback-ignores-signal': { file: CALLBACKS, title: 'a stuck callback' },
   'callback-shares-arguments': { file: CALLBACKS, title: 'copy their arguments' },
   'read-snapshot-skips-loading': { file: READ_ONLY, title: 'waits for loading' },
-  'read-snapshot-before-upgrade': { file: READ_ONLY, title: 'version 6' },
   'preload-ignores-changed-records': {
     file: 'src/server/collections/feeds/shard-feed.test.ts',
     title: 'a preloaded view',
@@ -351,10 +351,6 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'transactions-counted-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-equality-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-range-unwatched': { file: PROGRAMS, title: 'a filter watches' },
-  'fields-wide-before-upgrade': { file: 'sim/regressions/library/wide-tables.test.ts', title: 'version 7' },
-  'claim-before-upgrade': { file: CONTENTION, title: 'version 6' },
-  'predicate-before-upgrade': { file: CONTENTION, title: 'version 6' },
-  'staged-write-before-upgrade': { file: CONTENTION, title: 'version 6' },
   'read-snapshot-exceeds-limit': {
     file: 'src/server/collections/view-host/view-pins.test.ts',
     title: 'beyond the memory limit',

@@ -1,6 +1,5 @@
 /** Bugs in the changes to fields, which the `fields` simulation or a directed test must find. */
 import { edit, type Mutant } from './mutant.ts'
-import { bug as directedBug } from './scripted.ts'
 
 function bug(name: `fields-${string}`, source: string, ...change: Parameters<typeof edit>): Mutant {
   return { name, source, edits: [edit(...change)], extra: 'library' }
@@ -27,13 +26,6 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     'src/collections/catalog/change-fields.ts',
     '!keepsNulls && ',
     '',
-  ),
-  directedBug(
-    'fields-wide-before-upgrade',
-    'a table keeps the limit of 64 fields below cluster version 8',
-    'src/collections/catalog/change-collections.ts',
-    'fieldsMax ?? NARROW_FIELDS_MAX',
-    'fieldsMax ?? 512',
   ),
   bug(
     'fields-required-unvalidated',

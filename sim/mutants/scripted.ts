@@ -159,32 +159,4 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
     'shortage === null || !group.isLeader',
     'false',
   ),
-  bug(
-    'read-snapshot-before-upgrade',
-    'a snapshot needs cluster version 7',
-    'src/api/operations/reads/read-only-operations.ts',
-    'FEATURE_VERSIONS.readSnapshots',
-    '6',
-  ),
-  bug(
-    'claim-before-upgrade',
-    'a claim needs cluster version 7',
-    'src/server/collections/commits/commit-writes.ts',
-    'attempt.call.clusterVersion() >= FEATURE_VERSIONS.claims',
-    'true',
-  ),
-  bug(
-    'predicate-before-upgrade',
-    'a narrowed guard needs cluster version 7',
-    'src/server/collections/statements/shard-attempt.ts',
-    'FEATURE_VERSIONS.claims',
-    '6',
-  ),
-  bug(
-    'staged-write-before-upgrade',
-    'staged writes need cluster version 7',
-    'src/base/feature-versions.ts',
-    'stagedWrites: 7',
-    'stagedWrites: 6',
-  ),
 ]

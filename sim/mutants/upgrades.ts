@@ -51,21 +51,22 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: each replica applied writes under its own max-value-size',
     edits: [edit('src/kv/machine.ts', ': valueLimitOf(command)', ': limits.maxValueBytes')],
   },
+]
+
+export const UPGRADE_MUTANTS: readonly Mutant[] = [
+  ...BUGS.map((bug): Mutant => ({ ...bug, extra: 'upgrades' })),
   {
     name: 'v1-value-limit-forgotten',
     source: 'Holdfast: a restart with another max-value-size changed the replay',
     edits: [
       edit('src/server/upgrade/v1-value-limit.ts', 'known ?? options.maxValueBytes', 'options.maxValueBytes'),
     ],
+    isDirectedOnly: true,
   },
-]
-
-export const UPGRADE_MUTANTS: readonly Mutant[] = [
-  ...BUGS.map((bug): Mutant => ({ ...bug, extra: 'upgrades' })),
   {
-    name: 'copy-rate-before-its-version',
-    source: 'a node of release 0.9 cannot apply the command that sets the copy rate',
-    edits: [edit('src/server/upgrade/command-versions.ts', 'FEATURE_VERSIONS.copyRate', '9')],
+    name: 'old-version-rises-beside-older-release',
+    source: 'a member that serves below the minimum version prevents the rise',
+    edits: [edit('src/server/upgrade/upgrade-status.ts', 'members.some(servesOldVersions)', 'false')],
     isDirectedOnly: true,
   },
 ]

@@ -59,8 +59,8 @@ test('the plan names what may lose writes, and refuses a node that answers or on
   assert(world.live.every(({ disk }) => !disk.paths().includes('fence')))
 })
 
-test('a recovery needs an administrator, is audited, and refuses an old cluster version', async () => {
-  const world = new LossWorld({ seed: 'admin', nodes: 3, node: { holdClusterVersion: 10 } })
+test('a recovery needs an administrator, and is audited', async () => {
+  const world = new LossWorld({ seed: 'admin', nodes: 3 })
   const lines: string[] = []
   world.onLine = (line) => lines.push(line)
   await world.form()
@@ -70,7 +70,7 @@ test('a recovery needs an administrator, is audited, and refuses an old cluster 
   const reply = await world.settle('START', app.call('HOLDFAST.RECOVER', 'START', world.clusterId))
   assert.match(JSON.stringify(reply), /NOPERM/)
   await world.lose([world.node('n2'), world.node('n3')])
-  assert.match(String((await world.tryRecover())?.error?.message), /the cluster is at version 10/)
+  assert.equal((await world.tryRecover())?.error, null)
   assert(lines.some((line) => /HOLDFAST.RECOVER START.*allowed/.test(line)))
 })
 

@@ -258,13 +258,6 @@ test('a receiver whose own engine turns out to be corrupt is repaired without wa
   await lab.verify()
 })
 
-test('a cluster below version 11 copies records', async () => {
-  const lab = await Lab.start({ holdClusterVersion: 10 })
-  lab.wipeReceiver()
-  await lab.verify()
-  assert.equal(lab.count(BEGUN), 0)
-})
-
 test('status shows the progress of a file copy, and its files are deleted an hour after its sender is gone', async () => {
   const lab = await Lab.start({ copyRate: 10 * KIB, heartbeatMs: 500, electionTimeoutMs: 2_500 })
   const { cluster } = lab.scenario

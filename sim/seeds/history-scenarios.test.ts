@@ -200,25 +200,6 @@ test('a rolled-back data directory begins a new history, and both can be restore
   assert.equal(await store.restoredValue(await store.plan(statusOf(site).history?.id ?? '')), kept)
 })
 
-test('at cluster version 4 a diverged copy writes nothing, and an upgrade keeps the history', async () => {
-  const store = new SharedStore()
-  const original = await store.start({ holdClusterVersion: 4 })
-  const disks = await store.restart(original)
-  await store.write(original)
-  const id = await store.backUp(original)
-  const before = store.bucket.names()
-  const copy = await store.start({ disks, keepMs: 1, holdClusterVersion: 4 })
-  await assert.rejects(store.backUp(copy), /copied or rolled back/)
-  assert.deepEqual(store.bucket.names(), before)
-  for (const site of [original, copy]) {
-    for (const node of site.scenario.cluster.nodes) node.changes = { holdClusterVersion: 5 }
-    await store.restart(site)
-    await store.run(site, 3_000)
-  }
-  assert.equal(await store.backUp(original), id)
-  assert.notEqual(await store.backUp(copy), id)
-})
-
 const DAMAGES = ['missing', 'cut in its header', 'cut in its body'] as const
 
 async function damage(

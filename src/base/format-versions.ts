@@ -10,10 +10,15 @@
  * feature-versions.ts lists what each version adds, and server/upgrade/command-versions.ts the commands that require it.
  */
 export const CLUSTER_VERSION_MAX = 12
-/** The oldest cluster version that this release can run. */
-export const CLUSTER_VERSION_MIN = 1
+/**
+ * The oldest cluster version at which a node serves: the newest version of the previous release. A node applies the entries of
+ * every earlier version, and raises such data to this one at startup (server/upgrade/startup-upgrade.ts).
+ */
+export const CLUSTER_VERSION_MIN = 11
+/** The only release from which a cluster can be upgraded node by node. */
+export const PREVIOUS_RELEASE = '0.11.0'
 
-/** The cluster versions that a node can run, both ends included. */
+/** The cluster versions at which a node can serve, both ends included. */
 export type VersionRange = { readonly min: number; readonly max: number }
 /** Assumed for a node that advertises no range. */
 export const FIRST_RELEASE_VERSIONS: VersionRange = { min: 1, max: 1 }

@@ -11,6 +11,8 @@ import type { Address } from '../env/network.ts'
 import { rename } from '../env-node/files/busy-files.ts'
 
 export const ENDPOINTS_FILE = 'endpoints.json'
+/** Has the same content while a node waits for the upgrade of an old cluster, so that admin commands find it. */
+export const WAITING_FILE = 'waiting.json'
 
 export type Endpoints = {
   readonly nodeId: NodeId
@@ -36,8 +38,12 @@ export type EndpointsTls = {
 const FULL_DISK = { attempts: 150, pauseMs: 100 }
 
 /** Atomic: writes a temporary file and renames it. No sync is needed, because the file is obsolete after a crash. */
-export async function writeEndpoints(directory: string, endpoints: Endpoints): Promise<void> {
-  const target = join(directory, ENDPOINTS_FILE)
+export async function writeEndpoints(
+  directory: string,
+  endpoints: Endpoints,
+  file = ENDPOINTS_FILE,
+): Promise<void> {
+  const target = join(directory, file)
   for (let attempt = 1; ; attempt++) {
     try {
       await writeFile(`${target}.tmp`, `${JSON.stringify(endpoints, null, 2)}\n`)
@@ -49,15 +55,15 @@ export async function writeEndpoints(directory: string, endpoints: Endpoints): P
   }
 }
 
-export async function removeEndpoints(directory: string): Promise<void> {
-  await rm(join(directory, ENDPOINTS_FILE), { force: true })
+export async function removeEndpoints(directory: string, file = ENDPOINTS_FILE): Promise<void> {
+  await rm(join(directory, file), { force: true })
 }
 
 /** null if the file is missing or was not written by Holdfast. */
-export async function readEndpoints(directory: string): Promise<Endpoints | null> {
+export async function readEndpoints(directory: string, file = ENDPOINTS_FILE): Promise<Endpoints | null> {
   let value: unknown
   try {
-    value = JSON.parse(await readFile(join(directory, ENDPOINTS_FILE), 'utf8'))
+    value = JSON.parse(await readFile(join(directory, file), 'utf8'))
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
     if (error instanceof SyntaxError || code === 'ENOENT' || code === 'ENOTDIR') return null

@@ -30,7 +30,7 @@ import { composeWorld, type WorldParts } from './compose-world.ts'
 import { makeAssetLoader } from './dashboard/load-assets.ts'
 import { acquireDataDirectory, makeDataPrivate } from './data-directory.ts'
 import { Diagnostics } from './diagnostics/diagnostics.ts'
-import { type Endpoints, removeEndpoints, writeEndpoints } from './endpoints-file.ts'
+import { type Endpoints, removeEndpoints, WAITING_FILE, writeEndpoints } from './endpoints-file.ts'
 import { explainDirectory, explainFailure } from './explain-failure.ts'
 import { listenEraft } from './listen-eraft.ts'
 import { listenMilvus, type MilvusListener } from './listen-milvus.ts'
@@ -73,6 +73,8 @@ export type RuntimeHost = {
   /** See `Disk.isTemporary`. */
   readonly isTemporary?: boolean
   readonly versionLimit?: NodeOptions['versionLimit']
+  /** See `NodeOptions.onOldVersion`. `directory` is locked. */
+  readonly onOldVersion?: ((clusterVersion: number, directory: string) => void | Promise<void>) | undefined
   readonly wrapDevices?: WorldParts['wrapDevices']
 }
 
@@ -149,20 +151,31 @@ async function start(
     processMetrics,
     backupKey,
   })
+  const publish = async (started: RunningNode, file?: string): Promise<Endpoints> => {
+    const endpoints = { ...endpointsOf(started, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
+    await fence.verify()
+    if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints, file)
+    return endpoints
+  }
   const node = await startNode(restrict(composed.world, listeners), {
     ...options,
     ...hostOptions(host, listeners),
     ...diagnostics.nodeOptions,
     eventLoopDelayMs: () => loop.read().p99Ms,
-  })
+    onOldVersion: async (clusterVersion, waiting) => {
+      await host.onOldVersion?.(clusterVersion, fence.directory)
+      serving = waiting
+      // The file of a killed process would hide this one from admin commands.
+      await withdrawEndpoints(fence)
+      await publish(waiting, WAITING_FILE)
+    },
+  }).finally(() => withdrawEndpoints(fence, WAITING_FILE))
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))
   defer(() => awaitStop(node.stop(Promise.all([closeMilvus(), closeEraft()])), fence, logger))
   defer(() => diagnostics.stop())
   defer(() => withdrawEndpoints(fence))
-  const endpoints = { ...endpointsOf(node, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
-  await fence.verify()
-  if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints)
+  const endpoints = await publish(node)
   const local = { node, fence, routes, limits, logger, drainMs }
   return { node, endpoints, fence, share: (...args) => listenLocally(local, ...args, defer) }
 }
@@ -240,8 +253,8 @@ async function awaitStop(stopping: Promise<void>, fence: DirectoryFence, logger:
   }
 }
 
-async function withdrawEndpoints(fence: DirectoryFence): Promise<void> {
-  if ((await fence.check()) === null) await removeEndpoints(fence.directory)
+async function withdrawEndpoints(fence: DirectoryFence, file?: string): Promise<void> {
+  if ((await fence.check()) === null) await removeEndpoints(fence.directory, file)
 }
 
 async function startTls(

@@ -181,6 +181,11 @@ export type NodeOptions = {
   readonly holdClusterVersion?: number | null
   /** The newest cluster version that the other processes of a shared data directory can run. */
   readonly versionLimit?: (() => number) | undefined
+  /**
+   * Called before the node upgrades data below `CLUSTER_VERSION_MIN`; a rejection fails the start. The node does not serve yet, but
+   * reports its status, and may wait for other members without a time limit.
+   */
+  readonly onOldVersion?: (clusterVersion: number, node: RunningNode) => Promise<void>
   /** The memory limit for caches and unflushed writes. */
   readonly maxMemoryBytes: number
   /** Absent: memory is not monitored. */

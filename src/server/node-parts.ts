@@ -36,7 +36,6 @@ import { type CallDispatcher, createCallDispatcher } from './collections/service
 import { limitReadTime } from './collections/service/read-time-limit.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { ClockRecorder } from './control/clock-recorder.ts'
-import { gatewayFacts } from './control/gateway-role.ts'
 import { predictFrom } from './control/predict-catalog.ts'
 import { VoterWarmUp } from './control/voter-warm-up.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
@@ -64,6 +63,7 @@ import { type LocalSubscription, subscribeLocally } from './redis/pubsub/local-s
 import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
 import { Scrubber } from './scrub/scrubber.ts'
 import { SpaceService } from './space/space-service.ts'
+import { StartupUpgrade } from './upgrade/startup-upgrade.ts'
 import type { UpgradeService } from './upgrade/upgrade-service.ts'
 import { NodeContext, type NodeWorld } from './wiring/node-context.ts'
 import { wireArchive, wireBackups, wireFrozenStates } from './wiring/wire-backups.ts'
@@ -88,6 +88,7 @@ export class NodeParts implements RunningNode {
   readonly healthProbe: HealthProbe
   readonly #node: NodeContext
   readonly #directory: StaleDirectory
+  readonly #startupUpgrade: StartupUpgrade
   readonly #space: SpaceService
   readonly #balance: BalanceService
   readonly #scrubber: Scrubber
@@ -129,6 +130,7 @@ export class NodeParts implements RunningNode {
     this.upgrade = node.upgrade
     this.access = node.access
     this.#directory = new StaleDirectory(node)
+    this.#startupUpgrade = new StartupUpgrade(node)
     serveProcesses(node)
     this.#space = new SpaceService(node)
     this.#balance = new BalanceService(node, this.#space)
@@ -191,9 +193,12 @@ export class NodeParts implements RunningNode {
     return this.#node.isStopping
   }
 
-  /** The fatal error of this node, or null if it can continue. */
-  get failure(): Error | null {
-    return this.#node.failure
+  throwIfEnded(): void {
+    this.#node.throwIfEnded()
+  }
+
+  get hasCatalog(): boolean {
+    return this.#node.cluster.catalog !== null
   }
 
   get isServing(): boolean {
@@ -219,7 +224,7 @@ export class NodeParts implements RunningNode {
       processId,
       versions: this.upgrade.supported,
       ...(zone === null ? {} : { zone }),
-      ...(isGatewayOnly === true ? gatewayFacts(this.upgrade.supported) : {}),
+      ...(isGatewayOnly === true ? { isGatewayOnly } : {}),
     }
     return eraftAddress === undefined ? facts : { ...facts, eraft: eraftAddress }
   }
@@ -270,6 +275,10 @@ export class NodeParts implements RunningNode {
     const recovered = await host.recover()
     for (const { store } of host.groups.values()) this.upgrade.observe(store.applied.machineVersion)
     if (initial === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)
+    const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
+    if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
+    if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
+    await this.#startupUpgrade.checkAtStart(predicted, recovered)
     for (const group of initial?.groups ?? []) {
       if (!host.groups.has(group)) await host.found(group, (initial as Bootstrap).initial)
     }
@@ -277,9 +286,6 @@ export class NodeParts implements RunningNode {
     this.#node.routers = wireRouters(this.#node, self)
     this.#node.control = wireControl(this.#node, this.facts, this.#balance, this.#warmUp)
     this.#node.cluster.begin(this.#node.control)
-    const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
-    if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
-    if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
     this.#clockRecorder.start(predicted ?? seed, recovered)
     this.#node.control.start(seed, predicted)
     this.#node.refreshUsers()
@@ -303,6 +309,12 @@ export class NodeParts implements RunningNode {
     if (this.#node.options.failsOnCorruption !== true) return
     const corruption = await findSoleCorruption(this.#node, this.status().storage)
     if (corruption !== null) throw corruption
+  }
+
+  /** Waits until old data has been upgraded, and then lets the cluster version rise further in the background. */
+  async raiseVersion(): Promise<void> {
+    await this.#startupUpgrade.complete(async (version) => this.#node.options.onOldVersion?.(version, this))
+    await this.upgrade.start()
   }
 
   serve(): void {

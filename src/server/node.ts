@@ -1,8 +1,8 @@
 /**
  * A node: everything in a process except its sockets, disks and clocks, which are injected as `World`.
  *
- * Start: load the identity, open the WAL and the ports, bootstrap, join or recover, then serve. Stop: hand over all
- * leaderships, complete in-flight requests, flush and close. The simulator runs the same code.
+ * Start: load the identity, open the WAL and the ports, bootstrap, join or recover, upgrade old data, then serve.
+ * Stop: hand over all leaderships, complete in-flight requests, flush and close. The simulator runs the same code.
  */
 
 import assert from 'node:assert/strict'
@@ -14,7 +14,6 @@ import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { assignReplica, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { prepareStart } from '../storage/space/prepare-start.ts'
-import { gatewayCannotBootstrap, requireGatewayRole } from './control/gateway-role.ts'
 import type { Joined } from './control/join-request.ts'
 import { discoverCluster, isAskedToJoin } from './discovery/discover-cluster.ts'
 import { refuseLostLog } from './lost-log.ts'
@@ -64,9 +63,9 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     await parts.openPorts()
     await parts.checkDirectory()
     await enterCluster(parts, world, options)
-    await untilServing(parts, world)
+    await untilCatalogKnown(parts, world)
     await parts.refuseCorruption()
-    await parts.upgrade.start()
+    await parts.raiseVersion()
   } catch (error) {
     await parts.close()
     throw error
@@ -79,10 +78,11 @@ async function enterCluster(parts: NodeParts, world: World, options: NodeOptions
   const { clusterId, replicaId } = parts.identity
   if (replicaId !== null && clusterId !== null) return parts.begin(clusterId, replicaId, null)
   const joined = await discoverCluster(parts, world, options)
-  if (options.isGatewayOnly === true) {
-    if (joined === null) throw gatewayCannotBootstrap()
-    requireGatewayRole(joined.catalog, joined.replicaId)
-  }
+  if (options.isGatewayOnly === true && joined === null)
+    throw storageError('invalidConfiguration', {
+      message: 'a gateway-only node cannot bootstrap a cluster',
+      hint: 'Set join to the peer addresses of the data nodes, and do not list gateway-only nodes in members.',
+    })
   return joined === null ? bootstrap(parts, world, options) : join(parts, world, joined)
 }
 
@@ -114,13 +114,11 @@ async function join(parts: NodeParts, world: World, joined: Joined): Promise<voi
 }
 
 /** Waits until the catalog is known, so that every command can be routed to its group (which may still be electing a leader). */
-async function untilServing(parts: NodeParts, world: World): Promise<void> {
+async function untilCatalogKnown(parts: NodeParts, world: World): Promise<void> {
   let warnAtMs = world.clock.monotonicMs() + WAITING_WARNING_MS
-  while (!parts.isServing) {
+  while (!parts.hasCatalog) {
     await sleep(world.clock, READY_POLL_MS)
-    if (parts.failure !== null) throw parts.failure
-    if (parts.isStopping)
-      throw storageError('cancelled', { message: 'the node was stopped while it was starting' })
+    parts.throwIfEnded()
     if (world.clock.monotonicMs() < warnAtMs) continue
     warnAtMs += WAITING_WARNING_MS
     world.logger.warning('waiting for a majority of the control group before serving', parts.waitingFor())

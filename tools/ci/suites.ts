@@ -245,11 +245,11 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   },
   {
     name: 'old_releases',
-    summary: 'Upgrades and rollbacks under load from the oldest and the last two releases; old clients',
+    summary: 'Starts on the data of older releases; rollbacks to the last release, and its clients',
     needs: 'Git history',
     stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
-    setup: ['node tools/previous-release.ts'],
+    setup: [`node tools/previous-release.ts 0.1.0 0.4.0 0.5.0 0.8.0 0.10.0 ${LATEST_RELEASE.name}`],
     parts: shards(
       2,
       (shard) =>
@@ -406,16 +406,6 @@ const ONLY_NIGHTLY: readonly Suite[] = [
     // The search for one mutant may take 20 minutes.
     timeoutMinutes: 90,
     parts: shards(4, (shard) => `npm run sim:mutants -- --slow --shard ${shard}`),
-  },
-  {
-    name: 'other_releases',
-    summary: 'Upgrades from one of the releases that `old_releases` omits, and from the next on each day',
-    needs: 'Git history',
-    stages: NIGHTLY,
-    load: 'shared',
-    parts: [
-      `UPGRADE_FROM=rotation node --test --test-name-pattern='^(from|a standby of) ' '${UPGRADES}/{rolling-upgrade,released-library,shared-upgrade,standby-upgrade}.test.ts'`,
-    ],
   },
   {
     name: 'bit_flips',

@@ -170,21 +170,15 @@ test('an insert into the shards of one group is one log entry, and its retry add
 
   // Allow one command per entry, so that an insert split into several commands would produce several entries.
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 1 }
-  for (const [holdClusterVersion, entries] of [
-    [null, 1],
-    [3, 4],
-  ] as const) {
-    const shape = { ...SHAPE, shardCount: 4, isAutoId: true }
-    const { call, lastIndex } = await begin(createRequest(NAME, shape), {
-      holdClusterVersion,
-      groupOptions: { proposer },
-    })
-    for (const id of [undefined, 'once']) {
-      await call('Insert', request)
-      const before = lastIndex()
-      await call('Insert', request, id)
-      assert.equal(lastIndex() - before, entries)
-    }
+  const shape = { ...SHAPE, shardCount: 4, isAutoId: true }
+  const { call, lastIndex } = await begin(createRequest(NAME, shape), {
+    groupOptions: { proposer },
+  })
+  for (const id of [undefined, 'once']) {
+    await call('Insert', request)
+    const before = lastIndex()
+    await call('Insert', request, id)
+    assert.equal(lastIndex() - before, 1)
   }
 })
 
@@ -301,15 +295,6 @@ test('a commit rejects scripts and commands on the whole keyspace', async () => 
       commit({ ...FIRST, commands: commandsOnly(args).commands }),
       /cannot be part of an atomic commit/,
     )
-  assert.deepEqual(await rows(), [])
-})
-
-test('below cluster version 4, commits and hash tags are refused', async () => {
-  const { commit, call, rows } = await begin(createRequest(NAME, SHAPE), { holdClusterVersion: 3 })
-  await assert.rejects(commit(FIRST), { name: 'clusterVersionTooLow' })
-  await assert.rejects(call('CreateCollection', createTaggedRequest('tagged', SHAPE)), {
-    name: 'clusterVersionTooLow',
-  })
   assert.deepEqual(await rows(), [])
 })
 

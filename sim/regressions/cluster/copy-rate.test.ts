@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { CopyRateStatus } from '../../../src/cluster/copy-rate.ts'
-import { startScenario, startScenarioOn } from '../../cluster/scenario.ts'
-import { createSimCluster } from '../../cluster/sim-cluster.ts'
+import { startScenario } from '../../cluster/scenario.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { createSimRandom } from '../../world/random.ts'
 import { sendPlacement } from './operator.ts'
@@ -43,11 +42,4 @@ test('a copy rate below 1 MiB per second is refused', async () => {
     bytesPerSecond: 100 * MIB,
     source: 'option',
   })
-})
-
-test('the copy rate cannot be set while a node runs release 0.9', async () => {
-  const cluster = createSimCluster({ seed: 1, nodes: 3 })
-  for (const node of cluster.nodes) node.release = 9
-  await startScenarioOn(cluster)
-  assert.match(await sendPlacement(cluster, ['COPYRATE', 'unlimited']), /clusterVersionTooLow/)
 })

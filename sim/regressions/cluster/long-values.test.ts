@@ -5,7 +5,6 @@ import { startScenario } from '../../cluster/scenario.ts'
 import { LongValueClient } from '../../workloads/long-value-client.ts'
 import { createSimClock } from '../../world/clock.ts'
 import { createSimRandom } from '../../world/random.ts'
-import { runConnected } from '../library/connect-scenario.ts'
 
 test('long values stay correct while their files tear, fail and flip bits', async () => {
   const lines: string[] = []
@@ -30,15 +29,3 @@ test('long values stay correct while their files tear, fail and flip bits', asyn
   assert(client.checkedRows > 100, `only ${client.checkedRows} rows were read`)
   assert.deepEqual(unseen(), [], 'no node logged these faults')
 })
-
-test('below cluster version 6, strings keep their old limit and large values are refused', () =>
-  runConnected({ seed: 1, nodes: 1, node: { holdClusterVersion: 5 } }, async ({ connect }) => {
-    const { tables } = await connect()
-    const schema = { body: 'string?', meta: 'json?' } as const
-    const rows = await tables.create('rows', { schema })
-    const body = 'x'.repeat(65_535)
-    await rows.insert([{ id: 1, body, meta: body.slice(1) }])
-    await assert.rejects(rows.insert([{ id: 1, body: `${body}x` }]), /max_length 65535/)
-    await assert.rejects(tables.create('rows', { schema, longStrings: true }), /cluster version 6/)
-    await assert.rejects(tables.create('files', { schema: { file: 'bytes' } }), /cluster version 6/)
-  }))

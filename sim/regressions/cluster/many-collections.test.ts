@@ -66,33 +66,3 @@ test('an idle node visits no collection, and a new tenant visits only its own', 
   const visits = await countVisits(t, () => addTenant(scenario, node, 20).then(() => cluster.run(3_000)))
   assert.deepEqual(visits, { shards: 1, views: 1, listings: 0 })
 })
-
-test('collections survive the rise to cluster version 5, also on a node that misses the migration', async () => {
-  const scenario = await startScenario({ seed: 2, nodes: 3, node: { holdClusterVersion: 4 } })
-  const { cluster } = scenario
-  const [first, , absent] = cluster.nodes as [SimNode, SimNode, SimNode]
-  const versions = (): readonly unknown[] =>
-    cluster.nodes.map(({ running }) => running?.status().upgrade?.clusterVersion)
-  let count = 0
-  while (count < 16) await addTenant(scenario, first, count++)
-  for (const node of cluster.nodes) {
-    await addTenant(scenario, node, count++)
-    assert.deepEqual(versions(), [4, 4, 4])
-    node.crash('nothing', true)
-    node.changes = { ...node.changes, holdClusterVersion: 5 }
-    node.start()
-    await cluster.run(4_000)
-  }
-  await cluster.runUntil('the version rises', () => versions().every((version) => version === 5), 30_000)
-  absent.crash('nothing', true)
-  await cluster.run(3_000)
-  await addTenant(scenario, first, count++)
-  for (const node of cluster.nodes) if (node.isUp) node.crash('nothing', true)
-  for (const node of cluster.nodes) node.start()
-  await cluster.run(5_000)
-  for (const node of cluster.nodes) {
-    const loaded = await node.views.status()
-    assert.equal(loaded.filter(({ rowCount }) => rowCount === 1).length, count)
-    for (let number = 0; number < count; number++) await checkTenant(scenario, node, number)
-  }
-})

@@ -13,7 +13,7 @@ const DATA_BYTES = 4 * MIB
 /** One value spans several chunks of the stream. */
 const VALUE_SIZES = [2 * MIB, ...new Array<number>(32).fill(64 * 1024)]
 
-async function startReader(node: NonNullable<SimClusterOptions['node']>, release: number | null = null) {
+async function startReader(node: NonNullable<SimClusterOptions['node']>) {
   const cluster = createSimCluster({
     seed: 1,
     nodes: 4,
@@ -21,7 +21,6 @@ async function startReader(node: NonNullable<SimClusterOptions['node']>, release
     bucket: createSimObjectStore(),
     remembersFrames: false,
   })
-  for (const one of cluster.nodes) one.release = release
   const scenario = await startScenarioOn(cluster)
   const writer = await connectScenarioClient(scenario, leaderOf(scenario))
   for (const [at, bytes] of VALUE_SIZES.entries())
@@ -48,24 +47,20 @@ async function startReader(node: NonNullable<SimClusterOptions['node']>, release
   }
 }
 
-for (const [release, protocol] of [
-  [10, 'in pages, at cluster version 10'],
-  [null, 'on the byte stream'],
-] as const)
-  test(`a backup reads a remote group at the copy rate and resumes after lost connections, ${protocol}`, async () => {
-    const bytesPerSecond = MIB / 4
-    const { cluster, holders, reader, ...backup } = await startReader({ copyRate: bytesPerSecond }, release)
-    const beforeBytes = backup.receivedBytes()
-    await backup.begin()
-    for (let loss = 0; loss < 2; loss++) {
-      await cluster.run(4_000)
-      assert(backup.isRunning())
-      for (const { host } of holders) cluster.network.reset(host, reader.host)
-    }
-    const seconds = await backup.finish()
-    assert(seconds > (0.8 * DATA_BYTES) / bytesPerSecond && seconds < 30, `${seconds} s`)
-    assert(backup.receivedBytes() - beforeBytes < 1.2 * DATA_BYTES)
-  })
+test('a backup reads a remote group at the copy rate and resumes after lost connections', async () => {
+  const bytesPerSecond = MIB / 4
+  const { cluster, holders, reader, ...backup } = await startReader({ copyRate: bytesPerSecond })
+  const beforeBytes = backup.receivedBytes()
+  await backup.begin()
+  for (let loss = 0; loss < 2; loss++) {
+    await cluster.run(4_000)
+    assert(backup.isRunning())
+    for (const { host } of holders) cluster.network.reset(host, reader.host)
+  }
+  const seconds = await backup.finish()
+  assert(seconds > (0.8 * DATA_BYTES) / bytesPerSecond && seconds < 30, `${seconds} s`)
+  assert(backup.receivedBytes() - beforeBytes < 1.2 * DATA_BYTES)
+})
 
 test('the sender frees the window of a group that a backup has read', async (t) => {
   const onReceived = t.mock.method(GeneratedSource.prototype, 'onReceived')

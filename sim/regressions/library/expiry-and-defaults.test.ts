@@ -177,14 +177,3 @@ test('a default with keepNulls applies only to new rows', () =>
     await rows.load()
     assert.deepEqual(await seats(), [null, null, 9, 5])
   }))
-
-test('cluster version 7 refuses keepNulls, and revives no row of a loaded table', () =>
-  runConnected({ ...SCENARIO, node: { ...SCENARIO.node, holdClusterVersion: 7 } }, async ({ connect }) => {
-    const { tables } = await connect()
-    await (await tables.create('rows', EXPIRING)).insert([{ id: 1, email: 'a', until: PAST }])
-    await assert.rejects(tables.alterField('rows', 'other', { default: PAST, keepNulls: true }), {
-      code: 'clusterVersionTooLow',
-    })
-    await tables.setExpiry('rows', null)
-    assert.deepEqual(await idsIn(tables), [])
-  }))

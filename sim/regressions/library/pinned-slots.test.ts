@@ -181,10 +181,3 @@ test('no pipelined write fails while a slot leaves and returns', () =>
     await assert.doesNotReject(Promise.all([write(), move()]))
     assert.deepEqual(await db.keys.command('MGET', 'a', 'b'), [String(rounds), String(rounds)])
   }))
-
-test('cluster version 6 records nothing', () =>
-  runConnected({ seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 6 } }, async (scenario) => {
-    const { db, place } = await prepare(scenario)
-    await commit(db, 'a', 'b')
-    assert.equal((await place('SHOW')).pinReason, null)
-  }))

@@ -167,22 +167,3 @@ test('among many idle workers, a delayed job runs on time after the worker that 
     await wait(500)
     assert.equal((await queue.stats()).completed, 1)
   }))
-
-test('at cluster version 5, jobs run and the newer features are refused', () =>
-  runConnected({ ...ONE_NODE, node: { holdClusterVersion: 5 } }, async ({ connect, wait }) => {
-    const queue = (await connect()).queues.get('q')
-    const errors: unknown[] = []
-    queue.work(() => {}, { onError: (error) => errors.push(error) })
-    const added = queue.add(0)
-    const calls = [
-      queue.add(1, { group: 'g' }),
-      queue.addBatch([1], { final: 1 }),
-      queue.configure({ paused: true }),
-      queue.clear('failed'),
-      queue.schedule('s', { cron: '* * * * *', data: 1, maxAttempts: 1 }),
-    ]
-    await Promise.all(calls.map((call) => assert.rejects(call, { code: 'clusterVersionTooLow' })))
-    await wait(100)
-    assert.match(await added, /^\d+$/)
-    assert.deepEqual([(await queue.stats()).completed, (await queue.settings()).rate, errors], [1, null, []])
-  }))

@@ -198,31 +198,3 @@ test('a queue drains on a full disk, and a refused commit uses no attempt', asyn
   assert.equal(await done(db.keys.get('attempt')), '1')
   assert((await done(queue.stats())).completed > 3, 'the schedule fires again')
 })
-
-test('a cluster with a node of the previous release refuses queues, and its workers start after the upgrade', async () => {
-  const { cluster, db, queue, done, errors, onError } = await begin({
-    nodes: 3,
-    node: { holdClusterVersion: 4 },
-  })
-  const restart = async (at: number, release: number | null): Promise<void> => {
-    const node = cluster.nodes[at] ?? assert.fail()
-    node.crash('reset', true)
-    node.changes = { holdClusterVersion: null }
-    node.release = release
-    node.start()
-    await cluster.run(2_000)
-  }
-  for (const at of [2, 1, 0]) await restart(at, at === 2 ? 4 : null)
-  const ran: unknown[] = []
-  queue.work(({ data }) => ran.push(data), { onError })
-  const refused = { code: 'clusterVersionTooLow' }
-  await assert.rejects(done(queue.add(1)), refused)
-  await assert.rejects(done(db.atomic().set('k', 1).enqueue(queue, 2).commit()), refused)
-  await assert.rejects(done(queue.schedule('tick', { cron: '* * * * *', data: 3 })), refused)
-  assert.equal(await done(db.keys.command('DBSIZE')), 0)
-  await restart(2, null)
-  await cluster.run(3_000)
-  await done(queue.add(4))
-  await cluster.runUntil('the job runs', () => ran.length > 0, 10_000)
-  assert.deepEqual([ran, errors.filter((code) => code !== refused.code)], [[4], []])
-})

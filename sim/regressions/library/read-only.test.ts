@@ -160,19 +160,6 @@ test('a snapshot covers one group, and any node serves its reads', () =>
     await assert.rejects(countAfter(db, 'second', readEverywhere), { code: 'crossGroup' })
   }))
 
-test('cluster version 6 refuses a read-only transaction', () =>
-  runConnected(
-    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 6 } },
-    async ({ connect }) => {
-      const db = await connect()
-      await db.tables.create('first', COUNTERS)
-      await assert.rejects(
-        countAfter(db, 'first', () => {}),
-        /requires cluster version 7/,
-      )
-    },
-  ))
-
 test('a snapshot refuses a shard that its group did not serve when it began', ({ mock }) =>
   runConnected({ seed: 'scope', nodes: 1, node }, async ({ cluster, connect }) => {
     const db = await connect()

@@ -42,38 +42,37 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
       assert.deepEqual(await after(() => outside.delete([999])), { attempts: 2, found: 1, repeats: 1 })
     }))
 
-for (const holdClusterVersion of [7, 8])
-  test(`a transaction that reads its own rows commits at once at cluster version ${holdClusterVersion}`, () =>
-    runConnected({ seed: 'own rows', nodes: 1, node: { holdClusterVersion } }, async ({ connect }) => {
-      const db = await connect()
-      for (const width of [1, 12, 60]) {
-        const names = Array.from({ length: width }, (_, at) => `field${at}`)
-        const table = `rows${width}`
-        await db.tables.create(table, {
-          schema: { ...TABLE.schema, ...Object.fromEntries(names.map((name) => [name, 'string?' as const])) },
+test('a transaction that reads its own rows commits at once', () =>
+  runConnected({ seed: 'own rows', nodes: 1 }, async ({ connect }) => {
+    const db = await connect()
+    for (const width of [1, 12, 60]) {
+      const names = Array.from({ length: width }, (_, at) => `field${at}`)
+      const table = `rows${width}`
+      await db.tables.create(table, {
+        schema: { ...TABLE.schema, ...Object.fromEntries(names.map((name) => [name, 'string?' as const])) },
+      })
+      const stored = Array.from({ length: 100 }, (_, id) => ({
+        id,
+        n: 0,
+        note: id % 50 === 49 ? null : 'text'.repeat(10),
+        ...(id === 1 && { field0: 'long'.repeat(600) }),
+      }))
+      await db.tables.get(table).insert(stored)
+      for (const [updated, read] of [
+        [1, 1],
+        [2, 2],
+        [5, 10],
+        [40, 40],
+        [100, 40],
+        [100, 100],
+      ] as const)
+        await db.transaction(async (tx) => {
+          assert.equal(tx.attempt, 1, `${table}: ${updated} updated, ${read} read`)
+          await tx.table(table).updateMany({ where: { id: { lt: updated } } }, { n: read })
+          assert.equal((await tx.table(table).query({ where: { id: { lt: read } } })).length, read)
         })
-        const stored = Array.from({ length: 100 }, (_, id) => ({
-          id,
-          n: 0,
-          note: id % 50 === 49 ? null : 'text'.repeat(10),
-          ...(id === 1 && { field0: 'long'.repeat(600) }),
-        }))
-        await db.tables.get(table).insert(stored)
-        for (const [updated, read] of [
-          [1, 1],
-          [2, 2],
-          [5, 10],
-          [40, 40],
-          [100, 40],
-          [100, 100],
-        ] as const)
-          await db.transaction(async (tx) => {
-            assert.equal(tx.attempt, 1, `${table}: ${updated} updated, ${read} read`)
-            await tx.table(table).updateMany({ where: { id: { lt: updated } } }, { n: read })
-            assert.equal((await tx.table(table).query({ where: { id: { lt: read } } })).length, read)
-          })
-      }
-    }))
+    }
+  }))
 
 test('a filter finds the first insert of a transaction among many later ones', () =>
   runConnected({ seed: 'first insert', nodes: 1 }, async ({ connect }) => {

@@ -216,11 +216,6 @@ test('a second replacement of a table, one in a migration step, and bad options 
     await Promise.all([replace(), assert.rejects(replace(), /is replacing it/)])
   }))
 
-test('a replacement is refused at cluster version 8', () =>
-  afterMistake(({ replace }) => assert.rejects(replace(), /requires cluster version 9/), {
-    holdClusterVersion: 8,
-  }))
-
 test('the library loads a restored table on use, unless it was released; Milvus clients do not', () =>
   afterMistake(async ({ cluster, db, table, wait }) => {
     await table.createIndex('value', { unique: true })

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import type { RestoreFrom } from '../../../src/api/restore-types.ts'
-import { SnapshotCatalog } from '../../../src/server/collections/snapshots/snapshot-catalog.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
@@ -137,21 +136,3 @@ test('rows that were saved while the clock was behind keep their age after its c
     await host.jump(2 * HOUR_MS)
     await assertAgesKept(host, { ...saved, rows: SNAPSHOT })
   }))
-
-test('at cluster version 9, no record has an offset, because a replica of release 0.9 would not store it', ({
-  mock,
-}) =>
-  onHost(
-    'held',
-    createSimObjectStore(),
-    async (host) => {
-      const changes = mock.method(SnapshotCatalog.prototype, 'change').mock
-      await runAhead(host, 2)
-      const saved = await save(host)
-      await assertAgesKept(host, { ...saved, rows: SNAPSHOT })
-      const { snapshots, jobs } = (await changes.calls.at(-1)?.result) ?? assert.fail()
-      const offsets = [...snapshots, ...jobs].map(({ clockOffsetMs }) => clockOffsetMs)
-      assert.deepEqual(offsets, Array.from({ length: 5 }))
-    },
-    { holdClusterVersion: 9 },
-  ))

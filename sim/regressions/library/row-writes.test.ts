@@ -132,16 +132,6 @@ test('queued upserts of one counter share a write, and a retry adds nothing', ({
     assert.equal(await add(), 43)
   }))
 
-test('cluster version 8 refuses an upsert with update, and a large offset', () =>
-  runConnected(
-    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 8 } },
-    async ({ connect }) => {
-      const rows = await (await connect()).tables.create('rows', COUNTERS)
-      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { update: {} }), { code: 'unimplemented' })
-      await assert.rejects(rows.first({ offset: 16_384 }), { code: 'unimplemented' })
-    },
-  ))
-
 test('a retry applies once if a field was added after its first attempt', (t) =>
   runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const [db, other] = [await connect(), await connect()]
@@ -472,44 +462,6 @@ test('a collection with several shards takes transactions and onConflict, but no
     assert.deepEqual([seen.map(({ id }) => id), await rows.count()], [[1, 4, 5, 6, 7], 2])
     await assert.rejects(rows.createIndex('serial', { unique: true }), /requires one shard/)
   }))
-
-test('cluster version 5 refuses the new writes, and keys chosen then are not generated later', () =>
-  runConnected(
-    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 5 } },
-    async ({ cluster, connect, wait }) => {
-      const db = await connect()
-      const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
-      await rows.upsert([1, 2, 3].map((id) => ({ id, n: id })))
-      for (const refused of [
-        () => rows.createIndex('n', { unique: true }),
-        () => db.tables.create('other', { ...COUNTERS, unique: ['n'] }),
-        () => rows.update([1], { n: increment(1) }),
-        () =>
-          db
-            .atomic()
-            .insertRows(rows, [{ n: 1 }])
-            .commit(),
-        () => db.transaction((tx) => tx.table(rows).count()),
-      ])
-        await assert.rejects(refused, { code: 'clusterVersionTooLow' })
-      const only = cluster.nodes[0] ?? assert.fail()
-      only.changes = { holdClusterVersion: null }
-      only.crash('reset', true)
-      only.start()
-      await wait(10_000)
-      await rows.insert([{ n: 4 }, { n: 5 }])
-      assert.deepEqual([await rows.count(), await db.tables.list()], [5, ['rows']])
-    },
-  ))
-
-test('cluster version 7 refuses an upsert by a unique field', () =>
-  runConnected(
-    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
-    async ({ connect }) => {
-      const rows = await (await connect()).tables.create('rows', { ...COUNTERS, unique: ['n'] })
-      await assert.rejects(rows.upsert([{ id: 1, n: 1 }], { by: 'n' }), { code: 'unimplemented' })
-    },
-  ))
 
 test('an upsert by a unique field is planned again after its match appears, changes or disappears', (t) =>
   runConnected({ seed: 'upserts', nodes: 1, node }, async ({ connect }) => {

@@ -223,29 +223,3 @@ test('a sharded collection is aggregated, backfilled in its partitions and rebui
     await rows.insert([{ a: 0.5 }])
     assert.deepEqual([await sums(), (await rows.get(ids)).length], [[0.5, 30, 60], 6])
   }))
-
-test('at cluster version 6, steps and backfills run, and the newer calls are refused', () =>
-  runConnected({ ...SCENARIO, node: { holdClusterVersion: 6 } }, async ({ connect }) => {
-    const db = await connect()
-    const { tables } = db
-    const options = { schema: { a: 'integer?' } } as const
-    const rows = await tables.create('rows', { ...options, indexes: ['a'] })
-    await rows.insert([{ id: 1 }])
-    await db.migrate([
-      {
-        name: 'fill',
-        run: async ({ backfill }) => backfill(await tables.create('rows', options), () => ({ a: 1 })),
-      },
-    ])
-    for (const refused of [
-      () => tables.rebuild('rows', options),
-      () => tables.dropField('rows', 'a'),
-      () => tables.renameField('rows', 'a', 'b'),
-      () => tables.addField('rows', 'b', 'integer', { default: 1 }),
-      () => tables.create('other', { ...options, defaults: { a: 1 } }),
-      () => rows.dropIndex('a', { permanent: true }),
-      () => rows.aggregate({ sum: 'a' }),
-    ])
-      await assert.rejects(refused, { code: /^(clusterVersionTooLow|unimplemented)$/, message: /version 7/ })
-    assert.deepEqual(await rows.get([1]), [{ id: 1, a: 1 }])
-  }))

@@ -27,9 +27,9 @@ const DRAIN_MS = 14_000
 type Setup = ConnectScenario & { readonly db: Database; readonly operate: (line: string) => Promise<void> }
 
 /** Every scenario must leave the outbox empty. */
-function scenario(title: string, script: (setup: Setup, t: TestContext) => Promise<void>, node = {}): void {
+function scenario(title: string, script: (setup: Setup, t: TestContext) => Promise<void>, nodes = 1): void {
   test(title, (t) =>
-    runConnected({ seed: title, nodes: 1, node }, async (connected) => {
+    runConnected({ seed: title, nodes }, async (connected) => {
       const { cluster, connect, wait } = connected
       const db = await connect()
       await (await db.tables.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
@@ -323,7 +323,7 @@ scenario(
     )
     const removals = t.mock.method(OutboxRelay.prototype, 'remove').mock
     await bump(db).commit()
-    cluster.nodes[0]?.clock?.jump(-60_000)
+    for (const { clock } of cluster.nodes) clock?.jump(-60_000)
     for (let n = 0; n < 40; n++) {
       if (n === 20) removals.resetCalls()
       await bump(db).enqueue('q', n).commit()
@@ -331,8 +331,8 @@ scenario(
     }
     assert.notEqual(removals.callCount(), 0)
   },
-  // From version 9, a single node adds an offset to its clock, so its logical time would not stay ahead.
-  { holdClusterVersion: 8 },
+  // A single node adds an offset to its clock, so its logical time would not stay ahead.
+  3,
 )
 
 scenario('commits keep their order after their table has lost its shard key', async ({ db, connect }) => {
@@ -375,19 +375,3 @@ scenario(
     assert.deepEqual(await dataOf(db), [1, 2, 3])
   },
 )
-
-test('a cluster at version 7 refuses jobs in the commit of a tenant', () =>
-  runConnected({ seed: 'held', nodes: 1, node: { holdClusterVersion: 7 } }, async ({ connect }) => {
-    const db = await connect()
-    await (await db.tables.create('rows', SHARDED)).insert([{ ...KEY, n: 0 }])
-    const commit = () =>
-      db
-        .atomic()
-        .upsertRows('rows', [{ ...KEY, n: 1 }])
-        .enqueue('q', 1)
-        .commit()
-    await Promise.all(
-      [1, 2, 3].map(() => assert.rejects(commit, { code: 'crossShard', message: /cluster version 8/ })),
-    )
-    assert.deepEqual([await dataOf(db), await counter(db)], [[], 0])
-  }))

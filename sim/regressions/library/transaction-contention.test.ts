@@ -5,7 +5,6 @@ import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { ShardOutput } from '../../../src/collections/executor/program.ts'
-import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -126,29 +125,4 @@ test('a filter conflicts with a concurrent row only if the row can match it', ({
       assert.deepEqual(await race(where, unrelated), { count: 0, plans: 1 }, JSON.stringify(where))
       assert.equal((await race(where, matching)).count, 1, JSON.stringify(where))
     }
-  }))
-
-test('at cluster version 6, a contended transaction commits without claims, predicates or staged writes', ({
-  mock,
-}) =>
-  runConnected({ seed: 'held', nodes: 1, node: { ...node, holdClusterVersion: 6 } }, async ({ connect }) => {
-    const call = mock.method(RemoteTransport.prototype, 'call')
-    const [db, other] = [await connect(), await connect()]
-    const rows = await other.tables.create('rows', { schema: { n: 'integer' } })
-    await rows.insert([{ id: 0, n: 0 }])
-    await db.transaction(async (tx) => {
-      const n = await tx.table(rows).count({ where: { n: { gt: 0 } } })
-      if (tx.attempt <= 3) await rows.insert([{ id: tx.attempt, n: 1 }])
-      await tx.table(rows).update([0], { n })
-    })
-    assert.deepEqual(await rows.get([0]), [{ id: 0, n: 3 }])
-    call.mock.resetCalls()
-    await db.transaction(async (tx) => {
-      await tx.table(rows).get([0])
-      await tx.table(rows).update([0], { n: 4 })
-    })
-    assert.deepEqual(
-      call.mock.calls.map((each) => each.arguments[0]),
-      ['preview', 'preview', 'transact'],
-    )
   }))

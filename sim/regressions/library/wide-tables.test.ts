@@ -28,29 +28,3 @@ test('every node serves a table of 512 fields, and refuses another field', () =>
     for (const { host } of cluster.nodes)
       assert.deepEqual(await (await connect(host)).tables.get('wide').get([1]), [{ ...row, f510: -1 }])
   }))
-
-test('cluster version 7 refuses a 65th field, date periods and aggregates in a transaction', () =>
-  runConnected(
-    { seed: 'upgrade', nodes: 1, node: { ...node, holdClusterVersion: 7 } },
-    async ({ connect }) => {
-      const db = await connect()
-      const { tables } = db
-      await assert.rejects(tables.create('wide', tableOf(65)), /64 fields requires cluster version 8/)
-      await tables.create('sharded', {
-        schema: { ...tableOf(63).schema, tenant: 'string' },
-        shardBy: 'tenant',
-      })
-      await tables.create('wide', tableOf(63))
-      await tables.addField('wide', 'at', 'date?')
-      await assert.rejects(tables.addField('wide', 'more', 'date?'), /limit of 64 fields/)
-      await assert.rejects(
-        db.transaction((tx) => tx.table('wide').aggregate()),
-        /requires cluster version 8/,
-      )
-      await assert.rejects(tables.rebuild('wide', tableOf(65)), /requires cluster version 8/)
-      await assert.rejects(
-        tables.get('wide').aggregate({ groupBy: { field: 'at', unit: 'day' } }),
-        /requires cluster version 8/,
-      )
-    },
-  ))

@@ -98,7 +98,7 @@ export const NODE_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 409,
-    what: 'The command requires a newer cluster version; nothing was changed.',
+    what: 'The command, or the release that is starting, requires a newer cluster version; nothing was changed.',
     hint: 'Upgrade every node and release any hold. holdfast status shows what the upgrade is waiting for.',
   },
   dataDirectoryLost: {

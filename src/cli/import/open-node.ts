@@ -10,6 +10,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
 import { readEndpoints } from '../../runtime/endpoints-file.ts'
@@ -78,7 +79,7 @@ async function startOffline(
 ): Promise<OpenedNode> {
   const password = randomBytes(24).toString('hex')
   context.writeError(`${hasData ? 'opening' : 'creating'} ${directory} without a server\n`)
-  // Hold the cluster version, so that an import or export does not prevent a rollback to an earlier release.
+  // Hold the cluster version, so that an import or export does not prevent a rollback to the previous release.
   const runtime = await startOfflineRuntime({ directory, password, protocol, holdsVersion: hasData }, context)
   const target = { address: runtime.endpoints[protocol] as Address, password, tls: undefined }
   return { target, isOffline: true, close: () => runtime.stop() }
@@ -100,7 +101,7 @@ export async function startOfflineRuntime(
   if (problem !== null) throw refusal(problem, 'Connect to a running node instead.')
   const ports = (['redis', 'milvus', 'http', 'peer'] as const).map((name) => [`${name}-port`, '0'] as const)
   const flags = new Map<OptionName, string>([...ports, ['data-dir', directory], ['password', password]])
-  if (holdsVersion) flags.set('hold-cluster-version', '1')
+  if (holdsVersion) flags.set('hold-cluster-version', String(CLUSTER_VERSION_MIN))
   const { resolved, problems } = resolveOptions({ flags, environment: {}, file: null })
   if (problems.length > 0) throw configurationError(problems)
   const { startRuntime } = await import('../../runtime/start-runtime.ts')
@@ -109,6 +110,12 @@ export async function startOfflineRuntime(
     logger: errorLogger(context),
     isPretty: true,
     isOffline: true,
+    onOldVersion: (version) => {
+      if (holdsVersion)
+        context.writeError(
+          `upgrading ${directory} from cluster version ${version} to ${CLUSTER_VERSION_MIN}; releases before ${PREVIOUS_RELEASE} cannot open it afterwards\n`,
+        )
+    },
     listeners: { redis: protocol === 'redis', milvus: protocol === 'milvus', http: false, peer: false },
   })
 }

@@ -4,7 +4,7 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
 import { findHolder, isAlive } from '../../env-node/locks/directory-lock.ts'
-import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
+import { type Endpoints, readEndpoints, WAITING_FILE } from '../../runtime/endpoints-file.ts'
 import { findSharedNode } from './shared-node.ts'
 
 const NODES_MAX = 1_000
@@ -20,7 +20,10 @@ export async function findLocalNodes(roots: readonly string[]): Promise<readonly
   const directories = (await Promise.all(roots.map(withSubdirectories))).flat()
   const nodes: LocalNode[] = []
   for (const directory of directories) {
-    const endpoints = (await findSharedNode(directory)) ?? (await readEndpoints(directory))
+    const endpoints =
+      (await findSharedNode(directory)) ??
+      (await readEndpoints(directory)) ??
+      (await readEndpoints(directory, WAITING_FILE))
     if (endpoints === null) continue
     const { nodeId, pid } = endpoints
     nodes.push({

@@ -1,6 +1,5 @@
 /** Sends HOLDFAST.UPGRADE to a node and prints the cluster's versions. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { storageError } from '../../base/errors/errors.ts'
 import type { UpgradeAction } from '../../redis/server-facts.ts'
 import { agreedVersion, type ClusterVersions, upgradeBlockers } from '../../server/upgrade/upgrade-status.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
@@ -39,14 +38,7 @@ export async function runUpgrade(
 }
 
 async function ask(target: NodeTarget, action: UpgradeAction): Promise<ClusterVersions> {
-  const reply = await askNode(target, ['HOLDFAST.UPGRADE', action]).catch((error: unknown) => {
-    if (!String(error).includes('unknown command')) throw error
-    throw storageError('notSupported', {
-      message: 'this node runs a release without upgrade commands, which supports only cluster version 1',
-      hint: 'Ask an upgraded node. To hold the version before one exists, start the new release with --hold-cluster-version 1.',
-    })
-  })
-  return JSON.parse(reply) as ClusterVersions
+  return JSON.parse(await askNode(target, ['HOLDFAST.UPGRADE', action])) as ClusterVersions
 }
 
 /** Waits until the cluster version has been raised. Returns immediately if a member still blocks the upgrade. */

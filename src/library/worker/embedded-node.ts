@@ -4,6 +4,7 @@
  *
  * Failure model: if the replacement does not start, the database fails as after any fatal error.
  */
+
 import type { Endpoints } from '../../api/api.ts'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
@@ -11,6 +12,7 @@ import type { Logger } from '../../env/logger.ts'
 import { hideFromGit } from '../../runtime/data-directory.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import { AttachedProcesses } from '../../runtime/sharing/attached-processes.ts'
+import { refuseOlderProcesses } from '../../runtime/sharing/listen-locally.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
 import { isCorruption } from '../../server/backup/sole-corruption.ts'
 import type { RunningNode } from '../../server/node-options.ts'
@@ -90,6 +92,7 @@ export class EmbeddedNode {
       isTemporary: options.isTemporary === true,
       failsOnCorruption: this.#mayRestore,
       versionLimit: attached && (() => attached.version),
+      onOldVersion: attached && ((version, directory) => refuseOlderProcesses(version, directory, logger)),
     })
     this.#runtime = runtime
     const { node } = runtime

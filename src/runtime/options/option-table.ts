@@ -4,7 +4,7 @@
  * `redis-port` is `--redis-port`, `HOLDFAST_REDIS_PORT` and the key `redis-port`.
  */
 
-import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { LOG_LEVELS } from '../../base/log-levels.ts'
 import { BALANCING_MODES } from '../../cluster/balance-plan.ts'
 import { DATA_GROUPS_MAX } from '../../cluster/groups.ts'
@@ -172,7 +172,9 @@ export const OPTIONS = {
     kind: integerKind(1, CLUSTER_VERSION_MAX, 'N', `a cluster version from 1 to ${CLUSTER_VERSION_MAX}`),
     default: null,
     summary: 'Keep the cluster version from rising above this, so that nodes can be rolled back',
-    detail: 'One node with a hold is enough. `holdfast upgrade release` overrides it until the next start.',
+    detail:
+      'One node with a hold is enough. `holdfast upgrade release` overrides it until the next start. ' +
+      `A node does not start if the hold keeps its cluster below version ${CLUSTER_VERSION_MIN}.`,
     section: 'Cluster',
   }),
   groups: option({

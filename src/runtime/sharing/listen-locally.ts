@@ -4,9 +4,12 @@
  *
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
+
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { storageError } from '../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
@@ -19,7 +22,7 @@ import { createMilvusService } from '../../server/collections/milvus/milvus-serv
 import type { RunningNode } from '../../server/node-options.ts'
 import { listenMilvus } from '../listen-milvus.ts'
 import type { ListenerLimits } from '../listener-limits.ts'
-import type { AttachedProcesses } from './attached-processes.ts'
+import { AttachedProcesses } from './attached-processes.ts'
 import {
   createSocketDirectory,
   type Greeting,
@@ -71,12 +74,47 @@ export async function listenLocally(
   const backend = { service: () => service, isReady: () => true }
   const milvus = await listenMilvus(addressOf('milvus'), backend, logger, undefined, limits.milvus)
   defer(() => milvus.close(drainMs))
-  defer(await attached.listen(addressOf('owner').host, greeting, onAcceptFault))
+  defer(await attached.listen(addressOf('owner').host, onAcceptFault))
 
   await fence.verify()
   await rename(staging, published)
   defer(async () => {
     if ((await fence.check()) === null) await rm(published, RECURSIVELY)
   })
-  await attached.admit(() => node.status().upgrade ?? assert.fail('the node reports no version'), logger)
+  await attached.admit(
+    greeting,
+    () => node.status().upgrade ?? assert.fail('the node reports no version'),
+    logger,
+  )
+}
+
+/**
+ * Throws if a process of an older release waits for the owner of the locked directory, because it could not take over
+ * upgraded data. The processes connect to the owner's socket, but get no greeting.
+ */
+export async function refuseOlderProcesses(
+  clusterVersion: number,
+  directory: string,
+  logger: Logger,
+): Promise<void> {
+  const short = shortenDirectory(directory)
+  const published = join(short.path, SOCKET_DIRECTORY)
+  const attached = new AttachedProcesses()
+  let close: (() => void) | undefined
+  try {
+    await rm(published, RECURSIVELY)
+    await createSocketDirectory(published)
+    close = await attached.listen(socketAddress(published, 'owner').host, (error) =>
+      logger.warning('a connection could not be accepted', { error }),
+    )
+    await attached.gather()
+    if (attached.version < CLUSTER_VERSION_MAX)
+      throw storageError('clusterVersionTooLow', {
+        message: `the database is at cluster version ${clusterVersion} and this release serves only from version ${CLUSTER_VERSION_MIN}, but a process of an older release shares ${directory}`,
+        hint: 'No data was changed. Stop every process that has the database open, and start them all on this release.',
+      })
+  } finally {
+    close?.()
+    await rm(published, RECURSIVELY).finally(() => short.close())
+  }
 }

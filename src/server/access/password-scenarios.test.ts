@@ -28,16 +28,6 @@ async function checkLogins(scenario: Scenario, node: SimNode): Promise<void> {
   assert.deepEqual([await milvusCode('root:secret'), await milvusCode('root:wrong')], [0, 1400])
 }
 
-test('the password works at cluster version 2, where users cannot be created', async () => {
-  const scenario = await startScenario({ seed: 'password', nodes: 1, node: { holdClusterVersion: 2 } })
-  const node = scenario.cluster.nodes[0] as SimNode
-  await checkLogins(scenario, node)
-  const { call } = await connectScenarioClient(scenario, node)
-  assert.match(String(await call('AUTH app secret')), /^WRONGPASS/)
-  assert.match(String(await call('AUTH secret', 'ACL SETUSER app on')), /cluster version 3/)
-  assert.deepEqual(await call('ACL USERS'), ['default', 'root'])
-})
-
 test('the password works on a node that is cut off from the control group', async () => {
   const scenario = await startScenario({ seed: 'password', nodes: 3 })
   const { cluster } = scenario

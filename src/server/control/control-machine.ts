@@ -116,6 +116,17 @@ export function createsShardedTable(command: ControlCommand): boolean {
   return 'slot' in creation && creation.slot === FIRST_BUCKET_SLOT
 }
 
+/** Whether the command belongs to the catalog of nodes and groups. */
+export function isClusterCommand(command: ControlCommand): command is ClusterCommand {
+  return !(
+    isAccessCommand(command) ||
+    isSnapshotCommand(command) ||
+    isHistoryCommand(command) ||
+    isOfCollections(command) ||
+    command.kind === 'skipIds'
+  )
+}
+
 function isOfCollections(command: ControlCommand): command is CollectionsCommand {
   return command.kind === 'changeCollections' || command.kind === 'readCollections'
 }

@@ -4,7 +4,7 @@
  */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/json/read-json.ts'
 import { type Catalog, hasJoined, type NodeFacts } from '../../cluster/catalog.ts'
@@ -203,8 +203,8 @@ export class ControlService {
     this.#connectPeers()
     this.#knownPeers.retry()
     if (this.#isIsolated()) this.#isAnnounced = false
-    // The catalog records zones only from `FEATURE_VERSIONS.balancing` on, so announce again once the cluster reaches it.
-    if (this.#isZonePending && this.#options.router.clusterVersion >= FEATURE_VERSIONS.balancing)
+    // The first cluster versions do not record zones, so announce again once old data has been upgraded.
+    if (this.#isZonePending && this.#options.router.clusterVersion >= CLUSTER_VERSION_MIN)
       this.#isAnnounced = false
     if (!this.#isAnnounced && !this.#isAnnouncing && this.members.length > 0) this.#announce()
     if (catalog === null) return
@@ -259,7 +259,7 @@ export class ControlService {
   #announce(): void {
     const { self, facts, router, logger, onRemoved } = this.#options
     this.#isAnnouncing = true
-    this.#isZonePending = facts.zone !== undefined && router.clusterVersion < FEATURE_VERSIONS.balancing
+    this.#isZonePending = facts.zone !== undefined && router.clusterVersion < CLUSTER_VERSION_MIN
     const command: ClusterCommand = { kind: 'announce', replicaId: self, node: facts }
     router.submit(
       { group: CONTROL_GROUP, isWrite: true, command, bytes: COMMAND_BYTES, lane: null },
@@ -292,6 +292,12 @@ export class ControlService {
 
   #serveJoin(node: NodeFacts, respond: Respond): void {
     this.#options.logger.info('received a join request', { nodeId: node.nodeId, address: node.peer })
+    const { clusterVersion } = this.#options.router
+    if (clusterVersion < CLUSTER_VERSION_MIN && this.isCatalogCurrent) {
+      const reason = `the cluster is at version ${clusterVersion} and admits nodes only from version ${CLUSTER_VERSION_MIN}; start all its members, or remove the lost ones with holdfast cluster remove-node`
+      respond((writer) => writeJson(writer, { kind: 'refused', reason, mayPass: true }))
+      return
+    }
     this.#options.router.submit(
       {
         group: CONTROL_GROUP,

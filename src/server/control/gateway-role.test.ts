@@ -32,15 +32,3 @@ test('a gateway-only node serves clients, and gets no replica or vote even where
   const { roles, zone } = status?.nodes.find(({ id }) => id === gateway.host) ?? {}
   assert.deepEqual({ roles, zone }, { roles: ['gateway'], zone: 'edge' })
 })
-
-for (const version of [1, 2]) {
-  test(`a gateway-only node does not start in a cluster at version ${version}`, async () => {
-    const cluster = createSimCluster({ seed: 2, nodes: 2 })
-    const [first, gateway] = cluster.nodes as [SimNode, SimNode]
-    first.changes = { holdClusterVersion: version }
-    gateway.changes = { isGatewayOnly: true }
-    for (const node of cluster.nodes) node.start()
-    await cluster.runUntil('the start fails', () => gateway.startFailure !== null, 5_000)
-    assert.match(String(gateway.startFailure), /cluster versions? (from )?3/)
-  })
-}

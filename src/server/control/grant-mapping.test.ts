@@ -4,7 +4,6 @@ import { test } from 'node:test'
 import { ControlState } from '../../../test/support/control-state.ts'
 import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
 import { ACCESS_LIMITS, type AccessState, findNamed } from '../../auth/model.ts'
-import { controlCommandVersion } from '../upgrade/command-versions.ts'
 import type { ControlReply } from './control-machine.ts'
 
 /** Names are `database.collection`. */
@@ -126,7 +125,6 @@ test('a change is refused if its collection was dropped and recreated after auth
   const control = new Control('default.mine')
   const partition = { kind: 'createPartition', ...nameOf('default.mine'), partition: 'part' } as const
   const authorized = { collectionId: control.catalog.collections[0]?.id ?? assert.fail() }
-  assert.equal(controlCommandVersion({ kind: 'changeCollections', change: partition, ...authorized }), 4)
   assert.equal(control.change(partition, authorized).kind, 'collections')
   control.drop('default.mine')
   control.create('default.mine')

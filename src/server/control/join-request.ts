@@ -7,6 +7,7 @@ import { backoff } from '../../base/backoff.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/json/read-json.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
@@ -35,7 +36,10 @@ const REFUSED_MS_MAX = 30_000
 /** A frozen node accepts connections but never responds, so the next address is tried after this timeout. */
 const ASK_TIMEOUT_MS = 3_000
 
-export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & Partial<InheritedVersions>
+export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & InheritedVersions
+
+/** Release 0.1 sends no versions. */
+type JoinReply = ClusterReply & Partial<InheritedVersions>
 
 export type JoinWorld = { readonly transport: Transport; readonly clock: Clock; readonly logger: Logger }
 
@@ -55,10 +59,10 @@ export async function joinCluster(
   plan: JoinPlan,
 ): Promise<Joined | null> {
   // A repeated request is harmless: the join token identifies this data directory.
-  const request: PeerRequest<ClusterReply> = {
+  const request: PeerRequest<JoinReply> = {
     kind: RequestKind.join,
     write: (writer) => writeJson(writer, node.facts),
-    read: (body) => readJson(body) as ClusterReply,
+    read: (body) => checkVersion(readJson(body) as JoinReply, node.facts),
   }
   let refusedSinceMs: number | null = null
   for (let round = 0; !node.isStopping; round++) {
@@ -67,7 +71,7 @@ export async function joinCluster(
     for (const address of addresses) {
       if (node.isStopping) break
       const reply = await requestWithTimeout(world, address, request)
-      if (reply?.kind === 'joined') return reply
+      if (reply?.kind === 'joined') return reply as Joined
       if (reply?.kind !== 'refused') continue
       reason = `the cluster at ${address.host}:${address.port} refused this node: ${reply.reason}`
       refusedSinceMs ??= world.clock.monotonicMs()
@@ -81,6 +85,20 @@ export async function joinCluster(
     await sleep(world.clock, backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, round))
   }
   throw storageError('cancelled', { message: 'the node was stopped before it could join' })
+}
+
+/**
+ * Turns an admission below `CLUSTER_VERSION_MIN` into a refusal, because a cluster at version 1 checks no versions
+ * (`versionRefusal`). A member that has just started may report too low a version, so its reply is retried.
+ */
+function checkVersion(reply: JoinReply, { nodeId }: NodeFacts): JoinReply {
+  const { clusterVersion } = reply
+  if (reply.kind !== 'joined' || (clusterVersion ?? 1) >= CLUSTER_VERSION_MIN) return reply
+  return {
+    kind: 'refused',
+    reason: `the cluster is at version ${clusterVersion ?? 1}, but this release joins only from version ${CLUSTER_VERSION_MIN}, which needs ${PREVIOUS_RELEASE}; run holdfast cluster remove-node ${nodeId} there, upgrade the cluster, and join again with an empty data directory`,
+    mayPass: clusterVersion !== undefined,
+  }
 }
 
 type PeerRequest<Reply> = {

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import type { NodeId } from '../../base/ids.ts'
 import { EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import type { NodeFacts } from '../../cluster/catalog.ts'
 import { emptyApplied } from '../../replica/lifecycle/open-group.ts'
 import { encodePayload } from '../../replica/log/entry-payload.ts'
 import { createControlMachine } from './control-machine.ts'
@@ -22,21 +24,22 @@ test('entries after an unsupported version entry are not decoded', () => {
   assert.equal(predictBehind(machine.version + 1), null)
 })
 
-test('a command runs at its minimum version even if the version entry was compacted away', () => {
+test('a join counts even if the version entry that admits it was compacted away', () => {
   const machine = createControlMachine()
-  const versions: number[] = []
-  const execute: typeof machine.execute = (view, command, context) => {
-    versions.push(context.machineVersion)
-    return machine.execute(view, command, context)
-  }
-  const commands = [{ kind: 'changeSnapshots', change: { kind: 'claimExport', snapshot: 2 } }] as const
+  const address = { host: 'host', port: 1 }
+  const factsOf = (name: string): NodeFacts => ({
+    ...{ nodeId: name as NodeId, joinToken: name, peer: address, redis: address, http: null, processId: 1 },
+    versions: { min: 11, max: 12 },
+  })
+  const commands = [
+    { kind: 'bootstrap', clusterId: 'c', node: factsOf('n1'), groups: [] },
+    { kind: 'join', node: factsOf('n2'), reachable: [] },
+  ] as const
   const payload = encodePayload(machine, { kind: 'commands', timeMs: 0, seed: 0, commands, marks: [] })
-  const entries = [{ index: makeLogIndex(124), term: makeTerm(1), kind: EntryKind.command, payload }]
-  predictCatalog(
-    { ...machine, execute, minimumVersion: () => 2 },
-    null,
-    emptyApplied(new Uint8Array(0)),
-    entries,
-  )
-  assert.deepEqual(versions, [2])
+  const applied = { ...emptyApplied(new Uint8Array(0)), machineVersion: 10 }
+  const membersFrom = (index: number): unknown => {
+    const entry = { index: makeLogIndex(index), term: makeTerm(1), kind: EntryKind.command, payload }
+    return predictCatalog(machine, null, applied, [entry])?.nodes.length
+  }
+  assert.deepEqual([membersFrom(1), membersFrom(124)], [1, 2])
 })

@@ -15,7 +15,12 @@ import type { GroupHost } from '../../replica/host/group-host.ts'
 import { decodePayload } from '../../replica/log/entry-payload.ts'
 import type { AppliedRecord } from '../../replica/state/engine-records.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
-import { type ControlCommand, type ControlReply, createsShardedTable } from './control-machine.ts'
+import {
+  type ControlCommand,
+  type ControlReply,
+  createsShardedTable,
+  isClusterCommand,
+} from './control-machine.ts'
 
 /** `stored`: the catalog of the state that `applied` describes. */
 export function predictCatalog(
@@ -27,7 +32,9 @@ export function predictCatalog(
   const { position, timeMs, scope } = applied
   let { machineVersion } = applied
   let encoded = stored
-  // Commands on collections need other records, and are skipped, except for their assignment of the buckets.
+  // If the engine is behind the compacted log, a version entry may be missing here, and must not make a join look refused.
+  const hasGap = (entries[0]?.index ?? 0) > position.index + 1
+  // The other commands of the control group are skipped, except for the buckets that a sharded table assigns.
   const view = {
     get: (key: ByteString) => (key === CATALOG_KEY ? encoded : undefined),
     range: () => undefined,
@@ -40,11 +47,10 @@ export function predictCatalog(
     if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue
     for (const command of payload.commands) {
-      // Raise the version to the command's minimum: if the engine is behind the compacted log, the preceding version entry is
-      // missing here.
-      machineVersion = Math.max(machineVersion, machine.minimumVersion?.(command) ?? 1)
-      if (machineVersion > machine.version) break
       const change: ControlCommand = createsShardedTable(command) ? { kind: 'assignBuckets' } : command
+      if (!isClusterCommand(change)) continue
+      if (hasGap && change.kind === 'join')
+        machineVersion = Math.max(machineVersion, change.node.versions?.min ?? 1)
       const outcome = machine.execute(view, change, { timeMs, seed: payload.seed, machineVersion, scope })
       const written =
         outcome.kind === 'done' ? outcome.writes.find(({ key }) => key === CATALOG_KEY) : undefined

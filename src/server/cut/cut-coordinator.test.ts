@@ -1,20 +1,16 @@
 /** Cuts that fail: backups, snapshots and the archive must go on, and say so. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { JobRows, TABLE } from '../../../sim/backup/job-rows.ts'
 import { SYNC_COMPRESSION } from '../../../sim/backup/sync-compression.ts'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
-import { createMemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
 import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
-import { Standby } from '../archive/standby.ts'
-import { RestoredState } from '../backup/restored-state.ts'
-import { CutCoordinator, NO_CUT } from './cut-coordinator.ts'
+import { CutCoordinator } from './cut-coordinator.ts'
 
 const URL = 'sim://objects'
 const HOUR_MS = 3_600_000
@@ -28,9 +24,9 @@ const BACKUP = {
 } as const
 
 /** Three nodes, of which one leads only group 1. */
-async function startSpread(holdClusterVersion: number | null) {
+async function startSpread() {
   const bucket = createSimObjectStore()
-  const node = { dataGroups: 2, holdClusterVersion, snapshots: { store: URL }, backup: BACKUP }
+  const node = { dataGroups: 2, snapshots: { store: URL }, backup: BACKUP }
   const scenario = await startScenario({ seed: 'cuts', nodes: 3, bucket, node })
   await scenario.cluster.run(20_000)
   assert.notEqual(leaderOf(scenario, 1), leaderOf(scenario, 0))
@@ -40,22 +36,8 @@ async function startSpread(holdClusterVersion: number | null) {
   return { ...scenario, source, archive: new Archive(source, clusterId) }
 }
 
-test('below cluster version 8, a backup, a snapshot and a standby succeed and report that they have no cut', async () => {
-  const { cluster, settle, source, archive } = await startSpread(7)
-  const jobs = new JobRows(cluster)
-  await settle('a table', jobs.start())
-  const db = await jobs.application.db
-  const { isConsistent, warning } = await settle('a backup', db.backup({}))
-  assert.deepEqual([isConsistent, warning], [false, NO_CUT])
-  assert.equal((await settle('a snapshot', db.snapshots.create(TABLE, 'one'))).warning, NO_CUT)
-  const world = { engines: createMemoryEngineStore(), clock: jobs.application.clock }
-  const standby = new Standby(source, archive.clusterId, new RestoredState(world, source, () => undefined))
-  await settle('the standby loads', standby.catchUp())
-  assert(standby.reachedMs !== null && standby.lacksCut)
-})
-
 test('while the coordinator cannot reach a leader, restore points continue without a cut', async () => {
-  const scenario = await startSpread(null)
+  const scenario = await startSpread()
   const { cluster, archive } = scenario
   const latestPoint = async () =>
     archive.header((await archive.header((await archive.bounds())?.last ?? 0)).restorePoint)

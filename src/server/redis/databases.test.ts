@@ -52,9 +52,3 @@ test('FLUSHDB of a large database completes before the next command and does not
   assert.deepEqual(await one.call('FLUSHDB', 'SET after 1', 'KEYS *'), ['after'])
   assert.equal(await one.call('SELECT 0', 'GET kept'), '1')
 })
-
-test('below cluster version 3, a client in database 1 cannot touch database 0', async () => {
-  const { one } = await begin(1, { holdClusterVersion: 2 })
-  assert.match(String(await one.call('SET kept 1', 'SELECT 1', 'FLUSHDB')), /^ERR 9011 /)
-  assert.equal(await one.call('SELECT 0', 'GET kept'), '1')
-})

@@ -20,17 +20,11 @@ test('every replica reaches the same state after a large command, also after a r
     assert.equal(await (await connectScenarioClient(scenario, node)).call('ZSCORE z m2999'), '2999')
 })
 
-test('a transaction of more than 16,384 commands is refused until the cluster version allows it', async () => {
-  for (const [holdClusterVersion, expected] of [
-    [3, null],
-    [null, '20000'],
-  ] as const) {
-    const scenario = await startScenario({ seed: 'large', nodes: 1, node: { holdClusterVersion } })
-    const { call } = await connectScenarioClient(scenario, leaderOf(scenario))
-    const reply = await call('MULTI', ...Array.from({ length: 20_000 }, () => 'INCR n'), 'EXEC')
-    if (expected === null) assert.match(reply as string, /requires cluster version 4/)
-    assert.equal(await call('GET n'), expected)
-  }
+test('a transaction can have more than 16,384 commands', async () => {
+  const scenario = await startScenario({ seed: 'large', nodes: 1 })
+  const { call } = await connectScenarioClient(scenario, leaderOf(scenario))
+  await call('MULTI', ...Array.from({ length: 20_000 }, () => 'INCR n'), 'EXEC')
+  assert.equal(await call('GET n'), '20000')
 })
 
 test('a command that runs longer than the request timeout causes no client errors', async () => {

@@ -84,37 +84,6 @@ test('PUBLISH refuses only the messages that would redirect a Sentinel client', 
   }
 })
 
-test('sentinels do not report a node of an older release as the master, even if it is the leader', async () => {
-  const scenario = await startScenario({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
-  const [old, ...upgraded] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
-  old.crash('reset', false)
-  old.release = 3
-  old.start()
-  await scenario.cluster.run(5_000)
-  for (let crashes = 0; leaderOf(scenario) !== old; crashes++) {
-    assert(crashes < 20, 'the older node was never elected')
-    const leader = leaderOf(scenario)
-    leader.crash('reset', false)
-    await scenario.cluster.run(1_000)
-    leader.start()
-    await scenario.cluster.run(2_000)
-  }
-  // The nodes join concurrently, and sentinels choose the one that joined first.
-  upgraded.sort((left, right) => Number(left.replicas[0]?.id) - Number(right.replicas[0]?.id))
-  for (const node of upgraded) {
-    const { call } = await connectScenarioClient(scenario, node)
-    assert.deepEqual(await call('SENTINEL GET-MASTER-ADDR-BY-NAME mymaster'), [
-      upgraded[0].host,
-      String(REDIS_PORT),
-    ])
-    const sentinels = (await call('SENTINEL SENTINELS mymaster')) as string[][]
-    assert.deepEqual(
-      sentinels.map((fields) => fields[fields.indexOf('ip') + 1]),
-      upgraded.filter((other) => other !== node).map(({ host }) => host),
-    )
-  }
-})
-
 test('a restricted user can discover the master, and no client can order a failover', async () => {
   const scenario = await startScenario({ seed: 'restricted', nodes: 1, node: { password: 'node-secret' } })
   const { host } = leaderOf(scenario)

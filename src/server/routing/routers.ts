@@ -1,6 +1,7 @@
 /** The two routers of a node: one for the control group's commands, one for keys. */
 
 import type { ByteReader } from '../../base/byte-reader.ts'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
@@ -13,6 +14,7 @@ import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
 import type { Machines } from '../machines.ts'
+import { isStartupCommand } from '../upgrade/command-versions.ts'
 import { versionGate } from '../upgrade/version-gate.ts'
 import { Forwarder } from './forwarder.ts'
 import { GatewaySession } from './gateway-session.ts'
@@ -80,10 +82,14 @@ export class Routers {
     }
     const clusterForwarder = new Forwarder({ clock, transport, localGroup, ...ofCluster })
     const pending = new PendingWrites()
-    const keysForwarder = new Forwarder({ clock, transport, localGroup, pending, ...ofKeys })
+    // A leader logs the cluster version that it knows before a command. Below the minimum, it must therefore accept no data
+    // command from a gateway, which expects the results of a later version.
+    const servingGroup: RoutersOptions['localGroup'] = (group) =>
+      clusterVersion() < CLUSTER_VERSION_MIN ? null : localGroup(group)
+    const keysForwarder = new Forwarder({ clock, transport, localGroup: servingGroup, pending, ...ofKeys })
     const sending = { clock, transport, self, incarnation, localGroup, answerTimeoutMs: attemptTimeoutMs }
     this.#clusterProposals = new ProposalSender({ ...sending, ...ofCluster })
-    this.#keysProposals = new ProposalSender({ ...sending, ...ofKeys })
+    this.#keysProposals = new ProposalSender({ ...sending, ...ofKeys, localGroup: servingGroup })
     transport.handle(RequestKind.propose, (from, body: ByteReader, respond: Respond) => {
       if (body.peekVarint() === CONTROL_GROUP) this.#clusterProposals.serve(from, body, respond)
       else this.#keysProposals.serve(from, body, respond)
@@ -96,7 +102,7 @@ export class Routers {
     const idempotent: RouterOptions<ControlCommand, ControlReply> = {
       ...common,
       forwarder: clusterForwarder,
-      gate: versionGate(machines.cluster.machine, clusterVersion),
+      gate: versionGate(machines.cluster.machine, clusterVersion, isStartupCommand),
       proposals: this.#clusterProposals,
       tagForRetry: (command) => command,
       releaseTag: () => {},
@@ -109,7 +115,7 @@ export class Routers {
       ...common,
       forwarder: keysForwarder,
       gate: versionGate(machines.keys.machine, clusterVersion),
-      stamp: (command) => withValueLimit(command, maxValueBytes, clusterVersion()),
+      stamp: (command) => withValueLimit(command, maxValueBytes),
       proposals: this.#keysProposals,
       tagForRetry: (command) => tag(session, command),
       releaseTag: (command, reply) => release(session, command, reply),

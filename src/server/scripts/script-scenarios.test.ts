@@ -164,19 +164,6 @@ test('writes wait for a script that a busy node delays beyond the request timeou
   ])
 })
 
-test('a script that exceeds the write limit of cluster version 3 changes nothing', async () => {
-  const scenario = await startScenario({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
-  const client = await scenario.client(scenario.cluster.nodes[0] as SimNode)
-  const script = ['EVAL', "for n = 1, 500 do redis.call('incr', 'n') end", '0']
-  const commands = [['MULTI'], ...Array.from({ length: 33 }, () => script), ['EXEC'], ['GET', 'n']]
-  const replies = await scenario.settle(
-    'EXEC',
-    Promise.all(commands.map((command) => client.call(...command))),
-  )
-  assert.match(JSON.stringify(replies.at(-2)), /at most 16384 write commands/)
-  assert.equal(textOf(replies.at(-1) as ClientReply), '16000')
-})
-
 test('with several groups, scripts and functions are shared and undeclared keys must be local', async () => {
   const scenario = await startScenario({ seed: 5, nodes: 3, node: { dataGroups: 2 } })
   const [first, second] = [

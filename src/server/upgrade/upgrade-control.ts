@@ -1,6 +1,8 @@
 /** Carries out HOLDFAST.UPGRADE: sends the operator's request to every member, and reports what each answered. */
+
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { storageError } from '../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import type { UpgradeAction } from '../../redis/server-facts.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
@@ -17,8 +19,13 @@ export async function controlUpgrade(
   if (read.kind === 'error') return read
   if (read.kind !== 'catalog') return error('ERR the cluster is not bootstrapped yet')
   const version = upgrade.clusterVersion
+  if (action === 'hold' && version < CLUSTER_VERSION_MIN)
+    return failure(
+      `the cluster is at version ${version}, at which this release does not serve`,
+      'To stay at that version, stop all nodes and start them on their earlier release.',
+    )
   const request = action === 'status' ? ({ action: 'report', version: 0 } as const) : { action, version }
-  const reports = await upgrade.broadcast(read.catalog, request)
+  const reports = await upgrade.broadcast(read.catalog.nodes, request)
   const failed = reports.filter(({ hasFailed }) => hasFailed).map(({ nodeId }) => nodeId)
   if (failed.length > 0) {
     const message = `the ${action} could not be stored on ${failed.join(', ')}`

@@ -6,10 +6,9 @@
  *
  * Failure model: nothing is persisted but the version entry. Any control leader polls the members again.
  */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
 import type { NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
+import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -109,28 +108,22 @@ export class UpgradeService {
     this.observe(this.#ceiling)
   }
 
-  inherit({ clusterVersion, v1MaxValueBytes }: Partial<InheritedVersions>): void {
-    this.observe(clusterVersion ?? 1)
-    this.#v1MaxValueBytes = v1MaxValueBytes ?? this.#v1MaxValueBytes
+  inherit({ clusterVersion, v1MaxValueBytes }: InheritedVersions): void {
+    this.observe(clusterVersion)
+    this.#v1MaxValueBytes = v1MaxValueBytes
   }
 
-  /** Call once the catalog is known. */
+  /** Call once the cluster has reached `CLUSTER_VERSION_MIN`. */
   async start(): Promise<void> {
-    const { clock, catalog, logger, maxValueBytes } = this.#sources
+    const { clock, catalog } = this.#sources
     if (this.#isStopped || this.#clusterVersion >= this.supported.max) return
-    this.#task = startPeriodicTask(clock, POLL_MS, () => this.#poll())
+    this.#task = startPeriodicTask(clock, POLL_MS, async () => void (await this.poll()))
     const deadlineMs = clock.monotonicMs() + SOLE_RAISE_TIMEOUT_MS
     while (catalog()?.nodes.length === 1 && this.#clusterVersion < this.#target) {
       if (this.#isStopped || clock.monotonicMs() >= deadlineMs) break
-      await this.#poll()
+      await this.poll()
       await sleep(clock, SOLE_RAISE_POLL_MS)
     }
-    const inForce = this.status().maxValueBytes
-    if (inForce !== maxValueBytes)
-      logger.warning('max-value-size takes effect at cluster version 2', {
-        configured: maxValueBytes,
-        inForce,
-      })
   }
 
   stop(): void {
@@ -158,13 +151,12 @@ export class UpgradeService {
       supported,
       hold: this.#hold.version,
       blockers: clusterVersion < supported.max ? blockers : [],
-      maxValueBytes:
-        clusterVersion < FEATURE_VERSIONS.valueLimit ? this.#v1MaxValueBytes : this.#sources.maxValueBytes,
+      maxValueBytes: this.#sources.maxValueBytes,
     }
   }
 
   /** Sends the request to every member, this node included. */
-  broadcast({ nodes }: Catalog, request: VersionRequest): Promise<readonly MemberReport[]> {
+  broadcast(nodes: readonly NodeRecord[], request: VersionRequest): Promise<readonly MemberReport[]> {
     return Promise.all(
       nodes.map(async ({ nodeId, replicaId }) => {
         const isSelf = replicaId === this.#sources.self()
@@ -176,19 +168,20 @@ export class UpgradeService {
     )
   }
 
-  /** Every node polls, for its status. Only the control leader acts on the result. */
-  async #poll(): Promise<void> {
+  /** Asks the members for their versions. Every node polls, for its status; only the control leader acts on the result. */
+  async poll(): Promise<readonly MemberVersions[]> {
     const { catalog, controlGroup, isCatalogSettled } = this.#sources
     if (this.#clusterVersion >= this.supported.max) this.stop()
     const polled = catalog()
-    if (polled === null || this.#isStopped) return
-    const members = await this.broadcast(polled, { action: 'report', version: 0 })
+    if (polled === null || this.#isStopped) return []
+    const members = await this.broadcast(polled.nodes, { action: 'report', version: 0 })
     this.#members = members
     // Discard the poll's result if a join or restart was logged meanwhile. The state machine checks joins that follow the version
     // entry.
-    if (this.#isStopped || catalog() !== polled || !isCatalogSettled()) return
+    if (this.#isStopped || catalog() !== polled || !isCatalogSettled()) return members
     const version = Math.min(this.#target, agreedVersion({ clusterVersion: this.#clusterVersion, members }))
     if (version > this.#clusterVersion) controlGroup()?.raiseVersion(version)
+    return members
   }
 
   async #answer({ action, version }: VersionRequest): Promise<VersionReport> {

@@ -1,5 +1,5 @@
 /** The state of a rolling upgrade as plain data, and the rule that decides how far the cluster version may rise. */
-import type { VersionRange } from '../../base/format-versions.ts'
+import { CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
 import type { NodeId } from '../../base/ids.ts'
 
 export type MemberVersions = {
@@ -15,7 +15,7 @@ export type ClusterVersions = {
   readonly members: readonly MemberVersions[]
 }
 
-/** The versions that a new member learns from its join reply. The first release sends neither field. */
+/** The versions that a new member learns from its join reply. */
 export type InheritedVersions = { readonly clusterVersion: number; readonly v1MaxValueBytes: number }
 
 /** One node's view, in `/status`. */
@@ -29,19 +29,34 @@ export type UpgradeStatus = {
   readonly maxValueBytes: number
 }
 
-/** The highest version that every member supports and that no member's hold forbids. */
+/** Whether the member runs a release that serves clients below `CLUSTER_VERSION_MIN`. */
+export function servesOldVersions({ supported }: MemberVersions): boolean {
+  return supported !== null && supported.min < CLUSTER_VERSION_MIN
+}
+
+/**
+ * The highest version that every member supports and that no member's hold forbids. From below `CLUSTER_VERSION_MIN`, the
+ * version rises only if it reaches that version and no member serves meanwhile.
+ */
 export function agreedVersion({ clusterVersion, members }: ClusterVersions): number {
+  if (clusterVersion < CLUSTER_VERSION_MIN && members.some(servesOldVersions)) return clusterVersion
   const limits = members.map(({ supported, hold }) =>
     supported === null ? clusterVersion : Math.min(supported.max, hold ?? supported.max),
   )
-  return Math.max(clusterVersion, Math.min(...limits))
+  const agreed = Math.min(...limits)
+  return agreed < CLUSTER_VERSION_MIN ? clusterVersion : Math.max(clusterVersion, agreed)
 }
 
 /** Lists the reasons that the cluster version cannot rise. */
 export function upgradeBlockers({ clusterVersion, members }: ClusterVersions): readonly string[] {
-  return members.flatMap(({ nodeId, supported, hold }) => {
+  return members.flatMap((member) => {
+    const { nodeId, supported, hold } = member
     if (supported === null) return [`${nodeId} is unreachable`]
-    if (supported.max <= clusterVersion) return [`${nodeId} runs an older release`]
+    if (
+      supported.max <= clusterVersion ||
+      (clusterVersion < CLUSTER_VERSION_MIN && servesOldVersions(member))
+    )
+      return [`${nodeId} runs an older release`]
     return hold !== null && hold <= clusterVersion ? [`${nodeId} has a hold`] : []
   })
 }

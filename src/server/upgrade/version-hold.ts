@@ -1,6 +1,6 @@
 /**
- * The operator's hold on the cluster version. It is local to a node, because a version-1 cluster has no replicated command
- * that could record it. A hold on one member is enough: the version rises only when every member agrees.
+ * The operator's hold on the cluster version. It is local to a node, so that it applies from that node's first start
+ * on a new release. A hold on one member is enough: the version rises only when every member agrees.
  *
  * Failure model: a hold is durable before it is acknowledged. A torn or corrupt file counts as a hold at the current version.
  */

@@ -1,7 +1,9 @@
 /** The state that the subsystems of a node share. Fields that start as null are set during startup. */
 
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type MemoryLeases, type ReplicationMemory, UNLIMITED_LEASES } from '../../base/memory-lease.ts'
@@ -171,7 +173,7 @@ export class NodeContext {
   }
 
   get isServing(): boolean {
-    return this.cluster.catalog !== null
+    return this.cluster.catalog !== null && this.upgrade.clusterVersion >= CLUSTER_VERSION_MIN
   }
 
   get failed(): Promise<Error> {
@@ -181,6 +183,13 @@ export class NodeContext {
   fail(error: Error): void {
     this.failure ??= error
     this.#failed.resolve(this.failure)
+  }
+
+  /** Ends a wait during startup if the node has failed or is stopping. */
+  throwIfEnded(): void {
+    if (this.failure !== null) throw this.failure
+    if (this.isStopping)
+      throw storageError('cancelled', { message: 'the node was stopped while it was starting' })
   }
 
   machineOf(id: GroupId): GroupMachine {

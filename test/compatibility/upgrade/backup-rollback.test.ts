@@ -1,11 +1,11 @@
-/** Under a hold, earlier releases use the index files of this release, and extend, restore and spare its backups. */
+/** Under a hold, the previous release uses the index files of this one, and extends, restores and spares its backups. */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import type { Manifest } from '../../../src/storage/backup/manifest.ts'
-import { entryPointOf, RELEASE_0_9, RELEASE_0_10 } from '../../../tools/previous-release.ts'
+import { entryPointOf, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { until, withNode } from '../../integration/indexed-notes.ts'
 import {
@@ -15,14 +15,14 @@ import {
   insertUnindexedRow,
 } from '../fixtures/index-files.ts'
 
-const HOLD = `--hold-cluster-version=${RELEASE_0_9.clusterVersion}`
+const HOLD = `--hold-cluster-version=${LATEST_RELEASE.clusterVersion}`
 /** Long enough for a fingerprint of 16 bytes. */
 const longValue = (round: number): string => String(round).repeat(1_000)
 
 test('an upgrade and a rollback keep the index files, and continue the chain of backups', async (t) => {
   const root = await temporaryDirectory(t)
   const [data, store, restored] = [join(root, 'data'), join(root, 'store'), join(root, 'restored')]
-  const old = { main: entryPointOf(RELEASE_0_9) }
+  const old = { main: entryPointOf(LATEST_RELEASE) }
   let node = await startNodeProcess(t, data, [HOLD])
   await withNode(data, createIndexedTable)
   await until('the vector index is saved', () => indexDigests(data).vectors.length === 1)
@@ -47,7 +47,7 @@ test('an upgrade and a rollback keep the index files, and continue the chain of 
   )
   assert.equal(manifests.length, 3)
   assert.equal(new Set(manifests.map(({ fullMs }) => fullMs)).size, 1, 'only the first backup is full')
-  assert(manifests.every(({ indexFiles }) => indexFiles === undefined))
+  assert(manifests.every(({ indexFiles }) => indexFiles !== undefined))
   const { code, err } = await runHoldfast(
     t,
     ['backup', 'restore', '--from', store, '--data-dir', restored],
@@ -59,11 +59,10 @@ test('an upgrade and a rollback keep the index files, and continue the chain of 
   await checkIndexesAndStop(restored, node)
 })
 
-test('release 0.10.0 restores a chain with merged runs, and its garbage collection spares them', async (t) => {
+test('the previous release restores a chain with merged runs, and its garbage collection spares them', async (t) => {
   const root = await temporaryDirectory(t)
   const [data, store, restored] = [join(root, 'data'), join(root, 'store'), join(root, 'restored')]
-  const old = { main: entryPointOf(RELEASE_0_10) }
-  const hold = `--hold-cluster-version=${RELEASE_0_10.clusterVersion}`
+  const old = { main: entryPointOf(LATEST_RELEASE) }
   const names: string[] = []
   for (const [release, backups] of [
     [old, 2],
@@ -71,7 +70,7 @@ test('release 0.10.0 restores a chain with merged runs, and its garbage collecti
     [old, 2],
     [{}, 1],
   ] as const) {
-    const node = await startNodeProcess(t, data, [hold], release)
+    const node = await startNodeProcess(t, data, [HOLD], release)
     await withNode(data, async (db) => {
       if (names.length === 0) await db.keys.set('bulk', randomBytes(500_000))
       for (let count = 0; count < backups; count++) {

@@ -1,18 +1,13 @@
-/** The procedures of docs/operations/upgrades.md, with real nodes of each earlier release (tools/previous-release.ts). */
+/** The procedures of docs/operations/upgrades.md, with real nodes of the previous release (tools/previous-release.ts). */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'
 import { connect } from '../../../src/index.ts'
-import {
-  importFromRelease,
-  type PreviousRelease,
-  RELEASE_0_1,
-  releasesToUpgrade,
-} from '../../../tools/previous-release.ts'
+import { importFromRelease, LATEST_RELEASE as PREVIOUS } from '../../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
 import { LibraryLoad } from './library-load.ts'
 import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
-import { createCollection, exerciseVersion1, UpgradeLoad } from './upgrade-load.ts'
+import { createCollection, UpgradeLoad } from './upgrade-load.ts'
 
 const AT_NEWEST = new RegExp(`^cluster version ${NEWEST}$`, 'm')
 const SMALL_LIMIT = '--max-value-size=1MiB'
@@ -29,8 +24,8 @@ type LoadedCluster = {
   finish(): Promise<void>
 }
 
-async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Promise<LoadedCluster> {
-  const [n1, n2, n3, spare] = await createNodes(t, previous, 4)
+async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
+  const [n1, n2, n3, spare] = await createNodes(t, PREVIOUS, 4)
   assert(n1 && n2 && n3 && spare)
   const nodes = [n1, n2, n3] as const
   const join = `--join=127.0.0.1:${n1.ports.peer}`
@@ -42,8 +37,8 @@ async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Pr
     ),
   )
   await withClients(n1.directory, (_redis, milvus) => createCollection(milvus))
-  const loads = nodes.map((node) => new UpgradeLoad(node, previous.clusterVersion >= 3))
-  const all = [...loads, ...(await startLibraryLoads(previous, nodes))]
+  const loads = nodes.map((node) => new UpgradeLoad(node))
+  const all = [...loads, ...(await startLibraryLoads(nodes))]
   const stop = (): Promise<unknown> => Promise.all(all.map((load) => load.stop()))
   const progress = (): Promise<unknown> => Promise.all(all.map((load) => load.progress()))
   t.after(stop)
@@ -59,7 +54,7 @@ async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Pr
     },
     finish: async () => {
       for (const node of nodes)
-        await until('the version rises', async () => (await versionOf(node)) === NEWEST)
+        await until('the version rises', async () => (await node.version()) === NEWEST)
       await progress()
       await stop()
       for (const node of nodes) {
@@ -79,12 +74,8 @@ async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Pr
 }
 
 /** Each release's client runs on the whole cluster, and on the one node that runs the other release for longest. */
-async function startLibraryLoads(
-  previous: PreviousRelease,
-  nodes: LoadedCluster['nodes'],
-): Promise<readonly LibraryLoad[]> {
-  if (previous.clusterVersion < 4) return []
-  const released = (await importFromRelease(previous, 'src/index.ts')) as { connect: typeof connect }
+async function startLibraryLoads(nodes: LoadedCluster['nodes']): Promise<readonly LibraryLoad[]> {
+  const released = (await importFromRelease(PREVIOUS, 'src/index.ts')) as { connect: typeof connect }
   return [
     new LibraryLoad(released.connect, 'previous_on_all', nodes),
     new LibraryLoad(released.connect, 'previous_on_first', [nodes[0]]),
@@ -93,20 +84,15 @@ async function startLibraryLoads(
   ]
 }
 
-async function versionOf(node: UpgradeNode): Promise<number | undefined> {
-  return (await node.status()).upgrade?.clusterVersion
-}
-
 function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
   return until(reason, async () => (await node.status()).upgrade?.blockers.toSorted().join() === reason)
 }
 
-async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise<void> {
-  const { clusterVersion } = previous
-  const cluster = await startLoadedCluster(t, previous)
+async function upgradeInTurn(t: TestContext): Promise<void> {
+  const { clusterVersion } = PREVIOUS
+  const cluster = await startLoadedCluster(t)
   const [n1, n2, n3] = cluster.nodes
   await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
-  if (clusterVersion === 1) await withClients(n1.directory, (_redis, milvus) => exerciseVersion1(milvus))
   await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
   await until(
     'slots move in the mixed cluster',
@@ -119,8 +105,6 @@ async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise
     await n1.cli('doctor'),
     new RegExp(`version ${clusterVersion} cannot rise to ${NEWEST}: n3 runs an older release`),
   )
-  // Release 0.1 cannot persist a version hold, so the CLI must point to the startup flag instead.
-  if (clusterVersion === 1) assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
   assert.match(await n1.cli('cluster', 'can-stop', 'n3', '--wait'), /^n3 can be stopped/)
   await cluster.restart(n3, 'SIGTERM', 'current')
   await cluster.finish()
@@ -134,36 +118,36 @@ async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise
   await n3.stop('SIGTERM')
   await n3.assertStartFails('previous', [], /newerFormat/)
   await n3.start('current')
-  assert.equal(await versionOf(n3), NEWEST)
+  assert.equal(await n3.version(), NEWEST)
 }
 
-async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Promise<void> {
-  const hold = `--hold-cluster-version=${previous.clusterVersion}`
-  const cluster = await startLoadedCluster(t, previous)
+async function upgradeAndRollBack(t: TestContext): Promise<void> {
+  const hold = `--hold-cluster-version=${PREVIOUS.clusterVersion}`
+  const cluster = await startLoadedCluster(t)
   const [n1, n2, n3] = cluster.nodes
   await cluster.restart(n1, 'SIGTERM', 'current')
   await untilBlockedBy(n1, 'n2 runs an older release,n3 runs an older release')
   assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'current')
-  // Release 0.1 cannot persist a version hold, so in its cluster only n1 has one.
-  const holders = previous.clusterVersion === 1 ? [n1] : cluster.nodes
-  await untilBlockedBy(n3, holders.map(({ id }) => `${id} has a hold`).join())
+  await untilBlockedBy(n3, cluster.nodes.map(({ id }) => `${id} has a hold`).join())
   await cluster.restart(n1, 'SIGKILL', 'previous')
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'previous')
 
   for (const node of [n1, n2, n3]) await cluster.restart(node, 'SIGTERM', 'current', hold)
-  assert.equal(await versionOf(n1), previous.clusterVersion)
+  assert.equal(await n1.version(), PREVIOUS.clusterVersion)
   assert.match(await n2.cli('upgrade', 'release'), AT_NEWEST)
   await cluster.finish()
 }
 
-for (const previous of releasesToUpgrade(RELEASE_0_1)) {
-  test(`from ${previous.name}: a rolling upgrade under load loses no write, and then raises the cluster version`, (t) =>
-    upgradeInTurn(t, previous))
+test(
+  `from ${PREVIOUS.name}: a rolling upgrade under load loses no write, and then raises the cluster version`,
+  upgradeInTurn,
+)
 
-  test(`from ${previous.name}: a version hold allows a rollback under load, and releasing it finishes the upgrade`, (t) =>
-    upgradeAndRollBack(t, previous))
-}
+test(
+  `from ${PREVIOUS.name}: a version hold allows a rollback under load, and releasing it finishes the upgrade`,
+  upgradeAndRollBack,
+)
 
 async function writeLarge({ directory }: UpgradeNode, key: string): Promise<void> {
   await withClients(directory, async (redis) => assert.equal(await redis.set(key, LARGE_VALUE), 'OK'))
@@ -176,7 +160,7 @@ async function assertLarge({ directory }: UpgradeNode, ...keys: readonly string[
 }
 
 test('a write acknowledged under a large max-value-size survives kill -9 and a restart with a small one', async (t) => {
-  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
+  const [node] = (await createNodes(t, PREVIOUS, 1)) as [UpgradeNode]
   await node.start('current')
   await writeLarge(node, 'accepted')
   await node.stop('SIGKILL')
@@ -188,19 +172,18 @@ test('a write acknowledged under a large max-value-size survives kill -9 and a r
   await withClients(node.directory, async (redis) => assert.deepEqual(await redis.keys('*'), ['accepted']))
 })
 
-test("a single node keeps the previous release's large writes, and can roll back if its version is held", async (t) => {
-  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
+test('a single node can roll back while its version is held', async (t) => {
+  const [node] = (await createNodes(t, PREVIOUS, 1)) as [UpgradeNode]
   await node.start('previous')
   await writeLarge(node, 'before')
   await node.stop('SIGKILL')
-  await node.assertStartFails('current', [SMALL_LIMIT], /--legacy-max-value-size/)
-  await node.start('current', '--hold-cluster-version=1', SMALL_LIMIT, '--legacy-max-value-size=64MiB')
+  await node.start('current', `--hold-cluster-version=${PREVIOUS.clusterVersion}`)
   await writeLarge(node, 'held')
   await node.stop('SIGKILL')
   await node.start('previous')
   await assertLarge(node, 'before', 'held')
   await node.stop('SIGKILL')
-  await node.start('current', SMALL_LIMIT)
-  assert.equal(await versionOf(node), NEWEST)
+  await node.start('current')
+  assert.equal(await node.version(), NEWEST)
   await assertLarge(node, 'before', 'held')
 })

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as current from '../../../src/index.ts'
 import { Layouts } from '../../../src/library/transactions/layouts.ts'
-import { importFromRelease, RELEASE_0_7, releasesSince } from '../../../tools/previous-release.ts'
+import { importFromRelease, LATEST_RELEASE as release } from '../../../tools/previous-release.ts'
 
 const schema = { n: 'integer', note: 'string?', at: 'date?', meta: 'json?' } as const
 const TABLES = {
@@ -50,30 +50,29 @@ async function previewAll(rows: current.TransactionCollection<current.Collection
   }
 }
 
-for (const release of releasesSince(RELEASE_0_7))
-  test(`at cluster version ${release.clusterVersion}, previews have the digests of release ${release.name}`, async ({
-    mock,
-  }) => {
-    const released = (await importFromRelease(release, 'src/index.ts')) as typeof current
-    const previews = mock.method(Layouts.prototype, 'learn').mock
-    const digestsOf = async (library: typeof current): Promise<string[]> => {
-      await using node = await library.open({
-        dataDir: ':memory:',
-        listen: { redis: 0 },
-        settings: { 'hold-cluster-version': release.clusterVersion },
-      })
-      await using db = await current.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`)
-      previews.resetCalls()
-      for (const [name, options] of Object.entries(TABLES)) {
-        await db.tables.create(name, options as object)
-        await db.tables.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
-        await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.table(name)) : undefined))
-      }
-      return previews.calls.map(
-        ({ arguments: [statement, { observed }] }) => `${observed.digest} ${JSON.stringify(statement)}`,
-      )
+test(`at cluster version ${release.clusterVersion}, previews have the digests of release ${release.name}`, async ({
+  mock,
+}) => {
+  const released = (await importFromRelease(release, 'src/index.ts')) as typeof current
+  const previews = mock.method(Layouts.prototype, 'learn').mock
+  const digestsOf = async (library: typeof current): Promise<string[]> => {
+    await using node = await library.open({
+      dataDir: ':memory:',
+      listen: { redis: 0 },
+      settings: { 'hold-cluster-version': release.clusterVersion },
+    })
+    await using db = await current.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`)
+    previews.resetCalls()
+    for (const [name, options] of Object.entries(TABLES)) {
+      await db.tables.create(name, options as object)
+      await db.tables.get(name).insert(Array.from({ length: 100 }, (_, id) => rowOf(id)))
+      await db.transaction((tx) => (tx.attempt === 1 ? previewAll(tx.table(name)) : undefined))
     }
-    const expected = await digestsOf(released)
-    assert(expected.length > 100)
-    assert.deepEqual(await digestsOf(current), expected)
-  })
+    return previews.calls.map(
+      ({ arguments: [statement, { observed }] }) => `${observed.digest} ${JSON.stringify(statement)}`,
+    )
+  }
+  const expected = await digestsOf(released)
+  assert(expected.length > 100)
+  assert.deepEqual(await digestsOf(current), expected)
+})

@@ -11,8 +11,8 @@ import { open } from '../../../src/index.ts'
 import {
   checkoutOf,
   type PreviousRelease,
-  RELEASE_0_6,
-  releasesToUpgrade,
+  RELEASE_0_10,
+  LATEST_RELEASE as release,
 } from '../../../tools/previous-release.ts'
 import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { until } from './upgrade-cluster.ts'
@@ -23,8 +23,8 @@ const PROGRAM = `
   for await (const _ of process.stdin) console.log(String(await db.keys.command('INCR', 'n')))
   await db.close()`
 
-async function startReleased(t: TestContext, release: PreviousRelease, dataDir: string) {
-  const child = spawn(process.execPath, ['-e', PROGRAM, checkoutOf(release.name), dataDir], {
+async function startReleased(t: TestContext, { name }: PreviousRelease, dataDir: string) {
+  const child = spawn(process.execPath, ['-e', PROGRAM, checkoutOf(name), dataDir], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   t.after(() => child.kill('SIGKILL'))
@@ -46,44 +46,66 @@ async function versionOf(t: TestContext, dataDir: string): Promise<number> {
   return Number(/cluster version (\d+)/.exec(out)?.[1])
 }
 
-for (const release of releasesToUpgrade(RELEASE_0_6))
-  for (const first of ['newer', 'older'])
-    test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
-      const dataDir = await temporaryDirectory(t)
-      const [owner, older] = [
-        await startReleased(t, release, dataDir),
-        await startReleased(t, release, dataDir),
-      ]
-      await using db = await open({ dataDir, shared: true, onLog: () => {} })
-      // Suspend the older process until this one has won the election.
-      older.child.kill('SIGSTOP')
-      await owner.close()
-      await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
-      older.child.kill('SIGCONT')
-      assert.equal(await older.increment(), '3')
-      assert.equal(await versionOf(t, dataDir), release.clusterVersion)
-      if (first === 'older') {
-        await older.close()
-        await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
-        return
-      }
-      await db.close()
-      assert.equal(await older.increment(), '4')
-      await older.close()
-      await using alone = await open({ dataDir, shared: true })
-      assert.equal(await alone.keys.get('n'), '4')
-      assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
-    })
-
-for (const release of releasesToUpgrade(RELEASE_0_6))
-  test(`from ${release.name}: an older owner serves concurrent reads`, async (t) => {
+for (const first of ['newer', 'older'])
+  test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
     const dataDir = await temporaryDirectory(t)
-    const owner = await startReleased(t, release, dataDir)
+    const [owner, older] = [
+      await startReleased(t, release, dataDir),
+      await startReleased(t, release, dataDir),
+    ]
     await using db = await open({ dataDir, shared: true, onLog: () => {} })
-    const table = await db.tables.create('rows', { schema: { text: 'string' } })
-    const rows = [{ id: 1, text: 'a' }]
-    await table.insert(rows)
-    assert.deepEqual(await Promise.all([table.get([1]), table.count()]), [rows, 1])
-    await db.close()
+    // Suspend the older process until this one has won the election.
+    older.child.kill('SIGSTOP')
     await owner.close()
+    await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
+    older.child.kill('SIGCONT')
+    assert.equal(await older.increment(), '3')
+    assert.equal(await versionOf(t, dataDir), release.clusterVersion)
+    if (first === 'older') {
+      await older.close()
+      await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
+      return
+    }
+    await db.close()
+    assert.equal(await older.increment(), '4')
+    await older.close()
+    await using alone = await open({ dataDir, shared: true })
+    assert.equal(await alone.keys.get('n'), '4')
+    assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
   })
+
+test(`from ${release.name}: an older owner serves concurrent reads`, async (t) => {
+  const dataDir = await temporaryDirectory(t)
+  const owner = await startReleased(t, release, dataDir)
+  await using db = await open({ dataDir, shared: true, onLog: () => {} })
+  const table = await db.tables.create('rows', { schema: { text: 'string' } })
+  const rows = [{ id: 1, text: 'a' }]
+  await table.insert(rows)
+  assert.deepEqual(await Promise.all([table.get([1]), table.count()]), [rows, 1])
+  await db.close()
+  await owner.close()
+})
+
+test('below version 11, open() fails while a process of an older release shares the directory', async (t) => {
+  const dataDir = await temporaryDirectory(t)
+  const [owner, older] = [
+    await startReleased(t, RELEASE_0_10, dataDir),
+    await startReleased(t, RELEASE_0_10, dataDir),
+  ]
+  const options = { dataDir, shared: true, onLog: () => {} }
+  // Suspend the older process until this one has won the election.
+  older.child.kill('SIGSTOP')
+  await owner.close()
+  const refused = assert.rejects(open(options), {
+    code: 'clusterVersionTooLow',
+    message: /at cluster version 10 .* a process of an older release shares/,
+  })
+  await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
+  older.child.kill('SIGCONT')
+  await refused
+  assert.equal(await older.increment(), '3')
+  await older.close()
+  await using alone = await open(options)
+  assert.equal(await alone.keys.get('n'), '3')
+  assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
+})

@@ -14,7 +14,8 @@ import {
 } from '../../integration/holdfast-process.ts'
 import { SERVING } from '../../support/launch-holdfast.ts'
 
-export type Release = 'previous' | 'current'
+/** `previous` is the release with which the node was created. */
+export type Release = 'previous' | 'current' | PreviousRelease
 type Ports = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', number>>
 
 /** A generous timeout that only a hung test reaches. */
@@ -25,12 +26,12 @@ export class UpgradeNode {
   readonly directory: string
   readonly ports: Ports
   readonly #t: TestContext
-  readonly #previous: { readonly main: string }
+  readonly #previous: PreviousRelease
   readonly #processes: HoldfastProcess[] = []
 
   constructor(t: TestContext, previous: PreviousRelease, id: string, root: string, ports: Ports) {
     this.#t = t
-    this.#previous = { main: entryPointOf(previous) }
+    this.#previous = previous
     this.id = id
     this.directory = join(root, id)
     this.ports = ports
@@ -41,14 +42,24 @@ export class UpgradeNode {
     return this.#processes.map((one) => one.out() + one.err()).join('')
   }
 
-  async start(release: Release, ...flags: readonly string[]): Promise<void> {
-    await this.#spawn(release, flags).waitForOutput(SERVING)
+  /** Starts a process without waiting for it. The result waits until it serves, or until it has exited for a reason. */
+  launch(release: Release, ...flags: readonly string[]) {
+    const started = this.#spawn(release, flags)
+    return {
+      serving: async (): Promise<void> => void (await started.waitForOutput(SERVING)),
+      failed: async (reason: RegExp): Promise<void> => {
+        await started.waitForOutput(reason, 'err')
+        assert.notEqual((await started.exited).code, 0)
+      },
+    }
   }
 
-  async assertStartFails(release: Release, flags: readonly string[], reason: RegExp): Promise<void> {
-    const started = this.#spawn(release, flags)
-    await started.waitForOutput(reason, 'err')
-    assert.notEqual((await started.exited).code, 0)
+  start(release: Release, ...flags: readonly string[]): Promise<void> {
+    return this.launch(release, ...flags).serving()
+  }
+
+  assertStartFails(release: Release, flags: readonly string[], reason: RegExp): Promise<void> {
+    return this.launch(release, ...flags).failed(reason)
   }
 
   async stop(signal: NodeJS.Signals): Promise<void> {
@@ -58,10 +69,19 @@ export class UpgradeNode {
   }
 
   async status(): Promise<NodeStatus> {
-    const response = await fetch(`http://127.0.0.1:${this.ports.http}/status`, {
-      headers: { connection: 'close' },
-    })
-    return (await response.json()) as NodeStatus
+    return (await (await this.#get('/status')).json()) as NodeStatus
+  }
+
+  async version(): Promise<number | undefined> {
+    return (await this.status()).upgrade?.clusterVersion
+  }
+
+  async isReady(): Promise<boolean> {
+    return (await this.#get('/readyz')).ok
+  }
+
+  #get(path: string): Promise<Response> {
+    return fetch(`http://127.0.0.1:${this.ports.http}${path}`, { headers: { connection: 'close' } })
   }
 
   /** The output of this release's CLI, pointed at the node. */
@@ -73,22 +93,35 @@ export class UpgradeNode {
   #spawn(release: Release, flags: readonly string[]): HoldfastProcess {
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`)
     const words = ['start', `--node-id=${this.id}`, `--data-dir=${this.directory}`, ...ports, ...flags]
-    const started = startHoldfast(this.#t, words, release === 'previous' ? this.#previous : {})
+    const earlier = release === 'previous' ? this.#previous : release
+    const started = startHoldfast(
+      this.#t,
+      words,
+      earlier === 'current' ? {} : { main: entryPointOf(earlier) },
+    )
     this.#processes.push(started)
     return started
   }
 }
 
+/** `existing` describes the directories of a fixture. */
 export async function createNodes(
   t: TestContext,
   previous: PreviousRelease,
   count: number,
+  existing?: { readonly root: string; readonly peerPortOf: (nodeId: string) => number },
 ): Promise<readonly UpgradeNode[]> {
-  const root = await temporaryDirectory(t)
+  const root = existing?.root ?? (await temporaryDirectory(t))
   const free = await takeFreePorts(4 * count)
   return Array.from({ length: count }, (_, at) => {
     const [redis, milvus, http, peer] = free.slice(4 * at) as [number, number, number, number]
-    return new UpgradeNode(t, previous, `n${at + 1}`, root, { redis, milvus, http, peer })
+    const id = `n${at + 1}`
+    return new UpgradeNode(t, previous, id, root, {
+      redis,
+      milvus,
+      http,
+      peer: existing?.peerPortOf(id) ?? peer,
+    })
   })
 }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ConsistencyLevelEnum, DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { refusal, succeeded } from '../../integration/milvus-client.ts'
+import { succeeded } from '../../integration/milvus-client.ts'
 import { type UpgradeNode, until } from './upgrade-cluster.ts'
 
 const COLLECTION = 'rows'
@@ -33,25 +33,6 @@ export async function createCollection(milvus: MilvusClient, collection_name = C
   await succeeded(milvus.loadCollectionAsync({ collection_name }))
 }
 
-/** Operations whose implementation differs at version 2 must still work at version 1; those that need version 2 are refused. */
-export async function exerciseVersion1(milvus: MilvusClient): Promise<void> {
-  const collection_name = 'scratch'
-  await createCollection(milvus, collection_name)
-  const data = [1, 2, 3].map((id) => ({ id, vector: [id, 1] }))
-  await succeeded(milvus.upsert({ collection_name, data }))
-  await succeeded(milvus.delete({ collection_name, filter: 'id < 3' }))
-  const left = await succeeded(
-    milvus.query({ collection_name, consistency_level, filter: 'id > 0', output_fields: ['id'] }),
-  )
-  assert.deepEqual(
-    left.data.map(({ id }) => Number(id)),
-    [3],
-  )
-  const { reason } = await refusal(() => milvus.createSnapshot({ collection_name, snapshot_name: 'early' }))
-  assert.match(reason, /cluster version 2/)
-  await succeeded(milvus.dropCollection({ collection_name }))
-}
-
 /** Every script was applied to all aggregates or to none, and at most once. */
 async function verifyAggregates(redis: Redis, acknowledged: readonly number[]): Promise<void> {
   const [list = '', set = '', zset = '', stream = '', hash = ''] = AGGREGATES
@@ -77,7 +58,6 @@ async function verifyAggregates(redis: Redis, acknowledged: readonly number[]): 
 export class UpgradeLoad {
   readonly keys: number[] = []
   readonly rows: number[] = []
-  /** Empty if the previous release has no scripts. */
   readonly scripts: number[] = []
   /** Writes that were refused, or whose outcome is unknown. Expected while the node restarts. */
   failures = 0
@@ -85,7 +65,7 @@ export class UpgradeLoad {
   readonly #done: Promise<unknown>
   #isStopped = false
 
-  constructor({ ports }: UpgradeNode, hasScripts: boolean) {
+  constructor({ ports }: UpgradeNode) {
     const redis = new Redis({
       host: '127.0.0.1',
       port: ports.redis,
@@ -109,10 +89,9 @@ export class UpgradeLoad {
       Promise.all([
         // Use APPEND, so that a write that is applied twice is detected too.
         this.#write(this.keys, (id) => redis.append(`key:${id}`, `${id};`)),
-        hasScripts &&
-          this.#write(this.scripts, (id) =>
-            redis.eval(ADD_TO_AGGREGATES, AGGREGATES.length, ...AGGREGATES, id),
-          ),
+        this.#write(this.scripts, (id) =>
+          redis.eval(ADD_TO_AGGREGATES, AGGREGATES.length, ...AGGREGATES, id),
+        ),
       ]).then(() => redis.disconnect()),
       this.#write(this.rows, (id) =>
         succeeded(milvus.insert({ collection_name: COLLECTION, data: [{ id, vector: [id, 1] }] })),

@@ -1,15 +1,12 @@
 /** A node's clock runs two days ahead during one write, in this build and in release 0.8.0. This build restores and continues both. */
 
 import assert from 'node:assert/strict'
-import { globSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { pathToFileURL } from 'node:url'
 import { type Database, open } from '../../../src/index.ts'
-import { entryPointOf, importFromRelease, RELEASE_0_8, RELEASE_0_9 } from '../../../tools/previous-release.ts'
+import { entryPointOf, RELEASE_0_8 } from '../../../tools/previous-release.ts'
 import { connectResp } from '../../faults/nemesis/resp-connection.ts'
-import { extract } from '../../integration/extract-fixture.ts'
 import {
   ANY_PORTS,
   type HoldfastProcess,
@@ -21,7 +18,6 @@ import {
 } from '../../integration/holdfast-process.ts'
 import { MAIN } from '../../support/cli-main.ts'
 import { archiveStatusOf, untilArchived } from '../../support/until-archived.ts'
-import { AGED_ROWS } from '../fixtures/row-ages.ts'
 
 /** Each SIGWINCH switches the clock of the process between right and two days ahead. */
 const FAKE_CLOCK = `
@@ -129,11 +125,3 @@ for (const [writer, isArchivedAhead] of [
     assert.doesNotMatch(await run('doctor'), /clock was set back/)
   })
 }
-
-test('release 0.9.0 restores a snapshot whose manifest records a clock offset', async (t) => {
-  const [snapshot = ''] = globSync(join(await extract(t, 'row-ages-1', 'data'), 'snapshots/*/1'))
-  const released = (await importFromRelease(RELEASE_0_9, 'src/index.ts')) as { open: typeof open }
-  await using db = await released.open({ dataDir: await temporaryDirectory(t) })
-  const restored = await db.snapshots.restore({ url: pathToFileURL(snapshot).href }, 'restored')
-  assert.deepEqual(await restored.get([1]), AGED_ROWS)
-})

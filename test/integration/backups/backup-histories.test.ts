@@ -167,38 +167,6 @@ test(
 )
 
 test(
-  'the copy of a directory from before cluster version 5 branches, and a standby warns of it',
-  OPTIONS,
-  async (t) => {
-    const { path, using, from } = await prepare(t)
-    const histories = (): readonly string[] => globSync('*', { cwd: path('store/log') })
-    await using('data', (db) => db.keys.set('k', 'original'), { 'hold-cluster-version': 4 })
-    const [id = ''] = histories()
-    await cp(path('data'), path('copy'), { recursive: true })
-    await using('copy', (db) => db.keys.set('k', 'copy'))
-    await using('data', (db) => db.keys.set('k', 'upgraded'))
-    assert.equal(histories().length, 2)
-    const standby = startHoldfast(t, [
-      'backup',
-      'restore',
-      '--follow',
-      ...from,
-      '--cluster',
-      id,
-      '--data-dir',
-      path('standby'),
-    ])
-    await standby.waitForOutput(/was succeeded by .* is a copy/, 'err')
-    assert.match(
-      await holdfast(0, 'backup', 'promote', '--data-dir', path('standby')),
-      /was succeeded by .* is a copy/,
-    )
-    await standby.exited
-    assert.equal(await using('standby', (db) => db.keys.get('k')), 'upgraded')
-  },
-)
-
-test(
   'standbys and restores follow a copy that replaced its original, and a restore at each boot',
   OPTIONS,
   async (t) => {

@@ -1,10 +1,9 @@
 /** The guide's programs and the API suite of the previous release compile and pass with the installed package. */
-import { cpSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { checkoutOf, LATEST_RELEASE } from '../../../tools/previous-release.ts'
-import { AMENDED_FILE, amendReleasedCases } from '../../compatibility/upgrade/lifted-limits.ts'
 import { readManualProgram } from '../library-manual.ts'
 import { compile, run, withServer, writeSource } from './consumer-project.ts'
 import { installed, PINNED, scratch } from './installations.ts'
@@ -31,11 +30,6 @@ for (const page of PAGES.split(' '))
 
 test(`the API suite of ${LATEST_RELEASE.name} compiles, and passes against open() and connect()`, async () => {
   cpSync(join(release, 'test/integration/api'), join(shell.cwd, 'api'), { recursive: true })
-  await writeSource(
-    shell,
-    AMENDED_FILE,
-    amendReleasedCases(readFileSync(join(shell.cwd, AMENDED_FILE), 'utf8')),
-  )
   await compile(shell, 'api/*.ts')
   await run(shell, 'node', 'api/main.js')
   await withServer(shell, join(scratch, 'server'), async ({ options }) => {

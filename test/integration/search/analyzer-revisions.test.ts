@@ -1,4 +1,4 @@
-/** A field keeps its analyzer revision through an upgrade, a snapshot and an export. */
+/** A field keeps its analyzer revision through a snapshot and an export. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -7,14 +7,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { DataType, FunctionType, HighlightType, type MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { runHoldfast, temporaryDirectory } from '../holdfast-process.ts'
-import { connectMilvus, refusal, startMilvusNode, succeeded } from '../milvus-client.ts'
+import { connectMilvus, startMilvusNode, succeeded } from '../milvus-client.ts'
 
 const POLL_MS = 100
 
 function create(
   client: MilvusClient,
   collection_name: string,
-  type: string,
+  type_params: Record<string, string>,
 ): ReturnType<MilvusClient['createCollection']> {
   return client.createCollection({
     collection_name,
@@ -26,7 +26,8 @@ function create(
         data_type: DataType.VarChar,
         max_length: 99,
         enable_analyzer: true,
-        analyzer_params: { type },
+        analyzer_params: { type: 'chinese' },
+        type_params,
       },
       { name: 'terms', data_type: DataType.SparseFloatVector },
     ],
@@ -60,25 +61,21 @@ async function highlights(client: MilvusClient, collection_name: string): Promis
   return results.flat().flatMap(({ highlight }) => highlight?.['text']?.fragments)
 }
 
-test('collections from before and after an upgrade keep their terms, and so do their copies', {
+test('collections with the first and the current revision keep their terms, and so do their copies', {
   timeout: 600_000,
 }, async (t) => {
   const directory = await temporaryDirectory(t)
   const store = pathToFileURL(await temporaryDirectory(t)).href
-  const node = await startMilvusNode(t, ['--hold-cluster-version', '4', '--backup-to', store])
+  const node = await startMilvusNode(t, ['--backup-to', store])
   const client = await connectMilvus(t, node)
   const run = async (...words: string[]): Promise<void> => {
     const environment = { XDG_STATE_HOME: directory }
     const { code, err } = await runHoldfast(t, [...words, '--data-dir', node.directory], { environment })
     assert.equal(code, 0, err)
   }
-  await succeeded(create(client, 'before', 'chinese'))
-  assert.match((await refusal(() => create(client, 'german', 'german'))).reason, /version 5/)
-  await run('upgrade', 'release')
-  while (/version 5/.test((await create(client, 'german', 'german')).reason)) await sleep(POLL_MS)
 
   for (const [name, expected] of Object.entries({ before: '<em>信</em>', after: '<em>北京</em>市' })) {
-    await succeeded(create(client, name, 'chinese'))
+    await succeeded(create(client, name, name === 'before' ? { analyzer_revision: '1' } : {}))
     await succeeded(
       client.insert({ collection_name: name, data: ['北京市', '信'].map((text, id) => ({ id, text })) }),
     )

@@ -99,26 +99,3 @@ test('users survive a failover, a restart, quorum loss and a restore', OPTIONS, 
     await withRedis(restored, APP, (redis) => assert.rejects(redis.auth(PASSWORD), /WRONGPASS/))
   })
 })
-
-test('below cluster version 3, changes of users are refused and the password works', OPTIONS, async (t) => {
-  const cluster = await startCluster({
-    nodes: 1,
-    flags: ['--password', PASSWORD, '--hold-cluster-version=2'],
-  })
-  t.after(() => cluster.destroy())
-  await asRoot(cluster.node('n1'), async (redis, milvus) => {
-    const create = (): Promise<unknown> =>
-      redis.call('ACL', 'SETUSER', APP.username, 'on', `>${APP.password}`)
-    const tooLow = /cluster version 3/
-    await assert.rejects(create(), tooLow)
-    assert.match((await refusal(() => milvus.createUser(ANNA))).reason, tooLow)
-    assert.match((await refusal(() => milvus.createRole({ roleName: 'reader' }))).reason, tooLow)
-    await assert.rejects(redis.auth(APP.username, APP.password), /WRONGPASS/)
-    assert.deepEqual(await redis.call('ACL', 'USERS'), ['default', 'root'])
-
-    await redis.call('HOLDFAST.UPGRADE', 'RELEASE')
-    while ((await create().catch((error: Error) => assert.match(error.message, tooLow))) !== 'OK')
-      await setTimeout(50)
-    assert.equal(await redis.auth(APP.username, APP.password), 'OK')
-  })
-})

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { DataType } from '@zilliz/milvus2-sdk-node'
-import { type Collection, connect, type Database, open, type Row } from '../../../src/index.ts'
-import { readEndpointsJson, temporaryDirectory } from '../holdfast-process.ts'
-import { connectMilvus, startMilvusNode, succeeded } from '../milvus-client.ts'
+import { type Collection, type Database, open, type Row } from '../../../src/index.ts'
+import { temporaryDirectory } from '../holdfast-process.ts'
+import { connectMilvus, succeeded } from '../milvus-client.ts'
 
 async function allPages(rows: Collection, options: Parameters<Collection['page']>[0]): Promise<Row[]> {
   const page = await rows.page(options)
@@ -99,12 +99,4 @@ test('compound indexes on a real node', async (t) => {
     await db.close()
     assert.match(messages.join('\n'), /slow read; consider a compound index.*logged.*a, b/)
   })
-})
-
-test('cluster version 5 refuses compound indexes and cursors', async (t) => {
-  const { directory } = await startMilvusNode(t, ['--hold-cluster-version', '5'])
-  await using db = await connect(`holdfast://127.0.0.1:${(await readEndpointsJson(directory)).redis?.port}`)
-  const rows = await db.tables.create('rows', { indexes: ['a'] })
-  await assert.rejects(rows.createIndex(['a', 'b']), /requires cluster version 6/)
-  await assert.rejects(rows.page(), /requires cluster version 6/)
 })

@@ -16,7 +16,6 @@ import { slotOf } from '../../../kv/slot.ts'
 import { outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
 import { LEASE_LOST } from '../../../kv/types/queue/leases.ts'
 import { internalCommand } from '../../../redis/data-request.ts'
-import { dataCommandVersion } from '../../upgrade/command-versions.ts'
 import { type CheckedJob, checkJobs, outboxPartOf } from './commit-jobs.ts'
 import { OutboxRelay } from './outbox-relay.ts'
 
@@ -25,7 +24,6 @@ const LOST = { kind: 'commandFailed', position: 0, error: LEASE_LOST }
 const add = (...args: string[]): string[] => ['holdfast.qenqueue', 'q', ...args]
 
 function send({ host, timeMs, machineVersion }: KvClient, given: KvCommand, isWrite = true): Reply {
-  assert.equal(dataCommandVersion(given), 8)
   const writer = new ByteWriter(64)
   encodeCommand(given, writer)
   const command = decodeCommand(new ByteReader(writer.view()))
