@@ -32,6 +32,8 @@ export const COPY_COSTS = {
   entry: 6,
   /** A stored value: its buffer and its string. */
   value: 2,
+  /** A stored value while the engine reads it: its block, RocksDB's copy, the binding's buffer and the string. */
+  fetch: 4,
   /** The arguments of an embedded call: the message, which doubles as it grows, and the objects in the node's thread. */
   arguments: 3,
   /** The result of an embedded call: the message, its deserialized form and the decoded text. */
@@ -83,7 +85,7 @@ export interface ReplicationMemory extends Pick<MemoryLeases, 'charge'> {
   deletionBytesMax(): number
   /** Returns why a write that needs this much cannot be logged even after the running calls, or null. */
   admitEntry(bytes: number): StorageError | null
-  /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a short timeout. */
+  /** Null if this much is available. Otherwise delays new leases, and resolves once it is, or after a timeout. */
   untilAvailable(bytes: number): Promise<void> | null
 }
 
@@ -124,3 +126,13 @@ export function holdValues(
  * and peer messages carry. It is part of those formats and must not change.
  */
 export const TOO_LARGE = 'too large for the remaining memory'
+export const CALL_TOO_LARGE: string = `the call is ${TOO_LARGE}`
+export const NO_MEMORY_FOR_CALL = 'no memory for the call at present'
+
+/**
+ * Whether an error text says that a node refused a call for lack of working memory. Unlike the failure of a command that exceeds
+ * its memory limit, this is never the stored result of a write.
+ */
+export function isLeaseRefusal(text: string): boolean {
+  return text.includes(CALL_TOO_LARGE) || text.includes(NO_MEMORY_FOR_CALL)
+}

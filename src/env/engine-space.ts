@@ -23,7 +23,12 @@ export type EngineUsage = {
 /** `pinned`: an open snapshot or checkpoint still needs the deleted data. `noSpace`: the output would not fit. */
 export type CompactionOutcome = 'compacted' | 'pinned' | 'noSpace'
 
+/** Resolves once the memory is set aside, with the function that releases it. Never rejects. */
+export type MemoryReserver = (bytes: number) => Promise<() => void>
+
 export interface EngineSpace {
+  /** Makes the engines call `reserve` before each compaction that may hold large values. */
+  reserveMemoryWith?(reserve: MemoryReserver): void
   /** By engine name. */
   usage(): Promise<ReadonlyMap<string, EngineUsage>>
   /**

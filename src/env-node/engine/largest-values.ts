@@ -34,6 +34,11 @@ export class LargestValues {
     return { sizes: this.#sizes, isComplete: this.isComplete }
   }
 
+  /** The size of the largest value, or 0 if all are small. */
+  get bytesMax(): number {
+    return this.#sizes[0]?.[1] ?? 0
+  }
+
   /** No value outside the list is larger. */
   get #otherBytesMax(): number {
     return this.#sizes[VALUES_MAX - 1]?.[1] ?? UNTRACKED_BYTES_MAX

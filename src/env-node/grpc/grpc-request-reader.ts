@@ -9,6 +9,7 @@
  */
 import type { ServerHttp2Stream } from 'node:http2'
 import { createGunzip, createInflate } from 'node:zlib'
+import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
 import type { RequestCharge } from '../limits/connection-slot.ts'
 import { OVERHEAD_BYTES } from '../limits/limit-settings.ts'
 import { PREFIX_BYTES } from './grpc-codec.ts'
@@ -89,7 +90,14 @@ export class RequestReader {
     this.#chunks = []
     this.#isComplete = true
     if (this.#isCompressed) void this.#decompress(message)
-    else this.#receiver.onMessage(message)
+    else if (message.length <= UNLEASED_BYTES_MAX) this.#receiver.onMessage(message)
+    else void this.#deliverLarge(message)
+  }
+
+  /** The lease of a slow upload has stopped counting, so the request is held again before it is decoded. */
+  async #deliverLarge(message: Buffer): Promise<void> {
+    await this.#receiver.holdMemory(message.length)
+    if (!this.#receiver.isOver) this.#receiver.onMessage(message)
   }
 
   /**

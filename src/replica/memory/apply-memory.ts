@@ -13,6 +13,7 @@ const RECORD_BYTES = 128
 export class ApplyMemory {
   readonly #memory: ReplicationMemory
   #fetchedBytes = 0
+  #stepBytesMax = 0
   /** The estimated memory of the next command. */
   #nextBytes = 0
   /** The writes of the last command should reach the engine before further ones join them. */
@@ -25,9 +26,12 @@ export class ApplyMemory {
   guard(): Guard | undefined {
     if (!Number.isFinite(this.#memory.entryBytesMax())) return undefined
     return inSmallSteps((bytes) => {
-      if (bytes < CHECKED_BYTES_MIN) return
+      if (bytes < CHECKED_BYTES_MIN) return null
       this.#fetchedBytes += bytes
+      this.#stepBytesMax = Math.max(this.#stepBytesMax, bytes)
       this.#memory.charge(bytes)
+      // The command's memory limit dates from its proposal. Earlier commands or a compaction may have taken that memory since.
+      return this.#memory.untilAvailable(bytes * COPY_COSTS.fetch)
     })
   }
 
@@ -46,8 +50,11 @@ export class ApplyMemory {
   afterCommand(valueBytes: number, records: number): void {
     const writtenBytes = valueBytes + records * RECORD_BYTES
     this.#nextBytes = this.#fetchedBytes * COPY_COSTS.value + writtenBytes * COPY_COSTS.entry
-    this.#fetchedBytes = 0
     if (this.#nextBytes >= CHECKED_BYTES_MIN) this.#memory.charge(this.#nextBytes)
+    // The engine has freed its copies of the last fetch, but the next command would need them again.
+    this.#nextBytes += this.#stepBytesMax * (COPY_COSTS.fetch - COPY_COSTS.value)
+    this.#fetchedBytes = 0
+    this.#stepBytesMax = 0
     this.needsFlush =
       writtenBytes >= CHECKED_BYTES_MIN && writtenBytes * COPY_COSTS.entry > this.#memory.entryBytesMax() / 4
     // No measurement covers that flush yet.

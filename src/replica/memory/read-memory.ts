@@ -184,20 +184,20 @@ export class ReadLease {
 
 /**
  * For apply and scripts, which cannot wait for a lease. A fetch ends after its first large values, so the command reaches its read
- * limit before much more is in memory.
+ * limit before much more is in memory. A step ends when the result of `onFetched` settles.
  */
-export function inSmallSteps(onFetched?: (bytes: number) => void): Guard {
+export function inSmallSteps(onFetched?: (bytes: number) => Promise<void> | null): Guard {
   return (engine) => ({
     ioBatches: { firstReads: 1, bytesMax: STEP_BYTES, rangesMax: STEP_RANGES_MAX },
     async getMany(keys, isPrefix) {
       const values = await engine.getMany(keys, isPrefix)
-      onFetched?.(values.reduce((sum, value) => sum + sizeOfValue(value), 0))
+      await onFetched?.(values.reduce((sum, value) => sum + sizeOfValue(value), 0))
       return values
     },
     range(range) {
       return rangeInSteps(range, new GrowingBatchSize(0), async (part) => {
         const found = await engine.range(part)
-        onFetched?.(bytesOf(found))
+        await onFetched?.(bytesOf(found))
         return found
       })
     },

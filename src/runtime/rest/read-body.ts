@@ -57,7 +57,9 @@ export function readBody(incoming: IncomingMessage, lease: MemoryLease): Promise
       let at = 0
       for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
       // The REST thread's objects and their members come on top of the values that the service admits.
-      const wait = holdValues(lease, 3 * countObjects(body), 'parsed')
+      const holdParsed = (): Promise<void> | null => holdValues(lease, 3 * countObjects(body), 'parsed')
+      // The lease of a slow upload has stopped counting, so the request is held again.
+      const wait = holdRequest(lease, length)?.then(holdParsed) ?? holdParsed()
       if (wait === null) resolve(body)
       else wait.then(() => resolve(body), refuseMemory)
     })

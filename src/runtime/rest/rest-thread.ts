@@ -4,6 +4,7 @@
  * Failure model: if the worker dies, its requests are rejected and the next request starts a new one.
  */
 import { Worker } from 'node:worker_threads'
+import { WORKER_LIMITS } from '../../env-node/worker-limits.ts'
 import { workerUrl } from '../../env-node/worker-url.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import type { RestRequest, Rpc } from '../../milvus/rest/translate-request.ts'
@@ -41,6 +42,7 @@ export class RestThread {
     const worker = new Worker(workerUrl(import.meta.url, 'rest-worker'), {
       name: 'holdfast-rest',
       execArgv: [],
+      resourceLimits: WORKER_LIMITS,
     })
     let cause: unknown
     worker.on('message', (message: FromRestWorker) => this.#receive(worker, message))

@@ -40,9 +40,8 @@ function createWorld() {
   }
   const pass = async (ms = 2_000): Promise<void> => {
     for (const endMs = now.ms + ms; now.ms < endMs; now.ms += 100) {
-      const [run] = timers
-      timers.clear()
-      run?.()
+      const due = [...timers]
+      for (const run of due) if (timers.delete(run)) run()
       await setImmediate()
     }
   }
@@ -281,4 +280,53 @@ test('a stalled borrower does not block its lender, and a failed read reaches it
   assert.equal(read.state, 'running')
   reply.reject(new Error('no leader'))
   await Promise.all([failure, pass(11_000)])
+})
+
+test('a compaction waits for running calls, and later calls wait for the compaction instead of being refused', async () => {
+  const { leases, start, pass } = createWorld()
+  const running = start(90)
+  const releases: (() => void)[] = []
+  void leases.reserve(100 * MIB).then((release) => releases.push(release))
+  await pass(200)
+  assert.equal(releases.length, 0)
+  running.lease.release()
+  await pass()
+  const [small, large] = [start(10), start(90)]
+  small.lease.release()
+  await pass(20_000)
+  assert.deepEqual([small.state, large.state], ['running', 'waiting'])
+  assert(leases.deletionBytesMax() <= 64 * MIB)
+  releases[0]?.()
+  await pass()
+  assert.equal(large.state, 'running')
+})
+
+test('the lease of a call with many values counts while a busy host delays it', async () => {
+  const { leases, start, pass } = createWorld()
+  const slow = leases.open(MEMORY_COSTS.rest)
+  assert.equal(holdValues(slow, 500_000), null)
+  const next = start(60)
+  await pass(30_000)
+  assert.equal(next.state, 'waiting')
+  slow.release()
+  await pass()
+  assert.equal(next.state, 'running')
+})
+
+test('a stalled upload that completes waits for the call that was granted its memory', async () => {
+  const { leases, start, pass } = createWorld()
+  const upload = leases.open(MEMORY_COSTS.grpc)
+  assert.equal(holdRequest(upload, 7 * MIB), null)
+  const next = start(90)
+  await pass(11_000)
+  assert.equal(next.state, 'running')
+  let isAdmitted = false
+  void Promise.resolve(holdRequest(upload, 7 * MIB)).then(() => {
+    isAdmitted = true
+  })
+  await pass()
+  assert.equal(isAdmitted, false)
+  next.lease.release()
+  await pass()
+  assert.equal(isAdmitted, true)
 })

@@ -10,12 +10,13 @@
 import assert from 'node:assert/strict'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import {
+  CALL_TOO_LARGE,
   type MemoryCosts,
   type MemoryLease,
   type MemoryLeases,
+  NO_MEMORY_FOR_CALL,
   REQUEST_PARTS,
   type ReplicationMemory,
-  TOO_LARGE,
 } from '../../base/memory-lease.ts'
 import {
   AMPLE_BYTES,
@@ -27,6 +28,7 @@ import {
   loneCallBytes,
   MODERATE_BYTES_MAX,
   reserveBytesFor,
+  spareBytesFor,
   workingBytes,
 } from '../../base/memory-plan.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
@@ -38,6 +40,12 @@ const MIB = 1024 * 1024
 const SAMPLE_MS = 250
 const POLL_MS = 100
 const STALLED_MS = 10_000
+/** A call with many values allocates for as long as it computes, which on a busy host takes much longer than `STALLED_MS`. */
+const COMPUTING_MS_MAX = 60_000
+/** How long a call waits for the memory of compactions. Under steady writes, they may follow each other without a pause. */
+const COMPACTION_WAIT_MS_MAX = 30_000
+/** A running call may be waiting for the engine whose compaction waits for that call's memory. */
+const RESERVE_WAIT_MS_MAX = 3_000
 /** After a call has ended, this long may pass until its reply is sent, its write is flushed and other threads have collected. */
 const SETTLE_MS = 1_000
 /** Shorter than the time after which a leader whose apply has stalled transfers leadership. */
@@ -106,11 +114,13 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #lastNumber = 0
   /** The sum of all accounts. */
   #heldBytes = 0
-  /** The memory that apply is waiting for. */
+  /** The memory that apply and compactions are waiting for. */
   #awaitedBytes = 0
+  /** The memory of each compaction that is running or about to. */
+  readonly #reservations = new Set<{ readonly bytes: number }>()
   #sample: Memory = UNLIMITED_MEMORY
   #heap: HeapSizes = { limitBytes: Number.POSITIVE_INFINITY, usedBytes: 0 }
-  /** `workingBytes` of the sample. */
+  /** `workingBytes` of the sample, less the memory of compactions. */
   #workingBytes = Number.MAX_SAFE_INTEGER
   #sampledMs = Number.NEGATIVE_INFINITY
   /** The most working memory that was measured since shortly before the current series of large commands. */
@@ -176,11 +186,11 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   measure(): Memory {
     this.#sample = this.#sources.memory.measure()
     this.#heap = this.#sources.memory.measureHeap?.() ?? this.#heap
-    this.#workingBytes = workingBytes(this.#sample)
+    this.#workingBytes = workingBytes(this.#unreserved)
     this.#sampledMs = this.#sources.clock.monotonicMs()
     this.#unsampledBytes = 0
     const isApplying = this.#sampledMs - this.#chargedMs < SETTLE_MS
-    this.#settledBytes = Math.max(this.#workingBytes, isApplying ? this.#settledBytes : 0)
+    this.#settledBytes = Math.max(workingBytes(this.#sample), isApplying ? this.#settledBytes : 0)
     return this.#sample
   }
 
@@ -217,7 +227,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   deletionBytesMax(): number {
     const bytes = this.commandBytesMax()
-    return Math.max(bytes, Math.floor(deletionLimitBytes(this.#sample, this.#heap) - 2 * this.#heldBytes))
+    return Math.max(bytes, Math.floor(deletionLimitBytes(this.#unreserved, this.#heap) - 2 * this.#heldBytes))
   }
 
   admitEntry(bytes: number): StorageError | null {
@@ -236,14 +246,48 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   untilAvailable(bytes: number): Promise<void> | null {
-    if (bytes <= this.#spareBytes() || bytes <= workingBytes(this.measure())) return null
+    if (bytes <= this.#spareBytes()) return null
+    const fits = (): boolean => bytes <= this.#workingBytes
+    return this.#waitAheadOfLeases(bytes, fits, () =>
+      this.#reservedBytes > 0 ? STALLED_MS : APPLY_WAIT_MS_MAX,
+    )
+  }
+
+  /**
+   * Sets memory aside for a compaction, and resolves with the function that releases it. A compaction cannot be refused, so this
+   * only gives running calls and apply some time to end, and evicts the caches if the memory is still missing.
+   */
+  async reserve(bytes: number): Promise<() => void> {
+    const fits = (): boolean => bytes <= spareBytesFor('write', this.#sample) - this.#heldBytes
+    const isBusy = (): boolean =>
+      this.#heldBytes > 0 || this.#sources.clock.monotonicMs() - this.#chargedMs < SETTLE_MS
+    await this.#waitAheadOfLeases(bytes, fits, () => (isBusy() ? RESERVE_WAIT_MS_MAX : 0))
+    if (!fits()) {
+      this.#sources.shrinkCaches?.('all')
+      this.#garbage.collect()
+    }
+    const reservation = { bytes }
+    this.#reservations.add(reservation)
+    this.measure()
+    return () => {
+      this.#reservations.delete(reservation)
+      this.measure()
+    }
+  }
+
+  /** Delays new leases and collects garbage until `fits` holds for a new measurement, or until the timeout. */
+  #waitAheadOfLeases(bytes: number, fits: () => boolean, timeoutMs: () => number): Promise<void> | null {
+    this.measure()
+    if (fits()) return null
     const { clock } = this.#sources
-    const endMs = clock.monotonicMs() + APPLY_WAIT_MS_MAX
+    const startMs = clock.monotonicMs()
     const { promise, resolve } = Promise.withResolvers<void>()
     const poll = (delayMs: number): void =>
       void clock.setTimer(delayMs, () => {
-        const isAvailable = bytes <= workingBytes(this.measure()) || bytes <= workingBytes(this.#collect())
-        if (!isAvailable && clock.monotonicMs() + 2 * delayMs < endMs) return poll(2 * delayMs)
+        this.measure()
+        if (!fits()) this.#collect()
+        const nextMs = Math.min(2 * delayMs, APPLY_WAIT_MS_MAX)
+        if (!fits() && clock.monotonicMs() + nextMs < startMs + timeoutMs()) return poll(nextMs)
         this.#awaitedBytes -= Math.ceil(bytes)
         resolve()
       })
@@ -251,6 +295,20 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     if (this.#sample.availableBytes < LOW_BYTES) void this.#sources.memory.collectApplicationGarbage?.()
     poll(APPLY_POLL_MS)
     return promise
+  }
+
+  /** The memory of the largest compaction, because the engines run one at a time. */
+  get #reservedBytes(): number {
+    return Math.max(0, ...[...this.#reservations].map(({ bytes }) => bytes))
+  }
+
+  /** The sample less the reserved memory. The sample may already cover a part of that, so a quarter stays available for small calls. */
+  get #unreserved(): Memory {
+    const { availableBytes } = this.#sample
+    return {
+      ...this.#sample,
+      availableBytes: Math.max(availableBytes - this.#reservedBytes, availableBytes / 4),
+    }
   }
 
   #collect(): Memory {
@@ -261,12 +319,15 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #hold(account: Account, part: unknown, bytes: number, bytesMin: number): Promise<void> | null {
     assert(bytesMin >= 0 && bytesMin <= bytes, 'the size of a lease is invalid')
     const growth = bytes - (account.parts.get(part) ?? 0)
-    if (growth > 0 && account.isReleased) return Promise.reject(storageError('cancelled'))
+    if (account.isReleased) return growth > 0 ? Promise.reject(storageError('cancelled')) : null
     if (bytes >= MIB) {
       const mib = Math.floor(Math.min(account.bytes + growth, MODERATE_BYTES_MAX) / MIB)
       this.#askedMs.set(mib, this.#sources.clock.monotonicMs())
     }
-    if (growth <= 0 || (this.#waits.length === 0 && growth <= this.#spareBytes())) {
+    // Other calls may have been granted the memory of a stalled upload, so it is admitted again when it is complete.
+    const isResuming =
+      growth === 0 && part === 'request' && this.#sources.clock.monotonicMs() - account.activeMs >= STALLED_MS
+    if ((growth <= 0 && !isResuming) || (this.#waits.length === 0 && growth <= this.#spareBytes())) {
       this.#set(account, part, bytes)
       return null
     }
@@ -426,7 +487,10 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     for (const other of this.#accounts) {
       if (other === wait.account) continue
       const isPaused = other.waitCount > 0 || loans.some(({ lender }) => lender === other)
-      if (!isPaused && nowMs - other.activeMs < STALLED_MS) runningBytes += other.bytes
+      // A nested lease may be what that call is waiting for.
+      const isComputing = !wait.account.isNested && (other.parts.has('parsed') || other.parts.has('values'))
+      if (!isPaused && nowMs - other.activeMs < (isComputing ? COMPUTING_MS_MAX : STALLED_MS))
+        runningBytes += other.bytes
       else stoppedBytes += other.bytes
       if (!isPaused && this.#mayAwait(other, wait))
         for (const name of REQUEST_PARTS) runningBytes -= other.parts.get(name) ?? 0
@@ -452,9 +516,12 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       return this.#grant(wait, bytes)
 
     const neededBytes = ownBytes + bytesMin
+    const reservedBytes = this.#reservedBytes
     if (neededBytes < this.#sample.limitBytes) {
-      const loneBytes = loneCallBytes(this.#sample)
+      const loneBytes = loneCallBytes(this.#unreserved)
       if (runningBytes > 0 && neededBytes <= loneBytes + runningBytes + stoppedBytes) return false
+      const lacksReserved = neededBytes > loneBytes && neededBytes <= loneBytes + reservedBytes
+      if (lacksReserved && nowMs - wait.sinceMs < COMPACTION_WAIT_MS_MAX) return false
       // The read may belong to another call. A lender then ends soon, and frees what it has allocated.
       if (loans.length > 0 && nowMs - wait.sinceMs < SETTLE_MS) return false
       // The writes of other gateways have no lease here, but they end too.
@@ -469,7 +536,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       if (!isSettled || nowMs < this.#reclaimingUntilMs) return false
       if (isAlone && neededBytes <= loneBytes) return this.#grant(wait, bytesMin)
     }
-    return this.#refuse(wait, refusal(neededBytes, stoppedBytes, this.#sample))
+    return this.#refuse(wait, refusal(neededBytes, stoppedBytes + reservedBytes, this.#unreserved))
   }
 
   /** Collects garbage to find out. V8 aborts if collections of a full heap follow each other closely, so that result is reused. */
@@ -528,7 +595,7 @@ function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): Sto
 
 function exhausted(isTooLarge: boolean, sizes: string, advice: string): StorageError {
   return storageError('memoryExhausted', {
-    message: `${isTooLarge ? `the call is ${TOO_LARGE}` : 'no memory for the call at present'}: ${sizes}`,
+    message: `${isTooLarge ? CALL_TOO_LARGE : NO_MEMORY_FOR_CALL}: ${sizes}`,
     hint: `${isTooLarge ? 'Read' : 'Retry, read'} or write fewer rows, fields or keys at a time, or ${advice}.`,
     healsByItself: !isTooLarge,
   })

@@ -103,6 +103,9 @@ export class NodeContext {
     this.measuredMemory =
       memory === undefined ? null : new WorkingMemory({ clock: world.clock, memory, shrinkCaches })
     this.workingMemory = this.measuredMemory ?? UNLIMITED_LEASES
+    const { measuredMemory } = this
+    if (measuredMemory !== null)
+      world.engineSpace?.reserveMemoryWith?.((bytes) => measuredMemory.reserve(bytes))
     log.onAllocated = (bytes) => this.workingMemory.charge(bytes)
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()

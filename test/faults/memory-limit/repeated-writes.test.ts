@@ -8,7 +8,8 @@ import { connect } from '../../../src/index.ts'
 import { ANY_PORTS, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { CAN_LIMIT_MEMORY } from '../../support/memory-cgroup.ts'
 import { NodeProcess } from '../nemesis/node-process.ts'
-import { LimitedCluster } from './limited-cluster.ts'
+import { LimitedCluster, MIB } from './limited-cluster.ts'
+import { isAnswered } from './run-case.ts'
 
 test('a node of 512 MiB survives a slow log of 4 MB SETs', { skip: !CAN_LIMIT_MEMORY }, async (t) => {
   const cluster = new LimitedCluster(await temporaryDirectory(t), 1, 512)
@@ -19,6 +20,28 @@ test('a node of 512 MiB survives a slow log of 4 MB SETs', { skip: !CAN_LIMIT_ME
     for (let at = 0; at < 80; at++) await redis.set('key', String(at).padEnd(4_000_000))
     assert(Number(await redis.slowlog('LEN')) >= 80)
     await redis.quit()
+  }
+  try {
+    await cluster.start()
+    await cluster.survive(run())
+  } finally {
+    await cluster.close()
+  }
+})
+
+test('a node of 512 MiB survives the compaction of values of 32 MiB', {
+  skip: !CAN_LIMIT_MEMORY,
+}, async (t) => {
+  const cluster = new LimitedCluster(await temporaryDirectory(t), 1, 512)
+  const run = async (): Promise<void> => {
+    await using db = await cluster.connect()
+    const keys = Array.from({ length: 28 }, (_, at) => `k${at}`)
+    // A write is refused while a compaction needs the memory.
+    for (const key of keys)
+      await cluster.until(`${key} is written`, () =>
+        isAnswered(db.keys.command('SETRANGE', key, 32 * MIB, 'x')),
+      )
+    for (const key of keys) assert.equal(await db.keys.delete(key), 1)
   }
   try {
     await cluster.start()

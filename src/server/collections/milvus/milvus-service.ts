@@ -136,9 +136,11 @@ function logIn(access: Logins, authorization: string | undefined, origin: Origin
   return access.authenticate(token.slice(0, Math.max(colon, 0)), token.slice(colon + 1), origin)
 }
 
+/** The cells of a write and the items of a filter. */
 function countValues(request: unknown): number {
-  const { expr, dsl } = (request ?? {}) as { expr?: unknown; dsl?: unknown }
-  return countFilterValues(expr ?? dsl)
+  const { expr, dsl, num_rows, fields_data } = (request ?? {}) as Readonly<Record<string, unknown>>
+  const cellCount = Array.isArray(fields_data) ? Number(num_rows ?? 0) * fields_data.length : 0
+  return cellCount + countFilterValues(expr ?? dsl)
 }
 
 function methodNamed(name: string): Method<unknown> {
