@@ -20,10 +20,12 @@ import type { RepeatBudget } from './repeat-budget.ts'
  * The classification of an attempt's result:
  * - `answered`: the result of the request, whichever attempt executed it.
  * - `rejected`: this attempt was not executed, and a retry would fail too.
+ * - `noMemory`: like `rejected`, unless an earlier attempt may have been executed. That attempt may still hold the missing memory,
+ *   and only a retry can learn its outcome, so the call continues.
  * - `unavailable`: this attempt was not executed, and a retry may succeed.
  * - `unknown`: this attempt may have been executed.
  */
-export type Verdict = 'answered' | 'rejected' | 'unavailable' | 'unknown'
+export type Verdict = 'answered' | 'rejected' | 'noMemory' | 'unavailable' | 'unknown'
 
 export type Request<Host, Result> = {
   readonly operation: string
@@ -252,7 +254,8 @@ export class Call<Host extends Endpoint, Result> {
     this.#running.delete(host)
     pool.countAttempt(host, operation, -1)
     const verdict = classify(result)
-    if (verdict === 'answered' || (verdict === 'rejected' && (kind === 'read' || !this.#isInDoubt))) {
+    const isRefused = verdict === 'rejected' || verdict === 'noMemory'
+    if (verdict === 'answered' || (isRefused && (kind === 'read' || !this.#isInDoubt))) {
       this.#finish(result)
       pool.succeeded(host, startedMs)
       this.#account(startedMs)
@@ -260,9 +263,12 @@ export class Call<Host extends Endpoint, Result> {
     }
     const error: unknown = result.status === 'rejected' ? result.reason : result.value
     this.#lastFailure = error
-    if (verdict === 'rejected') {
-      // Abort only if no other attempt is in progress, because one may still return the result.
-      if (this.#running.size === 0) this.abort('outcomeUnknown', 'its retry was rejected')
+    if (isRefused) {
+      // Another attempt in progress may still return the result.
+      if (this.#running.size > 0) return
+      if (verdict === 'rejected') return this.abort('outcomeUnknown', 'its retry was rejected')
+      this.#continue()
+      emit('retry', { host: host.name, operation, error })
       return
     }
     if (verdict === 'unknown') this.#mayHaveExecuted = true

@@ -91,11 +91,24 @@ test('a failed attempt moves to the next host at once, and a permanent error is 
   assert.deepEqual(await rig.call('once'), { code: 'rejected', tookMs: 1 })
 })
 
+test('a refusal for memory ends a write, unless an earlier attempt may have been applied', async () => {
+  const rig = makeRig()
+  rig.set('abc', { verdict: 'noMemory' })
+  assert.deepEqual(await rig.call('once'), { code: 'noMemory', tookMs: 1 })
+
+  const inDoubt = makeRig({}, 0.5, 'a')
+  inDoubt.set('a', { verdict: 'unknown' })
+  inDoubt.clock.setTimer(1, () => inDoubt.set('a', { verdict: 'noMemory' }))
+  inDoubt.clock.setTimer(100, () => inDoubt.set('a', { verdict: 'answered' }))
+  assert.equal((await inDoubt.call('once')).value, 'a')
+})
+
 test('a write that may have been applied is never reported as not applied', async () => {
   const cases = [
     ['unsafe', 'answered', 'outcomeUnknown'],
     ['once', 'rejected', 'outcomeUnknown'],
     ['once', 'unavailable', 'outcomeUnknown'],
+    ['once', 'noMemory', 'outcomeUnknown'],
     ['read', 'rejected', 'rejected'],
     ['read', 'unavailable', 'deadlineExceeded'],
   ] as const

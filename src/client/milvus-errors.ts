@@ -1,4 +1,5 @@
 /** Classifies the result of a Milvus attempt: a gRPC error, or a reply that carries a status. */
+import { isLeaseRefusal } from '../base/memory-lease.ts'
 import type { Verdict } from './call.ts'
 
 type Status = {
@@ -28,6 +29,7 @@ export function classifyMilvus(result: PromiseSettledResult<unknown>): Verdict {
     /^(No connection established|Name resolution failed|\d{4} \w+:)/.test(details)
   )
     return 'unavailable'
+  if (isLeaseRefusal(details)) return 'noMemory'
   return GRPC_INTERRUPTED.has(code) ? 'unknown' : 'rejected'
 }
 
@@ -38,6 +40,7 @@ function classifyStatus({ code = 0, error_code = 0, reason = '', retriable }: St
 
 function classifyReason(reason: string): Verdict {
   if (/^(8004 outcomeUnknown|8014 partlyWritten):/.test(reason)) return 'unknown'
+  if (isLeaseRefusal(reason)) return 'noMemory'
   // Overload, an election or a draining node.
   return /^(5002|800[1-367]|801[0-3]) \w+:/.test(reason) ? 'unavailable' : 'rejected'
 }

@@ -1,4 +1,5 @@
 /** Classifies the result of a Redis attempt. */
+import { isLeaseRefusal } from '../base/memory-lease.ts'
 import type { Verdict } from './call.ts'
 
 /** The command was not written to a socket. */
@@ -23,6 +24,7 @@ const UNAVAILABLE =
 export function classifyErrorReply(text: string): Verdict {
   if (/^[A-Z]+ (8004|8014) /.test(text)) return 'unknown'
   if (UNAVAILABLE.test(text)) return 'unavailable'
+  if (text.startsWith('OOM 2003 ') && isLeaseRefusal(text)) return 'noMemory'
   // A node returns these errors without checking the deduplication session, so an earlier attempt may have succeeded.
   if (
     /^([A-Z]+ \d{4} |NOAUTH|NOPERM|WRONGPASS|NOSCRIPT|CROSSSLOT|SESSION|EXECABORT|ERR unknown command)/.test(

@@ -3,6 +3,7 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { encodeValue } from '../../api/wire/value-codec.ts'
 import { bufferToBytes } from '../../base/bytes.ts'
+import { CALL_TOO_LARGE } from '../../base/memory-lease.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEFAULT_POLICY } from '../../client/policy.ts'
 import { RequestIds } from '../../client/request-ids.ts'
@@ -188,6 +189,18 @@ test('a permission error is not retried, and is outcomeUnknown if an earlier att
   first.close()
   ;(await connection(1)).reply(denied)
   assert.deepEqual(await Promise.all(results), ['NOPERM', 'outcomeUnknown'])
+})
+
+test('a refusal for memory ends a write, unless an earlier attempt may have been applied', async (t) => {
+  const { add, connection } = setUp(t)
+  const refused = { kind: 'error', text: `OOM 2003 memoryExhausted: ${CALL_TOO_LARGE}` } as const
+  const results = [add('once', 'set', 'a'), add('once', 'set', 'b')]
+  const first = await connection(0)
+  first.reply(refused)
+  first.close()
+  ;(await connection(1)).reply(refused)
+  ;(await connection(2)).reply('stored')
+  assert.deepEqual(await Promise.all(results), ['memoryExhausted', 'stored'])
 })
 
 test('at the deadline, only a write that was already sent rejects with outcomeUnknown', async (t) => {

@@ -21,6 +21,7 @@ import type { Outcome } from '../../api/wire/protocol.ts'
 import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
+import { isLeaseRefusal } from '../../base/memory-lease.ts'
 import type { Verdict } from '../../client/call.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import { BrokenConnectionError } from '../../client/connection-watch.ts'
@@ -282,6 +283,8 @@ export class KeyPipeline {
     if (kind === 'rejected' && result.isFinal) entry.mayHaveExecuted = false
     if (isSessionExpired(request.name, outcome) && !entry.mayHaveExecuted && !entry.isRedated)
       this.#redate(entry)
+    else if (kind === 'rejected' && isLeaseRefusal(result.message))
+      this.#fail(entry, classifyNoMemory(entry), new HoldfastError(result))
     else if (kind !== 'answered') this.#fail(entry, kind, new HoldfastError(result))
     else if (!isRespError(result)) this.#succeed(entry, result)
     else {
@@ -559,12 +562,19 @@ function isRecordedRead({ request, id }: Entry): boolean {
   return request.retry === 'read' && id !== null
 }
 
+/** See `noMemory` in `Verdict`. */
+function classifyNoMemory({ mayHaveExecuted }: Entry): 'unavailable' | 'rejected' {
+  return mayHaveExecuted ? 'unavailable' : 'rejected'
+}
+
 /**
  * Decides whether an error reply ends the call. A blocking command that may have taken an element is retried through
  * storage errors, because a rejection would lose the element.
  */
-function classifyReply({ request, mayHaveExecuted }: Entry, text: string): Verdict {
+function classifyReply(entry: Entry, text: string): Exclude<Verdict, 'noMemory'> {
+  const { request, mayHaveExecuted } = entry
   const verdict = classifyErrorReply(text)
+  if (verdict === 'noMemory') return classifyNoMemory(entry)
   const needsResult = mayHaveExecuted && request.keepsWaiting !== undefined
   if (needsResult && STORED_ERROR.test(text)) return 'answered'
   return verdict === 'rejected' && needsResult && STORAGE_ERROR.test(text) ? 'unavailable' : verdict
