@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import { DEFAULT_PRINCIPAL } from '../../access/authenticator.ts'
 import type { AuthenticatedContext, CallDispatcher } from '../service/call-dispatcher.ts'
 import { createMilvusService } from './milvus-service.ts'
 
@@ -11,7 +12,7 @@ test('a write leases memory for each of its cells', async () => {
     return {}
   }
   const calls = { workingMemory: UNLIMITED_LEASES, run } as unknown as CallDispatcher
-  const access = { anonymous: {} } as Parameters<typeof createMilvusService>[1]
+  const access = { anonymous: DEFAULT_PRINCIPAL, authenticate: () => assert.fail() }
   const service = createMilvusService(calls, access, { error: (message) => assert.fail(message) })
   const fields_data = [{ field_name: 'id' }, { field_name: 'rank' }]
   for (const method of ['Insert', 'Upsert'])
