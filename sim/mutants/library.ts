@@ -32,8 +32,8 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
     'a pop with an unknown outcome is resent even if a later write has succeeded',
     edit(
       'src/library/remote/key-pipeline.ts',
-      'entry.id === null || !this.#options.isOrderEnforced()',
-      'true',
+      'if (entry.id === null) this.#giveUp(entry, ',
+      'if (true) this.#giveUp(entry, ',
     ),
   ),
   bug(

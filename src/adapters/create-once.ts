@@ -28,8 +28,8 @@ export function once<Options, Result>(
   }
 }
 
-/** The node or cluster predates defaults, a value cannot be one, or the user may not alter the collection. */
-const DEFAULTS_REFUSED: readonly unknown[] = ['parameterInvalid', 'clusterVersionTooLow', 'permissionDenied']
+/** A value cannot be a default, or the user may not alter the collection. */
+const DEFAULTS_REFUSED: readonly unknown[] = ['parameterInvalid', 'permissionDenied']
 
 /** An adapter writes its defaults into new rows itself, so it also works without stored ones. */
 export async function create({ tables }: Database, name: string, options: TypedOptions): Promise<unknown> {

@@ -21,7 +21,7 @@ type PackedField = readonly [
   type: DataType,
   elementType: DataType | null,
   isDynamic: boolean,
-  /** Repeats a field under a former name, for clients of release 0.6. Later ones skip it, and map the names themselves. */
+  /** A node of release 0.11 repeats a renamed field under each former name. The library skips these, and maps the names itself. */
   isFormerName?: true,
 ]
 export type PackedRows = {
@@ -31,52 +31,41 @@ export type PackedRows = {
 }
 export type ResultRows = Row[] | PackedRows
 
-/**
- * Clients before release 0.6 do not set it. An export passes `'always'`, because objects lose the text of JSON values. Only packed
- * rows can carry former names, so `'formerNames'` packs just the rows that have any.
- */
-export type MayPack = boolean | 'always' | 'formerNames' | undefined
+/** `true` lets the node pack a large result. An export passes `'always'`, because objects lose the text of JSON values. */
+export type MayPack = boolean | 'always' | undefined
 
 /** As `packRows`. Cells become objects without passing through columns. */
-export function packBlock(schema: Schema, block: RowBlock, output: OutputFields, given: MayPack): ResultRows {
-  const hasFormerNames = schema.fields.some(({ formerNames }) => formerNames)
-  const mayPack = given === 'formerNames' ? hasFormerNames : given
-  const isPlain =
-    !mayPack || (mayPack === true && !hasFormerNames && blockBytes(block) < PACKED_BYTES_MIN / 2)
+export function packBlock(
+  schema: Schema,
+  block: RowBlock,
+  output: OutputFields,
+  mayPack: MayPack,
+): ResultRows {
+  const isPlain = !mayPack || (mayPack === true && blockBytes(block) < PACKED_BYTES_MIN / 2)
   return isPlain ? objectsFromRows(block, output) : packRows(toRows(schema, block), output, mayPack)
 }
 
-export function packRows(
-  rows: Rows,
-  output: OutputFields,
-  mayPack: boolean | 'always' | undefined,
-): ResultRows {
+export function packRows(rows: Rows, output: OutputFields, mayPack: MayPack): ResultRows {
   const { fields, dynamicKeys, time } = output
   // The dynamic field may be much larger than the selected keys.
   const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
-  const hasFormerNames = mayPack === true && fields.some(({ formerNames }) => formerNames)
-  const isWanted =
-    mayPack === 'always' || hasFormerNames || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
+  const isWanted = mayPack === 'always' || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
   if (!isWanted || picksKeys) return objectsFromRows(rows, output)
   assert(
     fields.every(({ id }) => rows.columns.has(id)),
     'the rows lack an output field',
   )
   return {
-    fields: packedFields(output, hasFormerNames),
+    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [
+      id,
+      name,
+      type,
+      elementType,
+      isDynamic,
+    ]),
     zone: time?.zone,
     bytes: rows instanceof EncodedRows ? rows.bytes : encodeOutput(rows, output),
   }
-}
-
-function packedFields({ fields }: OutputFields, hasFormerNames: boolean): PackedField[] {
-  const packed: PackedField[] = []
-  for (const { id, name, type, elementType, isDynamic, formerNames } of fields) {
-    packed.push([id, name, type, elementType, isDynamic])
-    if (hasFormerNames && formerNames?.includes(name) === false)
-      for (const former of formerNames) packed.push([id, former, type, elementType, isDynamic, true])
-  }
-  return packed
 }
 
 /** Omits the columns that only served to order the rows. */

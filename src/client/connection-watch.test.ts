@@ -16,7 +16,6 @@ async function closesAfterMs(
     host: { name: 'a', testNewConnection: async () => {} },
     received: () => 0,
     expects: () => 'reply',
-    mayBeBusy: () => false,
     needsGrace: () => needsGrace,
     ping: () => {},
     close: (cause) => causes.push(cause),

@@ -25,8 +25,6 @@ export type WatchedConnection = {
   readonly received: () => number
   /** What the owner waits for. A message may take any time, so its connection is pinged less often. */
   readonly expects: () => 'reply' | 'message' | null
-  /** Whether a working node may leave a ping unanswered, because it sends no heartbeats on this connection. */
-  readonly mayBeBusy: () => boolean
   /** Whether closing would lose messages, or fail a call that is not safe to repeat. The silence must then last `graceMs`. */
   readonly needsGrace?: () => boolean
   readonly ping: () => void
@@ -156,7 +154,6 @@ export class ConnectionWatch {
       silence.testAt = Math.min(SUSPECT_CHECKS + extraChecks, attemptTimeoutMs / 2 / intervalMs)
     }
     if (checks < silence.testAt) return
-    const owesReply = !connection.mayBeBusy()
     // A node that resumes after a stall may answer the new connection first, so wait one whole interval more.
     const isBroken =
       silence.hostAnsweredAt !== null &&
@@ -164,12 +161,12 @@ export class ConnectionWatch {
       checks * intervalMs >= this.#silenceMsMin(connection)
     const isUnresponsive =
       checks * intervalMs >= SILENT_ATTEMPTS_MAX * attemptTimeoutMs &&
-      ((owesReply && this.#hostCount > 1) || checks * intervalMs >= deadlineMs)
+      (this.#hostCount > 1 || checks * intervalMs >= deadlineMs)
     // Repeated retransmissions look the same, so the next connection gets more time. Otherwise a large request might never pass a lossy link.
     if (isBroken) this.#usualChecks.set(connection.host, checks)
     const message = `${connection.host.name} does not reply`
     if (isBroken || isUnresponsive) connection.close(new (isBroken ? BrokenConnectionError : Error)(message))
-    else if (owesReply && !silence.isTesting) this.#test(connection.host, silence)
+    else if (!silence.isTesting) this.#test(connection.host, silence)
   }
 
   #silenceMsMin(connection: WatchedConnection): number {

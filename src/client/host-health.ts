@@ -17,8 +17,8 @@ export interface Endpoint {
   /** Increases while a probe may be queued behind a large request or reply on a working connection. */
   readonly backlogSignals?: number
   /**
-   * Resolves with the host's report, which it makes within `withinMs`. A node before release 0.9 makes none: the probe then
-   * resolves with null if the node can serve a read. Every endpoint applies a timeout, so a probe always completes.
+   * Resolves with the host's report, which it makes within `withinMs`. If the client cannot ask for one, the probe
+   * resolves with null when the node can serve a read. Every endpoint applies a timeout, so a probe always completes.
    */
   probe(withinMs: number): Promise<HealthReport | null>
 }

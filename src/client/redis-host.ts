@@ -134,17 +134,11 @@ export class RedisHost implements Endpoint {
       Promise.allSettled([connection.call(...PING, this.#watch.heartbeatMs)])
     const [reply] = await ping()
     if (reply?.status !== 'fulfilled' || connection.stream.destroyed) return connection
-    if ((reply.value as unknown[])[1] === null) {
-      // A node before release 0.9 now takes this connection for one of `connect()`, whose commands can pin the key slots.
-      connection.disconnect()
-      return this.#open()
-    }
     this.#hasReports = true
     const watched = this.#watch.add({
       host: this,
       received: () => connection.stream.bytesRead,
       expects: () => (connection.commandQueue.length > 0 ? 'reply' : null),
-      mayBeBusy: () => false,
       needsGrace: () => this.#unsafeCalls > 0,
       ping: () => void ping(),
       close: (cause) => connection.stream.destroy(cause),

@@ -73,14 +73,7 @@ export class GroupBackoff {
  * Whether a commit may join a group. It must be small, and have no checks or filters. Checks and the filters of deletes
  * see the state before the log entry, so they would miss the writes of earlier members.
  */
-export function canJoinGroup(
-  [checks, commands, changes]: CommitArguments,
-  { acceptsUpsertBy }: Pick<Transport, 'acceptsUpsertBy'>,
-): boolean {
-  // A node of release 0.6 or 0.7 refuses `by` in a single commit. In a group, it would join the rows with those of a plain
-  // upsert, and replace the stored rows.
-  if (acceptsUpsertBy === false && changes.some((change) => partsOf(change).options.by !== undefined))
-    return false
+export function canJoinGroup([checks, commands, changes]: CommitArguments): boolean {
   return (
     checks.length === 0 &&
     changes.length <= MEMBER_CHANGES_MAX &&

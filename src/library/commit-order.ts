@@ -5,9 +5,6 @@
  *
  * No key call or commit is therefore in flight beside a group. Commits wait to form a group only while no other call is
  * queued behind them, so a mix of commits and key calls is still pipelined.
- *
- * Nodes of release 0.4 do not keep commits in order with key calls. During an upgrade from it, a commit waits for the
- * earlier key calls to end, and a key call for the earlier commits.
  */
 
 import assert from 'node:assert/strict'
@@ -26,7 +23,7 @@ import {
 import { CLOSED, type Transport } from './transport.ts'
 
 /** Only calls of one kind are in flight at a time. */
-type Kind = 'ordered' | 'unorderedCommit' | 'group'
+type Kind = 'ordered' | 'group'
 /** A call that waits in the queue for its turn. */
 type Held = {
   readonly kind: Kind
@@ -55,8 +52,6 @@ export function orderCommits(transport: Transport): Transport {
     if (KEY_OPERATIONS.has(operation)) return order.run('ordered', () => send(operation, ...args))
     if (ROW_WRITES.has(operation)) order.flush()
     if (operation !== 'commit') return send(operation, ...args)
-    if (transport.isOrderEnforced === false)
-      return order.run('unorderedCommit', () => send(operation, ...args))
     // Send a commit with a signal on its own, because an abort could not remove it from a group.
     if (args.at(-1) instanceof DropSignal)
       return order.run('ordered', () => send(operation, ...args.toSpliced(-1, 0, ...IN_CALL_ORDER)))
@@ -116,12 +111,7 @@ class CommitOrder {
 
   /** Queues a commit that may join a group. If it joins none, `call` sends it on its own. */
   commit(member: CommitArguments, call: () => Promise<unknown>): Promise<unknown> {
-    if (
-      this.#backoff.skips() ||
-      this.#transport.acceptsGroups === false ||
-      !canJoinGroup(member, this.#transport)
-    )
-      return this.run('ordered', call)
+    if (this.#backoff.skips() || !canJoinGroup(member)) return this.run('ordered', call)
     // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and
     // `queueMicrotask`.
     if (!this.#isScheduled) void Promise.resolve().then(this.#advance)

@@ -179,15 +179,6 @@ function attach(node: OpenNode, handle: Handle): Transport {
       pending++
       return (transport.attempt?.(args, keepsWaiting) ?? transport.call('command', args)).finally(settle)
     },
-    get isOrderEnforced() {
-      return transport.isOrderEnforced !== false
-    },
-    get acceptsUpsertBy() {
-      return transport.acceptsUpsertBy !== false
-    },
-    get acceptsReadBatches() {
-      return transport.acceptsReadBatches !== false
-    },
     async wait(args, signal) {
       if (closing !== null) return
       const wait = new AbortController()

@@ -1,5 +1,5 @@
 /** `db.health()`. It rejects only for invalid options; any failure of the check is a problem in its result. */
-import type { Health, HealthProblem } from '../api/api.ts'
+import type { Health } from '../api/api.ts'
 import { checkOptions } from '../api/arguments.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { abortable } from './abortable.ts'
@@ -25,23 +25,12 @@ export async function readHealth(
     ),
   )
   try {
-    const problems = await findProblems(abortable(transport, timeout))
+    const problems = await abortable(transport, timeout).call('health')
     return { ok: problems.length === 0, problems }
   } catch (error) {
     if (!(error instanceof HoldfastError)) throw error
     return { ok: false, problems: [{ code: error.code, message: error.message }] }
   } finally {
     timer.cancel()
-  }
-}
-
-async function findProblems(transport: Pick<Transport, 'call'>): Promise<HealthProblem[]> {
-  try {
-    return await transport.call('health')
-  } catch (error) {
-    if (!(error instanceof HoldfastError && error.code === 'unimplemented')) throw error
-    // A node of release 0.4 lacks the operation, which must not fail the application's probe during an upgrade.
-    await transport.call('list')
-    return []
   }
 }

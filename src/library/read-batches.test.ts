@@ -20,7 +20,7 @@ function setUp() {
     return reply.promise
   }
   const transport = { env: { clock }, call } as never
-  const batches = new ReadBatches(transport, transport)
+  const batches = new ReadBatches(transport)
   const countTwice = () => Promise.all([batches.call('count', 'a', {}), batches.call('count', 'b', {})])
   return { batches, timers, sent, countTwice }
 }

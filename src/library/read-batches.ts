@@ -57,7 +57,6 @@ export class ReadBatches {
   readCount = 0
   readonly #declinable = new DeclinableReads()
   readonly #transport: Transport
-  readonly #node: Transport
   readonly #send: (...read: BatchedRead) => Promise<unknown>
   /** The kinds of reads that the node has recently declined, by operation and table. */
   readonly #backoffs = new Map<string, GroupBackoff>()
@@ -70,10 +69,8 @@ export class ReadBatches {
   #unanswered: readonly PendingRead[] | null = null
   #hold: Timer | null = null
 
-  /** Calls go through `transport`, which wraps `node`. Only `node` knows whether the cluster accepts batches. */
-  constructor(transport: Transport, node: Transport) {
+  constructor(transport: Transport) {
     this.#transport = transport
-    this.#node = node
     this.#send = transport.call.bind(transport) as never
   }
 
@@ -129,7 +126,7 @@ export class ReadBatches {
   /** Copies a read that may join a batch, because its caller may change the arguments while it waits. Otherwise null. */
   #copyIfShort(call: BatchedRead): BatchedRead | null {
     const operation = call[0]
-    if (!BATCHED_OPERATIONS.includes(operation) || this.#node.acceptsReadBatches === false) return null
+    if (!BATCHED_OPERATIONS.includes(operation)) return null
     // A vector search without a filter goes alone, so that the views can spread it over several threads.
     if (
       operation === 'search' &&

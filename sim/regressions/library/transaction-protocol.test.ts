@@ -467,7 +467,7 @@ scenario(
   },
 )
 
-/** The first `hello` does not list `transactGroup`, like that of release 0.6. */
+/** The first `hello` does not list `transactGroup`, as if a rolling upgrade had added it. */
 function connectBeforeUpgrade({ connect }: ConnectScenario, { mock }: TestContext): Promise<Database> {
   const spy = mock.method(RemoteHost.prototype, 'call').mock
   spy.mockImplementationOnce(async function (this: RemoteHost, ...args: Parameters<RemoteHost['call']>) {

@@ -33,7 +33,7 @@ export type AtomicOperations = {
   revision(key: ByteString, isUnordered?: boolean): Promise<Reply>
   /**
    * `isOrdered`: the commit takes its position among the caller's key commands. `isGroup`: it consists of several commits, and is
-   * refused unless it has the same effect as they would have in turn. Clients before release 0.7 send no `sizes` of its members.
+   * refused unless it has the same effect as they would have in turn.
    */
   commit(
     checks: readonly Check[],

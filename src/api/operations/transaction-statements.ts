@@ -62,7 +62,7 @@ export function readArgumentsOf([, , operation, args]: Exclude<Statement, RowCha
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
   const read: ReadArguments =
     operation === 'get'
-      ? [operation, args[0], args[1], args[2] === true && 'formerNames']
+      ? [operation, args[0], args[1], false]
       : [operation, args[0], undefined, args[1] as MayPack]
   checkReadOptions(read)
   return read

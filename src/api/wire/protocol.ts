@@ -2,6 +2,10 @@
 import type { ErrorFields } from '../holdfast-error.ts'
 import type { Retry } from '../operations/table.ts'
 
+/** The library refuses a cluster below this version, which is that of `OLDEST_NODE_RELEASE`. */
+export const OLDEST_CLUSTER_VERSION = 11
+export const OLDEST_NODE_RELEASE = '0.11'
+
 /** The maximum size of a call's encoded arguments, which is enough for the largest transaction. */
 export const CALL_BYTES_MAX = 160 * 1024 * 1024
 
@@ -12,8 +16,7 @@ export const CALL_BYTES_MAX = 160 * 1024 * 1024
 export type Hello = {
   /** The node's wall clock. A node refuses request IDs whose time is far from its own. */
   readonly timeMs: number
-  /** Absent before release 0.5. */
-  readonly clusterVersion?: number
+  readonly clusterVersion: number
   /**
    * `isOrdered` means that the operation executes only Redis commands, so the client sends it in order with its other key
    * calls.
@@ -26,8 +29,7 @@ export type Hello = {
   readonly commands: Readonly<Record<string, NativeCommand>>
 }
 
-/** `hasOneKey`: the command touches only the key in its first argument. Clients of release 0.4 use it. */
-export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe'; readonly hasOneKey: boolean }
+export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe' }
 
 /** The result of the message `placement`: the shard key of a table, and the group of each of its shards. */
 export type TablePlacement = { readonly shardKey: string | null; readonly groups: readonly (number | null)[] }

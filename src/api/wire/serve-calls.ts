@@ -11,8 +11,6 @@ import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import { shardKeyOf } from '../../collections/sharding.ts'
-import { commandKeys } from '../../kv/command-keys.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
 import type { CallHandlerFactory } from '../../redis/call-handler.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
 import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
@@ -36,21 +34,13 @@ import {
   type Outcome,
   type TablePlacement,
 } from './protocol.ts'
-import { decodeByteString, decodeValue, encodeValue, withEncoding } from './value-codec.ts'
+import { decodeByteString, decodeValue, withEncoding } from './value-codec.ts'
 
 /**
  * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
  * hundred megabytes of heap.
  */
 const DECODING_BUDGET = 8_000_000
-
-/** What a client before release 0.7 reports for a result that it cannot decode. Later clients decode the bytes that follow it. */
-const NEEDS_NEWER_CLIENT = {
-  code: 'outcomeUnknown',
-  message:
-    'the call was executed, but its result is nested too deeply or has too long an integer for this client',
-  hint: 'Do not repeat a write. Upgrade the library.',
-}
 
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
   return ({ principal, origin, keys, wallMs }) => {
@@ -72,8 +62,8 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
             signal,
             lease,
           })
-        else if (operation === 'hello') result = { ...hello(wallMs()), clusterVersion: node.clusterVersion() }
-        else if (operation === 'probe') result = await probe(node)
+        else if (operation === 'hello') result = hello(wallMs(), node.clusterVersion())
+        else if (operation === 'probe') await probe(node)
         else if (operation === 'loads')
           result = visibleLoads(node.awaitedLoads(), database || DEFAULT_DATABASE, principal)
         else if (operation === 'placement')
@@ -109,11 +99,7 @@ function joined(chunks: readonly ByteString[], length: number): Buffer {
 }
 
 function encodeOutcome(outcome: Outcome): ByteString {
-  return withEncoding(outcome, (bytes, length, isExtended) =>
-    isExtended
-      ? encodeValue(['rejected', NEEDS_NEWER_CLIENT, bytes.subarray(0, length)]).latin1Slice()
-      : bytes.latin1Slice(0, length),
-  )
+  return withEncoding(outcome, (bytes, length) => bytes.latin1Slice(0, length))
 }
 
 function verdictOf(error: unknown): FailureVerdict {
@@ -132,12 +118,11 @@ function unknownOperation(name: string): HoldfastError {
   })
 }
 
-/** Resolves with the cluster version if the node reaches a quorum of the control group or of a data group. */
-async function probe(node: RunningNode): Promise<number> {
+/** Resolves if the node reaches a quorum of the control group or of a data group. */
+async function probe(node: RunningNode): Promise<void> {
   await Promise.any([node.access.read(), node.healthProbe.reachDataGroup()]).catch((cause: unknown) => {
     throw storageError('groupUnavailable', { message: 'the node cannot reach a quorum', cause })
   })
-  return node.clusterVersion()
 }
 
 function placementOf(
@@ -164,9 +149,9 @@ function placementOf(
   )
 }
 
-let tables: Omit<Hello, 'timeMs'> | undefined
+let tables: Pick<Hello, 'operations' | 'commands'> | undefined
 
-function hello(timeMs: number): Hello {
+function hello(timeMs: number, clusterVersion: number): Hello {
   tables ??= {
     operations: Object.fromEntries(
       Object.entries(OPERATIONS).map(([name, { retry, privilege }]) => [
@@ -193,14 +178,9 @@ function hello(timeMs: number): Hello {
         .map((entry) => [entry.info.name, describe(entry)]),
     ),
   }
-  return { ...tables, timeMs }
+  return { ...tables, timeMs, clusterVersion }
 }
 
 function describe(entry: TableEntry): NativeCommand {
-  const { info, isRead } = entry
-  // Use numbers as the sample arguments, because some commands read a key count from their arguments.
-  const sample = [info.name, ...Array.from({ length: 8 }, (_, at) => String(at + 1))]
-  const keys = needsLua(info.name) || info.flags.includes('movablekeys') ? [] : commandKeys(info, sample)
-  const retry = isRead ? 'read' : isDeduplicated(entry) ? 'once' : 'unsafe'
-  return { retry, hasOneKey: keys.length === 1 && keys[0] === '1' }
+  return { retry: entry.isRead ? 'read' : isDeduplicated(entry) ? 'once' : 'unsafe' }
 }

@@ -50,7 +50,7 @@ const TYPED_ARRAYS = [
 ] as const
 const TYPED_ARRAY_NUMBERS = new Map<string, number>(TYPED_ARRAYS.map(({ name }, number) => [name, number]))
 
-/** Deeper values are encoded and decoded without recursion. Releases before 0.7 refuse them, and longer bigints. */
+/** Deeper values are encoded and decoded without recursion. */
 export const SHALLOW_DEPTH = 512
 const SHORT_BIGINT_CHARS = 400
 /** The cost of a value against the decoder's budget, roughly proportional to its memory. Any other value costs 1. */
@@ -59,8 +59,6 @@ const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
 const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
-/** The levels of nesting around an `EncodedValue` in a reply: the outcome, and the list of a batch. */
-const ENVELOPE_DEPTH = 2
 const INITIAL_BYTES = 2_048
 const SPARE_BYTES_MAX = 64 * 1024
 const KNOWN_STRING_BITS = 10
@@ -90,29 +88,20 @@ export function encodeValue(value: unknown): Buffer {
 let spareEncoder: Encoder | null = null
 
 /** Returns the result of `use`, which must not keep the buffer. Reusing it saves two allocations for most values. */
-export function withEncoding<Result>(
-  value: unknown,
-  use: (bytes: Buffer, length: number, isExtended: boolean) => Result,
-  depth = 0,
-): Result {
+export function withEncoding<Result>(value: unknown, use: (bytes: Buffer, length: number) => Result): Result {
   const encoder = spareEncoder ?? new Encoder(Buffer.allocUnsafe(INITIAL_BYTES))
   spareEncoder = null
   encoder.at = 0
-  encoder.isExtended = false
-  encoder.value(value, depth)
-  const result = use(encoder.bytes, encoder.at, encoder.isExtended)
+  encoder.value(value, 0)
+  const result = use(encoder.bytes, encoder.at)
   if (encoder.bytes.length <= SPARE_BYTES_MAX) spareEncoder = encoder
   return result
 }
 
-/** Encodes a value that every release can decode. Null if it exceeds the limits of releases before 0.7, or is not plain data. */
-export function encodeIfPortable(value: unknown): ByteString | null {
+/** Returns null if the value is not plain data. */
+export function encodeIfPlain(value: unknown): ByteString | null {
   try {
-    return withEncoding(
-      value,
-      (bytes, length, isExtended) => (isExtended ? null : bytes.latin1Slice(0, length)),
-      ENVELOPE_DEPTH,
-    )
+    return withEncoding(value, (bytes, length) => bytes.latin1Slice(0, length))
   } catch {
     // The caller keeps the value, and its validation or its transport reports what is wrong with it.
     return null
@@ -136,8 +125,6 @@ export function decodeByteString(input: ByteString, budget = Number.POSITIVE_INF
 export class Encoder {
   bytes: Buffer
   at = 0
-  /** A value has exceeded the limits of releases before 0.7. */
-  isExtended = false
   readonly #names: ReadonlyMap<string, number> | null
   #view: DataView
   #end: number
@@ -187,7 +174,6 @@ export class Encoder {
   }
 
   #deep(root: unknown): void {
-    this.isExtended = true
     const ancestors = new Set<unknown>()
     const frames = [{ container: null as unknown, items: [root].values() }]
     for (let frame = frames.at(-1); frame !== undefined; frame = frames.at(-1)) {
@@ -237,7 +223,6 @@ export class Encoder {
 
   #bigint(value: bigint): void {
     const digits = String(value)
-    if (digits.length > SHORT_BIGINT_CHARS) this.isExtended = true
     this.#header(Tag.bigint, digits.length, digits.length)
     this.at += this.bytes.write(digits, this.at, 'latin1')
   }

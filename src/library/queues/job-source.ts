@@ -32,8 +32,6 @@ const PAUSE_ROUND_TRIPS = 2
 const PAUSE_MS = { min: 5, max: 50 }
 const RETRY_MS_MIN = 200
 const RETRY_MS_MAX = 5_000
-/** How often a worker that had to fall back to QCLAIM tries QLEASE again. */
-const UPGRADE_POLL_MS = 30_000
 
 type DueSchedule = [name: string, cron: string, timeZone: string, revision: number]
 /** The reason why a job needs QSTART before it runs. */
@@ -70,7 +68,6 @@ export class JobSource {
   #resumeMs = 0
   /** After a schedule failed to fire, for example on a full disk, claims continue but ignore schedules until this time. */
   #fireFromMs = Number.NEGATIVE_INFINITY
-  #fallbackUntilMs = Number.NEGATIVE_INFINITY
   #failures = 0
   #watch: Timer | null = null
 
@@ -98,7 +95,7 @@ export class JobSource {
       const renewal = this.#sink.beforeClaim()
       if (renewal !== null) await renewal
       claimedMs = this.#nowMs
-      claim = await this.#sendClaim(count)
+      claim = await this.#call<ClaimReply>('qlease', count, this.#sink.leaseMs)
     } catch (error) {
       return this.#backOff(error)
     }
@@ -178,21 +175,6 @@ export class JobSource {
     if (this.#step !== 'wait' || jobs.length < 2 || pauseMs < PAUSE_MS.min) return
     this.#step = 'pause'
     this.#resumeMs = Math.min(this.#resumeMs, receivedMs + pauseMs)
-  }
-
-  /**
-   * Claims jobs with QLEASE. Falls back to QCLAIM at cluster version 5, and for a user whose ACL lists only that
-   * version's commands.
-   */
-  async #sendClaim(count: number): Promise<ClaimReply> {
-    const { leaseMs } = this.#sink
-    try {
-      if (this.#nowMs >= this.#fallbackUntilMs) return await this.#call('qlease', count, leaseMs)
-    } catch (error) {
-      if (!hasCode(error, 'clusterVersionTooLow') && !hasCode(error, 'NOPERM')) throw error
-      this.#fallbackUntilMs = this.#nowMs + UPGRADE_POLL_MS
-    }
-    return this.#call('qclaim', count, leaseMs)
   }
 
   async #fire([name, cron, timeZone, revision]: DueSchedule, timeMs: number): Promise<void> {

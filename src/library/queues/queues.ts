@@ -21,7 +21,6 @@ import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
 import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
-import { queueControlsMissing } from '../reply-error.ts'
 import { warnOfAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
@@ -215,8 +214,7 @@ async function schedule(call: QueueCall, name: string, options: ScheduleOptions<
     // refuses the command before it compares them, so compare here.
     if (hasCode(error, 'diskFull') && (await hasSchedule(call, name, [cron, timeZone, ...job].map(String))))
       return
-    // A node of release 0.5 knows the command, but not its options.
-    throw hasCode(error, 'ERR') && error.message.startsWith('wrong number') ? queueControlsMissing() : error
+    throw error
   })
 }
 

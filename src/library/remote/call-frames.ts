@@ -53,7 +53,7 @@ export function decodeOutcome(reply: RespReply): Outcome {
   const encoded: unknown = Array.isArray(reply) ? reply[1] : undefined
   const outcome = typeof encoded === 'string' ? decodeByteString(encoded) : null
   if (!Array.isArray(outcome)) throw new Error('the reply to HOLDFAST.CALL is malformed')
-  // If clients before release 0.7 could not decode an outcome, the node sends an error for them, followed by its bytes.
+  // A node of release 0.11 wraps an outcome that is deeply nested or has a very long integer: its bytes follow an error.
   const [, , wrapped] = outcome as unknown[]
   return (isUint8Array(wrapped) ? decodeValue(Buffer.from(wrapped.buffer)) : outcome) as Outcome
 }

@@ -42,7 +42,7 @@ class FakeConnection {
   }
 }
 
-function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
+function setUp(t: TestContext, deadlineMs = 60_000) {
   const opened: FakeConnection[] = []
   const host = { name: 'host', watch: () => {} }
   const pipeline = new KeyPipeline({
@@ -51,7 +51,6 @@ function setUp(t: TestContext, deadlineMs = 60_000, isOrderEnforced = true) {
     ids: new RequestIds(),
     connect: async () =>
       ({ host, connection: opened[opened.push(new FakeConnection()) - 1] }) as unknown as Link,
-    isOrderEnforced: () => isOrderEnforced,
     hasBetter: () => false,
     isUnhealthy: () => false,
     watchHealth: () => ({ cancel: () => {} }),
@@ -171,13 +170,6 @@ test('failed writes are resent after a later one was applied, and the cluster de
   ;(await connection(0)).reply(unknown, unknown, 'OK')
   ;(await connection(1)).reply('job', SESSION_OVERTAKEN)
   assert.deepEqual(await Promise.all(results), ['job', 'deadlineExceeded', 'OK'])
-})
-
-test('without ordered sessions, a failed write is not resent once a later write has been applied', async (t) => {
-  const { add, connection } = setUp(t, 60_000, false)
-  const results = [add('once', 'set', 'a'), add('once', 'set', 'a')]
-  ;(await connection(0)).reply(UNAVAILABLE, 'OK')
-  assert.deepEqual(await Promise.all(results), ['noLeader', 'OK'])
 })
 
 test('a permission error is not retried, and is outcomeUnknown if an earlier attempt may have applied', async (t) => {

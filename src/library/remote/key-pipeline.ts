@@ -64,8 +64,6 @@ export type KeyPipelineOptions = {
   readonly env: ClientEnv
   readonly policy: ResolvedPolicy
   readonly ids: RequestIds
-  /** Whether the cluster version has ordered sessions. */
-  readonly isOrderEnforced: () => boolean
   /** Connects to a node that has just reached a quorum: the best one, or with `rotates` the next in turn. It tries another node before `avoided`. */
   readonly connect: (rotates: boolean, avoided?: RemoteHost) => Promise<Link>
   /** See `HostPool.hasBetter`. */
@@ -252,7 +250,7 @@ export class KeyPipeline {
     let count = 0
     while (count < RECORDED_READS_MAX && this.#unsent.at(count)?.request.isCheap === true) count += 1
     const next = this.#unsent.at(count)
-    return next?.request.retry === 'once' && next.id === null && this.#options.isOrderEnforced()
+    return next?.request.retry === 'once' && next.id === null
   }
 
   #send(connection: RespConnection, entry: Entry): void {
@@ -321,8 +319,7 @@ export class KeyPipeline {
   /** Rejects the failed calls that the cluster would execute out of order. */
   #abandonUnordered(): void {
     for (const entry of this.#failed.splice(0)) {
-      if (entry.id === null || !this.#options.isOrderEnforced())
-        this.#giveUp(entry, 'a later call was applied first', entry.failure)
+      if (entry.id === null) this.#giveUp(entry, 'a later call was applied first', entry.failure)
       else this.#failed.push(entry)
     }
   }
@@ -424,7 +421,6 @@ export class KeyPipeline {
       connection.onClose = (cause) => this.#disconnected(cause)
       host.watch(connection, {
         expects: () => (this.#sent.length > 0 ? 'reply' : null),
-        mayBeBusy: () => this.#sent.length > 0,
         // A call that is not safe to repeat is only ever sent behind others of its kind, so the oldest call decides.
         needsGrace: () => this.#sent.first?.request.retry === 'unsafe',
         // Replies arrive in order, so a ping behind a call would show nothing. `onClose` handles a failure.

@@ -32,7 +32,7 @@ export class LoadWatch {
       void this.#refresh()
   }
 
-  /** A failure leaves a timeout without an explanation, as does a node before release 0.10, which rejects the question. */
+  /** A failure only leaves a timeout without an explanation. */
   async #refresh(): Promise<void> {
     this.#isAsking = true
     const [result] = await Promise.allSettled([this.#ask()])

@@ -22,7 +22,7 @@ export class LostNodes {
     this.#listeners.push(listener)
   }
 
-  /** `node` is null if it has not identified itself, as before release 0.11. */
+  /** `node` is null if it has not identified itself. */
   includes(node: FenceNotice | null): boolean {
     return node !== null && isFenced(this.#fenceOf(node), node.replicaId)
   }

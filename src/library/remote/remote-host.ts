@@ -5,10 +5,11 @@
  * if the login was refused, and with any other error if the connection failed while the call was in progress.
  */
 
-import type { Outcome } from '../../api/wire/protocol.ts'
+import { OLDEST_NODE_RELEASE, type Outcome } from '../../api/wire/protocol.ts'
 import type { HealthReport } from '../../base/health-report.ts'
 import { InFlight } from '../../base/in-flight.ts'
 import type { FenceNotice } from '../../base/node-fence.ts'
+import { HOLDFAST_VERSION } from '../../base/version.ts'
 import {
   ConnectionWatch,
   SILENT_ATTEMPTS_MAX,
@@ -33,17 +34,11 @@ const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
 
 const DECLARED_LOST = 'the node was declared lost in a recovery from quorum loss'
 
-/** Under memory pressure, a node stops reading from a connection that has more than this many request bytes in progress. */
-const BUSY_BYTES = 256 * 1024
-
 type Pending = PromiseWithResolvers<Outcome> & { readonly call: EncodedCall }
-/** A node that confirms heartbeats also makes health reports. Both date from release 0.9. */
-type OpenConnection = { hasHeartbeats: boolean; watched: Timer | null; node: FenceNotice | null }
+type OpenConnection = { watched: Timer | null; node: FenceNotice | null }
 
 export class RemoteHost implements Endpoint {
   readonly name: string
-  /** As of the last `reachQuorum`; 0 if the node reported none. */
-  clusterVersion = 0
   readonly loadWatch: LoadWatch
   readonly #address: HostAddress
   readonly #settings: RemoteSettings
@@ -113,10 +108,10 @@ export class RemoteHost implements Endpoint {
     connection.close()
   }
 
-  /** Closes a connection from `open` if it goes silent. `mayBeBusy` matters only for a node that sends no heartbeats. */
+  /** Closes a connection from `open` if it goes silent. */
   watch(
     connection: RespConnection,
-    use: Pick<WatchedConnection, 'expects' | 'mayBeBusy' | 'needsGrace' | 'ping' | 'onCheck'>,
+    use: Pick<WatchedConnection, 'expects' | 'needsGrace' | 'ping' | 'onCheck'>,
   ): void {
     const state = this.#connections.get(connection)
     if (state === undefined) return
@@ -124,7 +119,6 @@ export class RemoteHost implements Endpoint {
       ...use,
       host: this,
       received: () => connection.chunksReceived,
-      mayBeBusy: () => !state.hasHeartbeats && use.mayBeBusy(),
       close: (cause) => connection.close(cause),
     })
     connection.onWrite = () => this.#watch.wake()
@@ -172,9 +166,7 @@ export class RemoteHost implements Endpoint {
       if (this.#pending.get(id)?.call === call) this.#shared?.send(callWords(id, controlCall('cancel')))
   }
 
-  async probe(withinMs: number): Promise<HealthReport | null> {
-    const connection = this.#shared ?? (await this.#connect())
-    if (this.#connections.get(connection)?.hasHeartbeats !== true) return this.reachQuorum().then(() => null)
+  async probe(withinMs: number): Promise<HealthReport> {
     const [, report] = await this.call(controlCall('report', withinMs), null)
     return JSON.parse(report as string) as HealthReport
   }
@@ -183,7 +175,20 @@ export class RemoteHost implements Endpoint {
   async reachQuorum(): Promise<void> {
     const [verdict, result] = await this.call(controlCall('probe'), null)
     if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${result.message}`)
-    if (typeof result === 'number') this.clusterVersion = result
+  }
+
+  /** Asks for the node's release. Null if the user may not run INFO. */
+  async release(): Promise<string | null> {
+    const connection = await this.open()
+    try {
+      const info = await connection.call(['info', 'server'])
+      return /^holdfast_version:(\S+)/m.exec(String(info))?.[1] ?? null
+    } catch (error) {
+      if (error instanceof ReplyError) return null
+      throw error
+    } finally {
+      connection.close()
+    }
   }
 
   close(): void {
@@ -197,7 +202,7 @@ export class RemoteHost implements Endpoint {
   #dial(): RespConnection {
     const socket = this.#settings.openSocket(this.#address)
     const connection = new RespConnection(socket)
-    const state: OpenConnection = { hasHeartbeats: false, watched: null, node: null }
+    const state: OpenConnection = { watched: null, node: null }
     this.#connections.set(connection, state)
     socket.once('close', () => {
       state.watched?.cancel()
@@ -213,16 +218,18 @@ export class RemoteHost implements Endpoint {
     connection.setTimeout(policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
     const replies = await Promise.all([...setup, askHeartbeats].map((words) => connection.call(words)))
     connection.setTimeout(0)
-    state.hasHeartbeats = (replies.at(-1) as readonly RespReply[] | null)?.[1] === 1
     state.node = this.#lostNodes.learnFrom(replies.at(-1) ?? null)
     if (this.#lostNodes.includes(state.node)) throw new Error(DECLARED_LOST)
   }
 
   #explain(cause: Error): Error {
     if (cause instanceof ReplyError && CANNOT_SERVE.test(cause.message))
-      return new NotSentError(`${this.name} does not support this version of connect(); upgrade it`, {
-        cause,
-      })
+      return new NotSentError(
+        `${this.name} is not a Holdfast node of release ${OLDEST_NODE_RELEASE} or later, which this library (${HOLDFAST_VERSION}) requires`,
+        {
+          cause,
+        },
+      )
     if (cause instanceof ReplyError && classifyErrorReply(cause.message) !== 'unavailable') return cause
     const message = `cannot connect to ${this.name}: ${describeFailure(cause)}`
     // Report a certificate error separately, because retrying until the deadline cannot fix it.
@@ -246,7 +253,6 @@ export class RemoteHost implements Endpoint {
         if (this.#pending.size === 0) return null
         return this.#pending.values().every(({ call }) => call.operation === 'wait') ? 'message' : 'reply'
       },
-      mayBeBusy: () => this.#pending.values().reduce((sum, { call }) => sum + call.bytes, 0) > BUSY_BYTES,
       needsGrace: () => this.#pending.values().some(({ call }) => call.isUnsafe === true),
       ping: () => connection.send(PING),
       onCheck: () =>

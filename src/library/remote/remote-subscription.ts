@@ -65,7 +65,6 @@ async function subscribeOn(
   const health = nodes.whenUnhealthy(host, null, () => connection.close(), stayMs)
   host.watch(connection, {
     expects: () => 'message',
-    mayBeBusy: () => false,
     needsGrace: () => true,
     ping: () => connection.send(['ping']),
   })

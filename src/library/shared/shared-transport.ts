@@ -92,18 +92,6 @@ export class SharedTransport extends RemoteTransport {
     return this.#thread?.wait(args, signal) ?? super.wait(args, signal)
   }
 
-  override get isOrderEnforced(): boolean {
-    return this.#thread !== null || super.isOrderEnforced
-  }
-
-  override get acceptsUpsertBy(): boolean {
-    return this.#thread !== null || super.acceptsUpsertBy
-  }
-
-  override get acceptsReadBatches(): boolean {
-    return this.#thread !== null || super.acceptsReadBatches
-  }
-
   #directThread(): NodeThread | null {
     if (this.#socketCalls === 0) this.#thread ??= this.#election.ownThread
     return this.#thread

@@ -14,10 +14,10 @@ import { requiredNames } from './row-inputs.ts'
 const CHECKED_NAMES_MAX = 256
 const NO_HISTORY: Pick<FieldHistory, 'renamed' | 'relaxed'> = { renamed: [], relaxed: [] }
 /**
- * The errors that count as an empty history: the node predates schema changes, or the user cannot describe the
+ * The errors that count as an empty history: the user cannot describe the
  * collection. The decoder then checks the rows as they are.
  */
-const UNAVAILABLE: readonly string[] = ['unimplemented', 'permissionDenied']
+const UNAVAILABLE: readonly string[] = ['permissionDenied']
 
 export class SchemaFollower {
   readonly #transport: HandleTransport

@@ -147,18 +147,9 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     return this.#own.get(name) ?? {}
   }
 
-  /**
-   * Asks the node which arguments of a command are keys. A node before release 0.7 cannot answer, so all arguments
-   * count as keys then.
-   */
+  /** Asks the node which arguments of a command are keys. */
   async #keysOf(command: ByteString[]): Promise<ReadonlySet<ByteString>> {
-    const orAll = (error: unknown): ByteString[] => {
-      if (error instanceof HoldfastError && error.code === 'unimplemented') return command
-      throw error
-    }
-    const keys =
-      this.#commandKeys.get(command) ??
-      new Set(await this.#transport.call('commandKeys', command).catch(orAll))
+    const keys = this.#commandKeys.get(command) ?? new Set(await this.#transport.call('commandKeys', command))
     this.#commandKeys.set(command, keys)
     return keys
   }

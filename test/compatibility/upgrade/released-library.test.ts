@@ -1,22 +1,57 @@
-/** The API suite of the previous release, with a client and a node of different releases. */
+/** A library and a node of different releases either pass the library's API suite, or refuse each other at `connect()`. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import * as current from '../../../src/index.ts'
-import { LATEST_RELEASE as earlier, importFromRelease } from '../../../tools/previous-release.ts'
-import type * as Suite from '../../integration/api/suite.ts'
+import {
+  importFromRelease,
+  LATEST_RELEASE,
+  RELEASE_0_5,
+  RELEASE_0_8,
+  RELEASE_0_9,
+  RELEASE_0_10,
+  releasesSince,
+} from '../../../tools/previous-release.ts'
+import * as currentSuite from '../../integration/api/suite.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
-const previous = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
-const { runSuite } = (await importFromRelease(earlier, 'test/integration/api/suite.ts')) as typeof Suite
+const urlOf = (node: UpgradeNode): string => `holdfast://127.0.0.1:${node.ports.redis}`
 
-for (const [release, library] of [
-  ['current', previous],
-  ['previous', current],
-] as const) {
-  test(`from ${earlier.name}: a node of the ${release} release serves the other release's connect(), and locks out its open()`, async (t) => {
+for (const earlier of releasesSince(RELEASE_0_9))
+  test(`from ${earlier.name}: a node of the current release serves that release's connect(), and locks out its open()`, async (t) => {
+    const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
+    const suite = (await importFromRelease(earlier, 'test/integration/api/suite.ts')) as typeof currentSuite
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
-    await node.start(release)
+    await node.start('current')
     await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
-    await runSuite(t, () => library.connect(`holdfast://127.0.0.1:${node.ports.redis}`))
+    await suite.runSuite(t, () => library.connect(urlOf(node)))
   })
-}
+
+test(`from ${LATEST_RELEASE.name}: a node of that release serves the current connect(), and locks out its open()`, async (t) => {
+  const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
+  await node.start('previous')
+  await assert.rejects(current.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
+  await currentSuite.runSuite(t, () => current.connect(urlOf(node)))
+})
+
+for (const earlier of [RELEASE_0_5, RELEASE_0_10])
+  test(`connect() refuses a node of ${earlier.name}, and names both releases`, async (t) => {
+    const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
+    await node.start('previous')
+    await assert.rejects(current.connect(urlOf(node)), {
+      code: 'clusterVersionTooLow',
+      message: new RegExp(
+        `library is release ${HOLDFAST_VERSION} .* runs release ${earlier.name} at cluster version`,
+      ),
+    })
+  })
+
+for (const earlier of [RELEASE_0_5, RELEASE_0_8])
+  test(`a node refuses connect() of ${earlier.name}, and names both releases`, async (t) => {
+    const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
+    const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
+    await node.start('current')
+    await assert.rejects(library.connect(urlOf(node)), {
+      message: new RegExp(`runs release ${HOLDFAST_VERSION}, and the library is older than release 0.9`),
+    })
+  })

@@ -152,7 +152,7 @@ async function checkOldNode(t: TestContext, port: number): Promise<void> {
   const url = `holdfast://:${ROOT_PASSWORD}@127.0.0.1:${(old.address() as AddressInfo).port}`
   await assert.rejects(
     connect(url, { deadlineMs: 1_000 }),
-    /does not support this version of connect\(\); upgrade it/,
+    /is not a Holdfast node of release 0.11 or later, which this library \(.+\) requires/,
   )
   const db = await connect(`${url},127.0.0.1:${port}`)
   for (let call = 0; call < 4; call++)

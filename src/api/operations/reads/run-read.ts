@@ -28,7 +28,7 @@ import { runStatements, withDecodedRows } from '../../../server/collections/stat
 import { ShardAttempt } from '../../../server/collections/statements/shard-attempt.ts'
 import type { ForwardedRequest, ViewReply } from '../../../server/collections/view-messages.ts'
 import type { Filter } from '../../value-types.ts'
-import { EncodedValue, encodeIfPortable } from '../../wire/value-codec.ts'
+import { EncodedValue, encodeIfPlain } from '../../wire/value-codec.ts'
 import { expectedValues } from '../row-keys.ts'
 import { planForwarded, planRead, type Read } from './plan-read.ts'
 
@@ -94,7 +94,7 @@ export async function forwardRead<
     acceptsEncoded && clusterVersion >= FEATURE_VERSIONS.executor
       ? shardToForwardTo(collection, read[1])
       : null
-  const encoded = number === null ? null : encodeIfPortable(read)
+  const encoded = number === null ? null : encodeIfPlain(read)
   if (number === null || encoded === null || encoded.length > FORWARDED_BYTES_MAX)
     return kind.runOnGateway(call, collection, read)
   const table = tableOf(collection)
