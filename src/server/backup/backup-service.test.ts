@@ -39,6 +39,21 @@ test('a backup reads only the changed records, and scans after a restart', async
   assert.deepEqual([await isScanned(), await isScanned()], [true, false])
 })
 
+test('many small new keys beside a few large values do not make a backup scan', async (t) => {
+  const shared = new SharedStore()
+  const site = await shared.start({ archives: false })
+  const client = await connectScenarioClient(site.scenario, site.scenario.cluster.nodes[0] ?? assert.fail())
+  const noise = (seed: number): string =>
+    Array.from({ length: 2_500 }, (_, at) => Math.sin(seed + at / 2_500)).join('')
+  for (let at = 0; at < 20; at++) await client.call(`SET {a}large${at} ${noise(at)}`)
+  await shared.backUp(site)
+  await client.call(`MSET ${Array.from({ length: 500 }, (_, at) => `{a}small${at} 1`).join(' ')}`)
+  const pages = t.mock.method(WholeState.prototype, 'pages')
+  const { groups } = (await shared.backups(await shared.backUp(site))).at(-1) ?? assert.fail()
+  const { digest } = groups.find(({ records }) => records >= 520) ?? assert.fail()
+  assert(pages.mock.calls.every((call) => (call.this as WholeState).digest !== digest))
+})
+
 test('a change that keeps its record hash is backed up after a failed backup', async (t) => {
   const shared = new SharedStore()
   const site = await shared.start({ archives: false })

@@ -32,7 +32,7 @@ type Interval = {
   keys: ChangedKeys | null
   /** The applied record of that state. */
   since: ByteString
-  /** Beyond this number of keys a scan is cheaper. The limit also keeps the spill files about as small as the key file. */
+  /** Beyond this number of keys a scan is cheaper (`scanCostOf`). The limit also keeps the spill files smaller than the state. */
   keysMax: number
   readonly startMs: number
   /** The open intervals of the same store. */
@@ -89,8 +89,8 @@ export class ChangeTracker {
         await changed.settle()
         return changed.isLost || changed.countMin > recordsMax ? null : recordsOf(changed, state)
       },
-      commit: async (records) => {
-        current.keysMax = records
+      commit: async (keysMax) => {
+        current.keysMax = keysMax
         discard()
       },
       close: async () => {

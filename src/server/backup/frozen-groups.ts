@@ -7,6 +7,7 @@ import { decodeSnapshotState } from '../../collections/snapshot/snapshot-state.t
 import { type Clock, sleep } from '../../env/clock.ts'
 import { formatSlots, scopeOf, servedSlots, servesBuckets } from '../../kv/slots/scope.ts'
 import { decodeApplied } from '../../replica/state/engine-records.ts'
+import { scanCostOf } from '../../storage/backup/chain-rules.ts'
 import type { GroupBackup } from '../../storage/backup/manifest.ts'
 import type { StateSource } from '../../storage/backup/write-group.ts'
 import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
@@ -82,7 +83,7 @@ async function freezeOnce(
     for (const state of states.values()) await state.assertSound()
   }
   const commit = async (groups: readonly GroupBackup[]): Promise<void> => {
-    for (const { group, records } of groups) await states.get(group as GroupId)?.commit?.(records)
+    for (const saved of groups) await states.get(saved.group as GroupId)?.commit?.(scanCostOf(saved))
   }
   const paused = await cuts.pause([CONTROL_GROUP, ...dataGroups], retries)
   const capture = async (group: GroupId): Promise<void> => {

@@ -101,9 +101,9 @@ class RemoteState implements FrozenState {
   }
 
   /** If the request is lost, the server keeps tracking from an earlier state, which only adds keys to the next changes. */
-  readonly commit = async (records: number): Promise<void> => {
+  readonly commit = async (keysMax: number): Promise<void> => {
     if (!this.#reading.isStreamed) return
-    const request = (writer: ByteWriter): void => this.#write(writer, Step.commit, records)
+    const request = (writer: ByteWriter): void => this.#write(writer, Step.commit, keysMax)
     await ask(this.#world, this.#server, request).catch(() => undefined)
   }
 

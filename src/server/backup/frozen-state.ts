@@ -13,8 +13,8 @@ export type FrozenState = {
   pages(): AsyncIterable<readonly KeyValue[]>
   /** Absent if the replica's node tracks no changes. */
   readonly changesSince?: ChangesSince
-  /** Reports that the scheduled location now holds this state, so that the changes before it need no tracking. */
-  readonly commit?: (records: number) => Promise<void>
+  /** Reports that the scheduled location now holds this state, so that the changes before it need no tracking. `keysMax` is its `scanCostOf`. */
+  readonly commit?: (keysMax: number) => Promise<void>
   /** Throws if the replica has found corruption. */
   assertSound(): Promise<void>
   close(): Promise<void>

@@ -17,6 +17,8 @@ const MERGE_GROWTH_MIN = 4
 /** Limits incremental bytes as a share of the full runs' bytes, which bounds the extra reads of a restore. */
 const CHANGES_SHARE_MAX = 0.5
 const FULL_AGE_MAX_MS = 7 * 86_400_000
+/** Reading one record by its key costs about as much as scanning this many bytes. */
+const LOOKUP_COST_BYTES = 1_024
 
 /** Whether the next backup may be incremental. All groups start new full runs together: see `lastGood`. */
 export function mayExtend(groups: readonly (readonly Run[])[], fullAgeMs: number): boolean {
@@ -24,6 +26,20 @@ export function mayExtend(groups: readonly (readonly Run[])[], fullAgeMs: number
   const changes = groups.flatMap((runs) => runs.slice(1))
   const isShort = groups.every((runs) => runs.length < RUNS_MAX)
   return isShort && fullAgeMs < FULL_AGE_MAX_MS && bytesOf(changes) <= bytesOf(full) * CHANGES_SHARE_MAX
+}
+
+/**
+ * The number of changed keys beyond which a scan of the group is cheaper than reading each of them. A scan pays for every record,
+ * and for every byte. The runs estimate those bytes: the full run dominates a chain.
+ */
+export function scanCostOf({
+  records,
+  runs,
+}: {
+  readonly records: number
+  readonly runs: readonly Run[]
+}): number {
+  return records + Math.floor(runs.reduce((sum, run) => sum + run.plainBytes, 0) / LOOKUP_COST_BYTES)
 }
 
 export function isCrowded(runs: readonly Run[]): boolean {

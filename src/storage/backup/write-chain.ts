@@ -13,6 +13,7 @@ import type { RunSource } from '../objects/run-reader.ts'
 import type { Run, RunRecord } from '../objects/run-records.ts'
 import type { RunWriter } from '../objects/run-writer.ts'
 import { manifestObject } from './backup-objects.ts'
+import { scanCostOf } from './chain-rules.ts'
 import { type KeyCursor, KeyFileReader, KeyFileUnusable, type KeyFileWriter } from './key-file.ts'
 import type { LastGroup } from './last-backup.ts'
 import type { GroupBackup } from './manifest.ts'
@@ -60,8 +61,7 @@ export async function writeChain(parts: ChainParts, base: GroupBase | null): Pro
   if (base === null) return writeRun(parts, null, null)
   const { saved, last } = base
   const applied = Buffer.from(saved.applied, 'base64').toString('latin1')
-  // Reading more records than the state has would cost more than a scan.
-  const changes = (await parts.source.changesSince?.(applied, saved.records)) ?? null
+  const changes = (await parts.source.changesSince?.(applied, scanCostOf(saved))) ?? null
   const isRelated = last !== undefined && last.runs[0]?.id === saved.runs[0]?.id
   const attempts = [
     ...(changes === null ? [] : [{ usesKeyFile: isRelated, changes }]),
