@@ -7,8 +7,15 @@ import type { Buffer } from 'node:buffer'
 import { storageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { ByteRange, ObjectInfo } from '../../src/env/object-store.ts'
-import type { ObjectDriver, PutOptions, StoredObject } from '../../src/env-node/object-store/object-driver.ts'
+import type {
+  ObjectDriver,
+  Page,
+  PageRequest,
+  PutOptions,
+  StoredObject,
+} from '../../src/env-node/object-store/object-driver.ts'
 import type { SimRandom } from '../world/random.ts'
+import { pageOf } from './page-of.ts'
 
 type Stored = StoredObject & { readonly bytes: Buffer }
 
@@ -64,14 +71,8 @@ export class FlakyService implements ObjectDriver {
     return this.#request(() => this.#find(key))
   }
 
-  list(prefix: string, after: string, limit: number): Promise<readonly ObjectInfo[]> {
-    return this.#request(() =>
-      [...this.#objects.values()]
-        .map(({ info }) => info)
-        .filter(({ name }) => name.startsWith(prefix) && name > after)
-        .sort((left, right) => (left.name < right.name ? -1 : 1))
-        .slice(0, limit),
-    )
+  listPage(request: PageRequest): Promise<Page> {
+    return this.#request(() => pageOf(this.#objects.values(), request))
   }
 
   delete(keys: readonly string[]): Promise<void> {

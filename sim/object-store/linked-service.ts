@@ -13,8 +13,15 @@ import {
   type GuardEvent,
 } from '../../src/env-node/object-store/endpoint-guard.ts'
 import { createGuardedStore } from '../../src/env-node/object-store/guarded-store.ts'
-import type { ObjectDriver, PutOptions, StoredObject } from '../../src/env-node/object-store/object-driver.ts'
+import type {
+  ObjectDriver,
+  Page,
+  PageRequest,
+  PutOptions,
+  StoredObject,
+} from '../../src/env-node/object-store/object-driver.ts'
 import { createSimRandom } from '../world/random.ts'
+import { pageOf } from './page-of.ts'
 
 /** A response arrives in pieces of this size, which is that of a TLS record. */
 const PIECE_BYTES = 16 * 1024
@@ -29,6 +36,10 @@ export type Conditions = {
   /** For each direction. */
   bytesPerSecond: number
   latencyMs: number
+  /** The time that the service needs for each page of a listing. */
+  listingMs: number
+  /** The pages without objects that begin each listing, as in a versioned bucket with many deleted objects. */
+  emptyPages: number
   /** `hang` never answers, and `throttle` answers like HTTP status 429. */
   faultOf: (request: ServiceRequest) => 'hang' | 'throttle' | null
 }
@@ -53,6 +64,8 @@ export class LinkedService implements ObjectDriver {
     this.conditions = {
       bytesPerSecond: Number.POSITIVE_INFINITY,
       latencyMs: 0,
+      listingMs: 0,
+      emptyPages: 0,
       faultOf: () => null,
       ...conditions,
     }
@@ -109,13 +122,12 @@ export class LinkedService implements ObjectDriver {
     return stored
   }
 
-  async list(prefix: string, after: string, limit: number): Promise<readonly ObjectInfo[]> {
-    await this.#request('list', prefix)
-    return [...this.#objects.values()]
-      .map(({ info }) => info)
-      .filter(({ name }) => name.startsWith(prefix) && name > after)
-      .sort((left, right) => (left.name < right.name ? -1 : 1))
-      .slice(0, limit)
+  async listPage(request: PageRequest): Promise<Page> {
+    await this.#request('list', request.prefix)
+    if (this.conditions.listingMs > 0) await sleep(this.#clock, this.conditions.listingMs)
+    const passed = Number(request.token ?? 0)
+    if (passed < this.conditions.emptyPages) return { objects: [], next: String(passed + 1) }
+    return pageOf(this.#objects.values(), request)
   }
 
   async delete(keys: readonly string[]): Promise<void> {

@@ -295,3 +295,44 @@ describe('throttling', () => {
       await deleting
     }))
 })
+
+describe('listings', () => {
+  for (const [what, conditions] of [
+    ['one page that takes four minutes', { listingMs: 240_000 }],
+    ['250 empty pages of a second each', { listingMs: 1_000, emptyPages: 250 }],
+    ['several empty pages of a minute each', { listingMs: 60_000, emptyPages: 8 }],
+  ] as const)
+    test(`a listing succeeds with ${what}`, () =>
+      overLink({ latencyMs: 50, ...conditions }, async ({ store }) => {
+        await store.put('log/1', Buffer.of(1))
+        assert.deepEqual(
+          (await store.list('log/')).map(({ name }) => name),
+          ['log/1'],
+        )
+      }))
+
+  for (const [what, hangs, secondsMax] of [
+    ['a hung store fails a listing after about a minute', () => true, 70],
+    [
+      'a store that answers only probes fails a listing after two long attempts',
+      (operation: string) => operation === 'list',
+      700,
+    ],
+  ] as const)
+    test(what, () =>
+      overLink(
+        { faultOf: ({ operation }) => (hangs(operation) ? 'hang' : null) },
+        async ({ store, secondsOf }) => {
+          const seconds = await secondsOf(() => assert.rejects(store.list('log/'), named('retriesExhausted')))
+          assert(seconds < secondsMax, `${seconds} s`)
+        },
+      ),
+    )
+
+  test('one dead connection costs a listing 3 s', () =>
+    overLink({ latencyMs: 50 }, async ({ store, service, secondsOf }) => {
+      service.conditions.faultOf = () => (service.requests.length === 1 ? 'hang' : null)
+      const seconds = await secondsOf(() => store.list('log/'))
+      assert(seconds < 4, `${seconds} s`)
+    }))
+})

@@ -1,10 +1,14 @@
 /** `holdfast store check URL`: checks that an object store is usable, and which features it supports. */
 import type { Command } from 'commander'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ObjectStoreAbilities } from '../../env/object-store.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 
 /** The deadline of each call. It is short because the command is interactive. */
 const DEADLINE_MS = 10_000
+
+const REFUSED_HINT =
+  'Check the endpoint and the bucket in the URL, and that the service implements the API of its scheme.'
 
 type Ability = Exclude<keyof ObjectStoreAbilities, 'tookMs'>
 
@@ -68,7 +72,12 @@ export async function checkStore(url: string, context: CommandContext): Promise<
       await store.close()
     }
   } catch (thrown) {
-    reportError(context, 'cannot use the object store', thrown)
+    // The usual hint of a refusal is to run this command.
+    const isRefused = thrown instanceof StorageError && thrown.name === 'requestRefused'
+    const error = isRefused
+      ? storageError(thrown.name, { message: thrown.message, hint: REFUSED_HINT })
+      : thrown
+    reportError(context, 'cannot use the object store', error)
     return EXIT_FAILED
   }
 }

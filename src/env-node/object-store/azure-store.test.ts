@@ -3,7 +3,11 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { test } from 'node:test'
+import { createNodeClock } from '../node-clock.ts'
+import { createNodeRandom } from '../node-random.ts'
 import { createAzureDriver } from './azure-store.ts'
+import { EndpointGuard, GUARD_DEFAULTS } from './endpoint-guard.ts'
+import { createGuardedStore } from './guarded-store.ts'
 import { parseObjectUrl, type RemotePlace } from './object-url.ts'
 
 const PROPERTIES =
@@ -31,7 +35,10 @@ for (const honoursStartFrom of [true, false])
     const driver = createAzureDriver(parseObjectUrl(url) as RemotePlace, {
       AZURE_STORAGE_SAS_TOKEN: 'sig=test',
     })
-    const found = await driver.list('log/', names.at(-4) as string, 2, t.signal)
+    const [clock, random] = [createNodeClock(), createNodeRandom()]
+    const guard = new EndpointGuard('test', { clock, random, onEvent: () => {} }, GUARD_DEFAULTS, null)
+    const store = createGuardedStore({ location: url, prefix: '', driver, guard, clock })
+    const found = await store.list('log/', { after: names.at(-4) as string, limit: 2 })
     assert.deepEqual(
       [found.map(({ name }) => name), requests],
       [names.slice(-3, -1), honoursStartFrom ? 1 : 2],

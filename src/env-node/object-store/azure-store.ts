@@ -11,6 +11,7 @@ import {
   BlobServiceClient,
   type BlockBlobClient,
   type ContainerClient,
+  type ContainerListBlobFlatSegmentResponse,
   type StoragePipelineOptions,
   StorageSharedKeyCredential,
 } from '@azure/storage-blob'
@@ -22,6 +23,8 @@ import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
   type ObjectDriver,
+  type Page,
+  type PageRequest,
   type PutOptions,
   type StoredObject,
   WRITE_ID_KEY,
@@ -93,41 +96,26 @@ class AzureDriver implements ObjectDriver {
     }
   }
 
-  async list(
-    prefix: string,
-    after: string,
-    limit: number,
-    abortSignal: AbortSignal,
-  ): Promise<readonly ObjectInfo[]> {
-    if (after > prefix && !after.startsWith(prefix)) return []
-    const continuationToken = this.#honoursStartFrom ? undefined : this.#bookmarks.get(`${prefix}\n${after}`)
+  async listPage({ prefix, after, limit, token }: PageRequest, abortSignal: AbortSignal): Promise<Page> {
+    if (after > prefix && !after.startsWith(prefix)) return { objects: [], next: undefined }
+    const bookmark = this.#honoursStartFrom ? undefined : this.#bookmarks.get(`${prefix}\n${after}`)
+    const continuationToken = token ?? bookmark
     const startFrom = continuationToken === undefined && after > prefix ? { startFrom: after } : {}
+    // `startFrom` is inclusive. A service that ignores it must pass all earlier names, so its pages are large.
+    const skipsNames = !this.#honoursStartFrom && after !== '' && bookmark === undefined
     const pages = this.#container.listBlobsFlat({ prefix, abortSignal, ...startFrom }).byPage({
-      // `startFrom` is inclusive.
-      maxPageSize:
-        after === '' || continuationToken !== undefined
-          ? limit
-          : this.#honoursStartFrom
-            ? limit + 1
-            : PAGE_MAX,
+      maxPageSize: skipsNames ? PAGE_MAX : 'startFrom' in startFrom ? limit + 1 : limit,
       ...(continuationToken === undefined ? {} : { continuationToken }),
     })
-    const found: ObjectInfo[] = []
-    for await (const page of pages) {
-      if (this.#honoursStartFrom && page.segment.blobItems.some(({ name }) => name < after)) {
-        this.#honoursStartFrom = false
-        return this.list(prefix, after, limit, abortSignal)
-      }
-      for (const { name, properties } of page.segment.blobItems) {
-        if (name <= after || found.length === limit) continue
-        found.push(describeTagged(name, properties.contentLength, properties.etag, properties.lastModified))
-      }
-      const last = page.segment.blobItems.at(-1)?.name
-      if (last !== undefined && last === found.at(-1)?.name)
-        this.#remember(prefix, last, page.continuationToken)
-      if (found.length === limit) break
-    }
-    return found
+    const page = (await pages.next()).value as ContainerListBlobFlatSegmentResponse
+    const objects = page.segment.blobItems.map(({ name, properties }) =>
+      describeTagged(name, properties.contentLength, properties.etag, properties.lastModified),
+    )
+    if (objects.some(({ name }) => name < after)) this.#honoursStartFrom = false
+    const next = page.continuationToken || undefined
+    const last = objects.at(-1)
+    if (last !== undefined && next !== undefined) this.#remember(prefix, last.name, next)
+    return { objects, next }
   }
 
   async delete(keys: readonly string[], abortSignal: AbortSignal): Promise<void> {
@@ -140,8 +128,7 @@ class AzureDriver implements ObjectDriver {
     return this.#container.getBlockBlobClient(key)
   }
 
-  #remember(prefix: string, last: string, token: string | undefined): void {
-    if (token === undefined || token === '') return
+  #remember(prefix: string, last: string, token: string): void {
     this.#bookmarks.set(`${prefix}\n${last}`, token)
     const [oldest] = this.#bookmarks.keys()
     if (this.#bookmarks.size > BOOKMARKS_MAX && oldest !== undefined) this.#bookmarks.delete(oldest)

@@ -30,7 +30,7 @@ import {
   type SavedBreaker,
 } from './circuit-breaker.ts'
 import { orAborted } from './or-aborted.ts'
-import { BULK_BYTES_MIN, LinkState, ProgressTimeout, type WatchedUpload } from './progress-timeout.ts'
+import { BULK_BYTES_MIN, LinkState, ProgressTimeout, type SilentRequest } from './progress-timeout.ts'
 import { pause, startTimeLimit } from './time-limit.ts'
 
 export type GuardSettings = {
@@ -66,6 +66,11 @@ const SHARE_GROWTH = 1.5
 const BULK_TIMEOUT_SHARE = 1 / 6
 /** A call is repeated for this many times its deadline while the service throttles it. */
 const THROTTLED_DEADLINES = 5
+/**
+ * A listing that has timed out this often may wait this long while the endpoint answers probes. Its first attempts are short,
+ * because a dead connection is the more common cause.
+ */
+const LONG_WORK = { afterTimeouts: 2, ms: 300_000 }
 /** An upload is overdue when it has taken this many times as long as the measured rate of the link predicts. */
 const RATE_TOLERANCE = 8
 
@@ -98,8 +103,10 @@ export type GuardedCall = {
   readonly operation: string
   /** The bytes to send. Received bytes extend the timeout as they arrive. */
   readonly sizeBytes: number
-  /** For an upload: a small request that shows whether the endpoint answers. It fails like an `Attempt`. */
+  /** For an upload or a listing: a small request that shows whether the endpoint answers. It fails like an `Attempt`. */
   readonly probe?: (signal: AbortSignal) => Promise<unknown>
+  /** The service may need minutes before it begins to respond. Requires `probe`. */
+  readonly mayWorkLong?: boolean
   /** Aborted when the caller gives up; its reason is a `StorageError`. */
   readonly signal: AbortSignal
 }
@@ -124,8 +131,8 @@ type Retries = {
   throttles: number
   throttledMs: number
   timeouts: number
-  /** The uploads that timed out although the endpoint answered. */
-  overdueUploads: number
+  /** The attempts that timed out although the endpoint answered. */
+  overdueAttempts: number
   attemptStartedMs: number
 }
 
@@ -200,7 +207,7 @@ export class EndpointGuard {
       throttles: 0,
       throttledMs: 0,
       timeouts: 0,
-      overdueUploads: 0,
+      overdueAttempts: 0,
       attemptStartedMs: startedMs,
     }
     let error: StorageError | null = null
@@ -281,8 +288,8 @@ export class EndpointGuard {
       throw error
     } finally {
       const isAnswered = error === null || (!signal.aborted && !TRIPS.has(error.name))
-      // Only the first overdue upload moves the deadline, or a store that answers nothing but probes would hold the call for long.
-      if (retries.overdueUploads <= 1) retries.endMs += timeout.extendedMs
+      // Only the first overdue attempt moves the deadline, or a store that answers nothing but probes would hold the call for long.
+      if (retries.overdueAttempts <= 1) retries.endMs += timeout.extendedMs
       timeout.end(error === null ? 'succeeded' : isAnswered ? 'refused' : 'unanswered')
       call.signal.removeEventListener('abort', onAbort)
       reportOnce(isAnswered ? 'success' : call.signal.aborted ? 'unknown' : 'failure')
@@ -308,11 +315,11 @@ export class EndpointGuard {
       link: this.#link,
       timeoutMs: sizeBytes >= BULK_BYTES_MIN ? bodyTimeoutMs : shareMs,
       bodyTimeoutMs,
-      upload: this.#watchedUpload(call, retries),
+      silent: this.#silentRequest(call, retries),
       onExtended,
       onExpired: () => {
         retries.timeouts += 1
-        if (timeout.isOverdue && timeout.extendedMs > 0) retries.overdueUploads += 1
+        if (timeout.isOverdue && timeout.extendedMs > 0) retries.overdueAttempts += 1
         const tookMs = Math.round(clock.monotonicMs() - retries.attemptStartedMs)
         const message = `${this.#endpoint} timed out after ${tookMs} ms`
         attempt.abort(
@@ -323,13 +330,20 @@ export class EndpointGuard {
     return timeout
   }
 
-  #watchedUpload({ sizeBytes, probe }: GuardedCall, { timeouts }: Retries): WatchedUpload | null {
-    if (probe === undefined) return null
+  #silentRequest(
+    { sizeBytes, probe, mayWorkLong }: GuardedCall,
+    { timeouts }: Retries,
+  ): SilentRequest | null {
+    if (probe === undefined || (mayWorkLong === true && timeouts < LONG_WORK.afterTimeouts)) return null
     // After a timeout, the measured rate may be out of date.
     const measured = timeouts === 0 ? (this.#link.uplinkBytesPerMs ?? 0) : 0
+    const slowestBytesPerMs = Math.max(
+      this.#settings.slowestBytesPerSecond / 1_000,
+      measured / RATE_TOLERANCE,
+    )
     return {
       sizeBytes,
-      slowestBytesPerMs: Math.max(this.#settings.slowestBytesPerSecond / 1_000, measured / RATE_TOLERANCE),
+      overdueMs: mayWorkLong === true ? LONG_WORK.ms : sizeBytes / slowestBytesPerMs,
       probe: (signal) =>
         probe(signal).then(
           () => true,

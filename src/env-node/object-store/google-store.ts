@@ -13,7 +13,14 @@ import { type ByteRange, OBJECT_BYTES_MAX, type ObjectInfo } from '../../env/obj
 import { contentSum } from './content-sum.ts'
 import type { OnBytes } from './endpoint-guard.ts'
 import { refuseWhole } from './object-arguments.ts'
-import { type ObjectDriver, type PutOptions, type StoredObject, WRITE_ID_KEY } from './object-driver.ts'
+import {
+  type ObjectDriver,
+  type Page,
+  type PageRequest,
+  type PutOptions,
+  type StoredObject,
+  WRITE_ID_KEY,
+} from './object-driver.ts'
 import type { RemotePlace } from './object-url.ts'
 import { BULK_BYTES_MIN } from './progress-timeout.ts'
 import { readBody } from './read-body.ts'
@@ -86,22 +93,21 @@ class GoogleDriver implements ObjectDriver {
     return { info: describe(key, metadata), writeId: typeof writeId === 'string' ? writeId : null }
   }
 
-  async list(prefix: string, after: string, limit: number): Promise<readonly ObjectInfo[]> {
-    const found: ObjectInfo[] = []
-    let query: object | null = {
+  async listPage({ prefix, after, limit, token }: PageRequest): Promise<Page> {
+    const [files, next] = await this.#bucket.getFiles({
       prefix,
       autoPaginate: false,
       // Request one extra result, because `startOffset` is inclusive.
       maxResults: limit + 1,
       ...(after === '' ? {} : { startOffset: after }),
+      ...(token === undefined ? {} : { pageToken: token }),
+    })
+    return {
+      objects: files
+        .filter(({ name }) => !name.includes('~'))
+        .map(({ name, metadata }) => describe(name, metadata)),
+      next: (next as { readonly pageToken?: string } | null)?.pageToken,
     }
-    while (query !== null && found.length < limit) {
-      const [files, next]: [File[], object | null, ...unknown[]] = await this.#bucket.getFiles(query)
-      for (const { name, metadata } of files)
-        if (name > after && !name.includes('~') && found.length < limit) found.push(describe(name, metadata))
-      query = next
-    }
-    return found
   }
 
   async delete(keys: readonly string[]): Promise<void> {

@@ -16,6 +16,7 @@ import {
   type ObjectInfo,
   type ObjectStore,
   type ObjectStoreAbilities,
+  PROBE_PREFIX,
   type PutCondition,
 } from '../../env/object-store.ts'
 import type { TransferWindows } from '../../env/transfer-window.ts'
@@ -115,10 +116,27 @@ class GuardedStore implements ObjectStore {
   async list(prefix: string, { after, limit }: ListPage = {}): Promise<readonly ObjectInfo[]> {
     const most = Math.min(limit ?? OBJECT_LIST_MAX, OBJECT_LIST_MAX)
     if (most === 0) return []
-    const afterKey = after === undefined || after === '' ? '' : this.#prefix + after
-    const found = await this.#call('list', prefix, (signal) =>
-      this.#driver.list(this.#prefix + prefix, afterKey, most, signal),
-    )
+    const keys = { prefix: this.#prefix + prefix, after: after ? this.#prefix + after : '' }
+    // Each page is a call of its own, with its own attempts and deadline.
+    const listing = { sizeBytes: 0, probe: this.#probeOf(`${PROBE_PREFIX}absent`), mayWorkLong: true }
+    const found: ObjectInfo[] = []
+    let token: string | undefined
+    do {
+      const request = { ...keys, limit: most - found.length, token }
+      const page = await this.#call(
+        'list',
+        prefix,
+        (signal) => this.#driver.listPage(request, signal),
+        listing,
+      )
+      if (page.next !== undefined && page.next === token)
+        throw storageError('serviceFailed', {
+          message: `${this.location} repeats a page of a listing`,
+          context: this.#about('list', prefix),
+        })
+      found.push(...page.objects.filter(({ name }) => name > keys.after).slice(0, request.limit))
+      token = page.next
+    } while (token !== undefined && found.length < most)
     return found.map((info) => this.#named(info))
   }
 
@@ -167,17 +185,21 @@ class GuardedStore implements ObjectStore {
     }
     const inspect = (signal: AbortSignal): Promise<StoredObject | null> => this.#inspect(name, signal)
     const settlement = new WriteSettlement({ writeId, write, inspect })
-    const probe = (signal: AbortSignal): Promise<unknown> =>
-      this.#driver.head(this.#prefix + name, signal).catch((thrown: unknown) => {
-        throw this.#classify(thrown, 'head', name)
-      })
     try {
-      const upload = { sizeBytes: bytes.length, probe }
+      const upload = { sizeBytes: bytes.length, probe: this.#probeOf(name) }
       return this.#named(await this.#call('put', name, (signal) => settlement.attempt(signal), upload))
     } catch (error) {
       if (condition === null || !settlement.isAmbiguous || isNamed(error, 'cancelled')) throw error
       throw outcomeUnknown(this.location, name, error)
     }
+  }
+
+  /** A small request that shows whether the endpoint answers. The object need not exist. */
+  #probeOf(name: string): (signal: AbortSignal) => Promise<unknown> {
+    return (signal) =>
+      this.#driver.head(this.#prefix + name, signal).catch((thrown: unknown) => {
+        throw this.#classify(thrown, 'head', name)
+      })
   }
 
   /** Normalises the various ways in which services report a failed condition. */
@@ -206,11 +228,11 @@ class GuardedStore implements ObjectStore {
     operation: string,
     name: string,
     work: Work<Result>,
-    upload: Pick<GuardedCall, 'sizeBytes' | 'probe'> = { sizeBytes: 0 },
+    traits: Pick<GuardedCall, 'sizeBytes' | 'probe' | 'mayWorkLong'> = { sizeBytes: 0 },
   ): Promise<Result> {
     this.#closing.signal.throwIfAborted()
     const result = await this.#guard.run(
-      { operation, ...upload, signal: this.#closing.signal },
+      { operation, ...traits, signal: this.#closing.signal },
       async (signal, onBytes) => {
         try {
           return await work(signal, onBytes)

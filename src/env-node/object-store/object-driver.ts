@@ -17,6 +17,22 @@ export type PutOptions = { readonly condition: PutCondition | null; readonly wri
 
 export type StoredObject = { readonly info: ObjectInfo; readonly writeId: string | null }
 
+export type PageRequest = {
+  readonly prefix: string
+  /** Only later keys are wanted. Empty for all. */
+  readonly after: string
+  /** The number of keys that are still wanted. */
+  readonly limit: number
+  /** The `next` of the previous page. */
+  readonly token: string | undefined
+}
+
+/**
+ * A page may have more or fewer keys than were wanted, and keys up to `after`. It may be empty and not be the last: a versioned
+ * bucket ends a page when it has passed many deleted objects.
+ */
+export type Page = { readonly objects: readonly ObjectInfo[]; readonly next: string | undefined }
+
 export interface ObjectDriver {
   /** The most keys per `delete` call. */
   readonly deleteMax: number
@@ -24,7 +40,8 @@ export interface ObjectDriver {
   /** Without a range, reads the whole object. An oversized object is rejected before it is read (`refuseWhole`). */
   get(key: string, range: ByteRange | null, signal: AbortSignal, onBytes: OnBytes): Promise<Buffer>
   head(key: string, signal: AbortSignal): Promise<StoredObject>
-  list(prefix: string, after: string, limit: number, signal: AbortSignal): Promise<readonly ObjectInfo[]>
+  /** Sends one request. */
+  listPage(request: PageRequest, signal: AbortSignal): Promise<Page>
   /** Missing keys are ignored. */
   delete(keys: readonly string[], signal: AbortSignal): Promise<void>
   close(): void

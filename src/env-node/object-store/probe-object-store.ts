@@ -49,6 +49,7 @@ async function compares(store: ObjectStore, name: string): Promise<boolean> {
   return refuses(store, name, condition, 'objectChanged')
 }
 
+/** Whether the store evaluates `condition`, and finds that it does not hold. */
 async function refuses(
   store: ObjectStore,
   name: string,
@@ -59,7 +60,10 @@ async function refuses(
     await store.put(name, Buffer.from(`on the condition ${JSON.stringify(condition)}`), condition)
     return false
   } catch (error) {
-    if (error instanceof StorageError && error.name === expected) return true
+    if (!(error instanceof StorageError)) throw error
+    // The store has accepted the same write without a condition, so it lacks the feature. Many answer with status 501.
+    if (error.name === 'requestRefused') return false
+    if (error.name === expected) return true
     throw error
   }
 }

@@ -5,10 +5,12 @@
  * chunk at once, and the next sign is the response. So an upload counts as progressing while both of these hold:
  * - The endpoint answers other requests. If there are none, the upload sends small probes. This detects a hung store.
  * - The link could still be carrying the upload's bytes. This detects a single dead connection.
+ *
+ * A listing is silent too while the service passes deleted objects. It has a fixed limit in place of the second condition.
  */
 import type { Clock, Timer } from '../../env/clock.ts'
 
-/** An upload checks the endpoint this many times per timeout, so that a probe has time to return. */
+/** A silent request checks the endpoint this many times per timeout, so that a probe has time to return. */
 const CHECKS_PER_TIMEOUT = 3
 /** A download that trickles more slowly than this times out. */
 const TRICKLE_BYTES_PER_MS = 1
@@ -50,10 +52,12 @@ export class LinkState {
   }
 }
 
-export type WatchedUpload = {
+/** An upload or a listing, which shows no progress until its response arrives. */
+export type SilentRequest = {
+  /** The bytes to send. */
   readonly sizeBytes: number
-  /** The upload is overdue once a link of this rate would have carried it. */
-  readonly slowestBytesPerMs: number
+  /** The request is overdue after this time. For an upload, only its share of the link's time counts. */
+  readonly overdueMs: number
   /** Sends a small request, and resolves to whether the endpoint answered. It never rejects. */
   readonly probe: (signal: AbortSignal) => Promise<boolean>
 }
@@ -65,7 +69,7 @@ export type ProgressOptions = {
   readonly timeoutMs: number
   /** The same for a response that has begun to arrive. */
   readonly bodyTimeoutMs: number
-  readonly upload: WatchedUpload | null
+  readonly silent: SilentRequest | null
   /** Called whenever progress has carried the attempt past a timeout. */
   readonly onExtended: () => void
   readonly onExpired: () => void
@@ -82,16 +86,20 @@ export class ProgressTimeout {
   #hasReceived = false
 
   constructor(options: ProgressOptions) {
-    const { clock, link, timeoutMs, upload } = options
+    const { clock, link, timeoutMs } = options
     this.#options = options
     this.#startedMs = clock.monotonicMs()
     this.#startShareMs = link.shareMs(this.#startedMs)
     this.#expiresMs = this.#startedMs + timeoutMs
-    if (upload !== null) link.countUploads(1, this.#startedMs)
+    if (this.#isUpload) link.countUploads(1, this.#startedMs)
     this.#timer = this.#schedule(this.#startedMs)
   }
 
-  /** Whether the link should have carried the upload by now. */
+  get #isUpload(): boolean {
+    return (this.#options.silent?.sizeBytes ?? 0) > 0
+  }
+
+  /** Whether a silent request should have ended by now. */
   get isOverdue(): boolean {
     return this.#isOverdue
   }
@@ -113,33 +121,35 @@ export class ProgressTimeout {
 
   /** Must be called exactly once, when the attempt has ended. */
   end(outcome: 'succeeded' | 'refused' | 'unanswered'): void {
-    const { clock, link, upload } = this.#options
+    const { clock, link, silent } = this.#options
     const nowMs = clock.monotonicMs()
-    const isBulkUpload = upload !== null && upload.sizeBytes >= BULK_BYTES_MIN
+    const isBulkUpload = silent !== null && silent.sizeBytes >= BULK_BYTES_MIN
     this.#timer.cancel()
     if (outcome !== 'unanswered') {
       link.answeredMs = nowMs
-      if (!isBulkUpload && !this.#hasReceived) link.noteLatency(this.#startedMs, nowMs)
+      // The time of a bulk upload or of a long listing says nothing about other requests.
+      const isLong = isBulkUpload || (!this.#isUpload && this.extendedMs > 0)
+      if (!isLong && !this.#hasReceived) link.noteLatency(this.#startedMs, nowMs)
     }
-    if (upload === null) return
+    if (silent === null) return
     this.#probes.abort()
-    link.countUploads(-1, nowMs)
+    if (this.#isUpload) link.countUploads(-1, nowMs)
     if (!isBulkUpload) return
-    if (outcome === 'succeeded') link.uplinkBytesPerMs = upload.sizeBytes / this.#usedMs()
+    if (outcome === 'succeeded') link.uplinkBytesPerMs = silent.sizeBytes / this.#usedMs()
     else if (this.#isOverdue) link.uplinkBytesPerMs = null
   }
 
   #schedule(nowMs: number): Timer {
-    const { clock, timeoutMs, upload } = this.#options
+    const { clock, timeoutMs, silent } = this.#options
     const leftMs = Math.max(0, this.#expiresMs - nowMs)
-    const delayMs = upload === null ? leftMs : Math.min(leftMs, timeoutMs / CHECKS_PER_TIMEOUT)
+    const delayMs = silent === null ? leftMs : Math.min(leftMs, timeoutMs / CHECKS_PER_TIMEOUT)
     return clock.setTimer(delayMs, () => this.#check())
   }
 
   #check(): void {
-    const { clock, timeoutMs, upload, onExtended, onExpired } = this.#options
+    const { clock, timeoutMs, silent, onExtended, onExpired } = this.#options
     const nowMs = clock.monotonicMs()
-    if (upload !== null) this.#checkUpload(upload, nowMs)
+    if (silent !== null) this.#checkSilent(silent, nowMs)
     if (nowMs >= this.#expiresMs) {
       onExpired()
       return
@@ -148,9 +158,9 @@ export class ProgressTimeout {
     this.#timer = this.#schedule(nowMs)
   }
 
-  #checkUpload({ sizeBytes, slowestBytesPerMs, probe }: WatchedUpload, nowMs: number): void {
+  #checkSilent({ overdueMs, probe }: SilentRequest, nowMs: number): void {
     const { clock, link, timeoutMs } = this.#options
-    this.#isOverdue = this.#usedMs() > sizeBytes / slowestBytesPerMs
+    this.#isOverdue = this.#usedMs() > overdueMs
     if (this.#isOverdue) return
     this.#expiresMs = Math.max(this.#expiresMs, link.answeredMs + timeoutMs)
     // Half the interval, so that a probe of the previous check does not suppress this one.
@@ -163,6 +173,7 @@ export class ProgressTimeout {
 
   #usedMs(): number {
     const { clock, link } = this.#options
-    return link.shareMs(clock.monotonicMs()) - this.#startShareMs
+    const nowMs = clock.monotonicMs()
+    return this.#isUpload ? link.shareMs(nowMs) - this.#startShareMs : nowMs - this.#startedMs
   }
 }

@@ -29,6 +29,8 @@ import { refuseWhole } from './object-arguments.ts'
 import {
   describeTagged,
   type ObjectDriver,
+  type Page,
+  type PageRequest,
   type PutOptions,
   type StoredObject,
   WRITE_ID_KEY,
@@ -128,29 +130,25 @@ class S3Driver implements ObjectDriver {
     }
   }
 
-  async list(
-    prefix: string,
-    after: string,
-    limit: number,
-    abortSignal: AbortSignal,
-  ): Promise<readonly ObjectInfo[]> {
-    const found: ObjectInfo[] = []
-    // A page may be short, even empty, and not be the last.
-    let token: string | undefined
-    do {
-      const command = new ListObjectsV2Command({
-        Bucket: this.#bucket,
-        Prefix: prefix,
-        MaxKeys: limit - found.length,
-        ContinuationToken: token,
-        ...(after === '' ? {} : { StartAfter: after }),
-      })
-      const page = await this.#client.send(command, { abortSignal })
-      for (const { Key, Size, ETag, LastModified } of page.Contents ?? [])
-        found.push(describeTagged(Key ?? '', Size, ETag, LastModified))
-      token = page.IsTruncated === true ? page.NextContinuationToken : undefined
-    } while (token !== undefined && found.length < limit)
-    return found
+  async listPage({ prefix, after, limit, token }: PageRequest, abortSignal: AbortSignal): Promise<Page> {
+    const command = new ListObjectsV2Command({
+      Bucket: this.#bucket,
+      Prefix: prefix,
+      MaxKeys: limit,
+      ContinuationToken: token,
+      ...(after === '' ? {} : { StartAfter: after }),
+    })
+    const {
+      Contents = [],
+      IsTruncated,
+      NextContinuationToken,
+    } = await this.#client.send(command, { abortSignal })
+    return {
+      objects: Contents.map(({ Key, Size, ETag, LastModified }) =>
+        describeTagged(Key ?? '', Size, ETag, LastModified),
+      ),
+      next: IsTruncated === true ? NextContinuationToken : undefined,
+    }
   }
 
   async delete(keys: readonly string[], abortSignal: AbortSignal): Promise<void> {

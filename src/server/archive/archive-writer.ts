@@ -120,7 +120,7 @@ export class ArchiveWriter {
   async append({ header, bytes, overflow }: PackedObject): Promise<void> {
     const { clusterId, sequence } = header
     this.#head = null
-    await this.archive.hints?.beforeAppend(sequence)
+    await this.archive.hints.beforeAppend(sequence)
     for (const chunk of overflow)
       await this.store.put(overflowObject(clusterId, sequence, chunk.hash), chunk.bytes)
     await this.store.put(archiveObject(clusterId, sequence), bytes, { kind: 'ifAbsent' })

@@ -2,7 +2,12 @@
 
 import { OBJECT_LIST_MAX, type ObjectStore } from '../../env/object-store.ts'
 import { Archive } from '../../storage/archive/archive.ts'
-import { archivePrefix, overflowPrefix, sequenceOf } from '../../storage/archive/archive-object.ts'
+import {
+  archiveObject,
+  archivePrefix,
+  overflowPrefix,
+  sequenceOf,
+} from '../../storage/archive/archive-object.ts'
 import { BoundHints } from '../../storage/archive/bound-hints.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
@@ -48,9 +53,13 @@ export async function expireArchive(
 
 /** Deletes the objects before sequence `before`. */
 export async function deleteArchive(store: ObjectStore, clusterId: string, before: number): Promise<void> {
+  const hints = new BoundHints(store, clusterId)
+  // Skip what earlier calls have deleted. The deletion of a whole archive does not rely on the hint.
+  const deleted = Number.isFinite(before) ? await hints.beforeFirst() : 0
+  const sequenceText = archiveObject(clusterId, deleted).slice(archivePrefix(clusterId).length)
   for (const prefix of [archivePrefix(clusterId), overflowPrefix(clusterId)]) {
     let names: string[] = []
-    for await (const { name } of objectsUnder(store, prefix)) {
+    for await (const { name } of objectsUnder(store, prefix, prefix + sequenceText)) {
       if (!(sequenceOf(name) < before)) break
       names.push(name)
       if (names.length < OBJECT_LIST_MAX) continue
@@ -59,7 +68,7 @@ export async function deleteArchive(store: ObjectStore, clusterId: string, befor
     }
     if (names.length > 0) await store.delete(names)
   }
-  await BoundHints.of(store, clusterId)?.afterDelete(Number.isFinite(before) ? before : null)
+  await hints.afterDelete(Number.isFinite(before) ? before : null)
 }
 
 export function expireStagedRestores(store: ObjectStore, nowMs: number): Promise<void> {

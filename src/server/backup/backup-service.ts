@@ -436,7 +436,7 @@ export async function assertFit(store: ObjectStore): Promise<void> {
   const { createsOnce, comparesVersions, readsBack } = await store.probe()
   if (createsOnce && comparesVersions && readsBack) return
   throw storageError('invalidConfiguration', {
-    message: `${store.location} cannot hold backups: it ignores write preconditions`,
+    message: `${store.location} cannot hold backups: it does not support conditional writes`,
     hint: 'holdfast store check URL says what is missing.',
   })
 }

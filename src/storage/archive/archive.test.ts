@@ -4,9 +4,10 @@ import { test } from 'node:test'
 import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
 import { archiveOf, CLUSTER, compression } from '../../../test/support/archive-of.ts'
 import { OBJECT_BYTES_MAX } from '../../env/object-store.ts'
+import { deleteArchive } from '../../server/archive/expire-archive.ts'
 import { BackupKey } from '../objects/backup-key.ts'
 import { Archive, listArchivedClusters } from './archive.ts'
-import { archiveObject } from './archive-object.ts'
+import { archiveObject, sequenceOf } from './archive-object.ts'
 
 async function readAll(archive: Archive): Promise<readonly Uint8Array[]> {
   const payloads: Uint8Array[] = []
@@ -96,4 +97,24 @@ test('finding the end of a long archive takes three listings, and sees past miss
   assert.equal(operations.filter((operation) => operation === 'list').length, 3)
   for (let sequence = 1_500; sequence < 2_400; sequence++) bucket.lose(archiveObject(CLUSTER, sequence))
   assert.deepEqual(await archive.bounds(), { first: 1, last: 2_500 })
+})
+
+test('after retention, no listing starts among the deleted objects, and a wrong hint hides nothing', async (t) => {
+  const { store, archive } = await archiveOf([])
+  for (let sequence = 1; sequence <= 30; sequence++)
+    await store.put(archiveObject(CLUSTER, sequence), Buffer.of())
+  await deleteArchive(store, CLUSTER, 11)
+  const list = t.mock.method(store, 'list')
+  assert.deepEqual(await archive.bounds(), { first: 11, last: 30 })
+  assert.deepEqual([await archive.lastSequence(0), await archive.lastSequence(99)], [30, 30])
+  await deleteArchive(store, CLUSTER, 21)
+  const starts = list.mock.calls.map(({ arguments: [, page] }) => sequenceOf(page?.after ?? ''))
+  assert(starts.length > 0 && starts.every((start) => start >= 10), `listings started after ${starts}`)
+
+  for (const hint of ['', 'x', '1\n', '15\n', '25\n', '500\n']) {
+    await store.put(`log-bounds/${CLUSTER}/first`, Buffer.from(hint))
+    assert.deepEqual(await archive.bounds(), { first: 21, last: 30 }, hint)
+  }
+  await deleteArchive(store, CLUSTER, Number.POSITIVE_INFINITY)
+  assert.deepEqual(await store.list(''), [])
 })

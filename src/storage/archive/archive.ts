@@ -46,7 +46,7 @@ export type FetchedObject = { readonly header: StoredHeader; readonly chunks: re
 
 export class Archive {
   readonly clusterId: string
-  readonly hints: BoundHints | null
+  readonly hints: BoundHints
   readonly #source: RunSource
   /** The sizes of the latest objects that are known to be complete. */
   readonly #sizes = new Map<number, number>()
@@ -54,24 +54,37 @@ export class Archive {
   constructor(source: RunSource, clusterId: string) {
     this.#source = source
     this.clusterId = clusterId
-    this.hints = BoundHints.of(source.store, clusterId)
+    this.hints = new BoundHints(source.store, clusterId)
   }
 
   /** Returns null if the archive is empty. `known` is a sequence number near the end, which saves requests. */
   async bounds(known = 0): Promise<Bounds | null> {
-    const first = (await this.hints?.first()) ?? (await this.#list(0, 1))[0]
+    const first = await this.#first()
     if (first === undefined) return null
-    const last = await this.lastSequence(known)
+    const last = await this.#last(known, async () => first - 1)
     return last === null ? null : { first, last }
   }
 
-  /** The end of `bounds`, which takes one listing less. */
-  async lastSequence(known: number): Promise<number | null> {
-    const hinted = (await this.hints?.last()) ?? null
+  async #first(): Promise<number | undefined> {
+    const before = await this.hints.beforeFirst()
+    if (this.hints.isDirectory && (await this.has(before + 1))) return before + 1
+    const [first] = await this.#list(before, 1)
+    // A wrong hint may lie beyond the end.
+    return first ?? (before === 0 ? undefined : (await this.#list(0, 1))[0])
+  }
+
+  /** The end of `bounds`. With `known`, it takes fewer requests. */
+  lastSequence(known: number): Promise<number | null> {
+    return this.#last(known, async () => ((await this.#first()) ?? 1) - 1)
+  }
+
+  async #last(known: number, beforeFirst: () => Promise<number>): Promise<number | null> {
+    const hinted = await this.hints.last()
     if (hinted !== null) return hinted
-    const page = await this.#list(known, OBJECT_LIST_MAX)
+    let page = known === 0 ? [] : await this.#list(known, OBJECT_LIST_MAX)
+    if (page.length === 0) page = await this.#list(await beforeFirst(), OBJECT_LIST_MAX)
     let low = page.at(-1)
-    if (low === undefined) return known === 0 ? null : this.lastSequence(0)
+    if (low === undefined) return null
     if (page.length < OBJECT_LIST_MAX) return low
     // Existence checks are much cheaper than listings, but only a listing sees past a missing object.
     for (;;) {
@@ -115,7 +128,7 @@ export class Archive {
   async #listSizes({ first, last }: Bounds): Promise<ReadonlyMap<number, number>> {
     const sizes = new Map<number, number>()
     // A listing of a directory reads all its entries, and then inspects each listed file anyway.
-    if (this.hints !== null) return sizes
+    if (this.hints.isDirectory) return sizes
     for (let at = first; at <= last; at += OBJECT_LIST_MAX) {
       const page = { after: archiveObject(this.clusterId, at - 1) }
       for (const { name, sizeBytes } of await this.#source.store.list(archivePrefix(this.clusterId), page))

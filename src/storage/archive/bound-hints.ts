@@ -1,8 +1,8 @@
 /**
- * Finds the ends of an archive in a directory store, where a listing reads the whole folder (docs/internals/formats/archive.md#objects).
+ * Stores the ends of an archive, so that finding them needs no slow listing (docs/internals/formats/archive.md#objects). In a versioned
+ * bucket, a listing from the start passes every object that retention has ever deleted. In a directory, any listing reads the whole folder.
  *
- * Failure model: a hint may be absent, corrupt or stale, since release 0.4 writes none. A lookup checks it against the objects,
- * and returns null if the caller must list them.
+ * Failure model: a hint may be absent, corrupt or stale. A lookup checks it against the objects, and the caller lists them if it fails.
  */
 import { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors/errors.ts'
@@ -15,26 +15,25 @@ const HINT_INTERVAL = 32
 type End = 'first' | 'last'
 
 export class BoundHints {
+  /** Only a directory has the hint `last`, because a service can start a listing anywhere. */
+  readonly isDirectory: boolean
   readonly #store: ObjectStore
   readonly #clusterId: string
 
-  /** Null for an object storage service, which can start a listing anywhere. */
-  static of(store: ObjectStore, clusterId: string): BoundHints | null {
-    return store.location.startsWith('file:') ? new BoundHints(store, clusterId) : null
-  }
-
-  private constructor(store: ObjectStore, clusterId: string) {
+  constructor(store: ObjectStore, clusterId: string) {
     this.#store = store
     this.#clusterId = clusterId
+    this.isDirectory = store.location.startsWith('file:')
   }
 
-  async first(): Promise<number | null> {
+  /** A sequence before the first object, after which a listing may start. */
+  async beforeFirst(): Promise<number> {
     const first = (await this.#read('first')) ?? 1
-    return (await this.#has(first)) && !(await this.#has(first - 1)) ? first : null
+    return first === 1 || (await this.#has(first - 1)) ? 0 : first - 1
   }
 
   async last(): Promise<number | null> {
-    const hint = await this.#read('last')
+    const hint = this.isDirectory ? await this.#read('last') : null
     if (hint === null) return null
     // An object in the second interval shows that the hint is stale.
     const exist = await Promise.all(
@@ -45,7 +44,7 @@ export class BoundHints {
   }
 
   async beforeAppend(sequence: number): Promise<void> {
-    if (sequence % HINT_INTERVAL === 0) await this.#write('last', sequence - 1)
+    if (this.isDirectory && sequence % HINT_INTERVAL === 0) await this.#write('last', sequence - 1)
   }
 
   /** `first` is the oldest remaining object, or null if there is none. */

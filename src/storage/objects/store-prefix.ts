@@ -2,9 +2,13 @@
 import { type ListPage, OBJECT_LIST_MAX, type ObjectInfo, type ObjectStore } from '../../env/object-store.ts'
 import { windowsOf } from './pipelining.ts'
 
-/** All objects whose names start with `prefix`, in order. */
-export async function* objectsUnder(store: ObjectStore, prefix: string): AsyncGenerator<ObjectInfo> {
-  let page: ListPage = { limit: OBJECT_LIST_MAX }
+/** All objects whose names start with `prefix` and follow `after`, in order. */
+export async function* objectsUnder(
+  store: ObjectStore,
+  prefix: string,
+  after?: string,
+): AsyncGenerator<ObjectInfo> {
+  let page: ListPage = { ...(after !== undefined && { after }), limit: OBJECT_LIST_MAX }
   for (;;) {
     const found = await store.list(prefix, page)
     yield* found

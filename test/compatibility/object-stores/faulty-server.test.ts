@@ -87,3 +87,44 @@ for (const quote of ['"', ''])
       await assert.rejects(replace('1'), { name: 'objectChanged' })
       assert.deepEqual([(await replace('2')).version, requests], ['3', 2])
     })
+
+test('s3: a listing follows empty pages, and retries only the page that failed', async (t) => {
+  const tokens: string[] = []
+  const store = await storeOn(t, 's3://bucket?', (request, response) => {
+    const token = new URL(request.url ?? '', 'http://localhost').searchParams.get('continuation-token') ?? '0'
+    // The first request for each page fails, and a call has only two attempts.
+    if (tokens.push(token) % 2 === 1) return void response.writeHead(500).end()
+    const page =
+      token === '3'
+        ? '<IsTruncated>false</IsTruncated><Contents><Key>log/1</Key></Contents>'
+        : `<IsTruncated>true</IsTruncated><NextContinuationToken>${Number(token) + 1}</NextContinuationToken>`
+    response.end(`<ListBucketResult>${page}</ListBucketResult>`)
+  })
+  assert.deepEqual(
+    (await store.list('log/')).map(({ name }) => name),
+    ['log/1'],
+  )
+  assert.equal(tokens.join(''), '00112233')
+})
+
+test('s3: the probe reports that a server which answers conditions with 501 lacks conditional writes', async (t) => {
+  let stored: Buffer = Buffer.of()
+  const store = await storeOn(t, 's3://bucket?', (request, response) => {
+    void buffer(request).then((body) => {
+      const { method, headers, url = '' } = request
+      if ('if-match' in headers || 'if-none-match' in headers) return void response.writeHead(501).end()
+      if (method === 'PUT') stored = body
+      response.setHeader('etag', '"1"')
+      if (method === 'POST') response.end('<DeleteResult/>')
+      else if (url.includes('list-type')) response.end('<ListBucketResult/>')
+      else response.end(method !== 'GET' ? '' : headers.range === undefined ? stored : stored.subarray(4, 9))
+    })
+  })
+  const { tookMs: _, ...abilities } = await store.probe()
+  assert.deepEqual(abilities, {
+    createsOnce: false,
+    comparesVersions: false,
+    readsRanges: true,
+    readsBack: true,
+  })
+})
