@@ -13,8 +13,6 @@ const SOURCES = [
   'docs/README.md',
   'docs/{guide,clients,operations,reference}/**/*.md',
 ]
-/** Marks a page that only points to the new path of a moved one. */
-const MOVED = ' this address. See ['
 /** Matches a relative link or image. It also matches code, so that text like `a[i](x)` in it is not taken for a link. */
 const CODE_OR_LINK = /```[\s\S]*?```|`[^`\n]*`|\[([^\]]+)\]\((?![a-z]+:)([^)\s#]+)(#[^)\s]*)?\)/g
 
@@ -25,7 +23,7 @@ export function stagePages(project: string, directory: string): Pages {
   const pages = new Map<string, string>()
   for (const source of globSync(SOURCES, { cwd: project }).sort()) {
     const text = readFileSync(path.join(project, source), 'utf8')
-    if (!text.includes(MOVED)) pages.set(withIndexName(source), adjustLinks(source, text))
+    pages.set(withIndexName(source), adjustLinks(source, text))
   }
   for (const [page, text] of pages) {
     mkdirSync(path.join(directory, path.dirname(page)), { recursive: true })

@@ -58,6 +58,10 @@ restore:
 restoreDrill:
   # For example '0 4 * * *'. Empty: no CronJob.
   schedule: ''
+  # A drill that has not finished by then fails, so that the next one can start.
+  deadlineHours: 12
+  # With serviceMonitor.enabled, an alert fires when no drill has succeeded for this long. 0: no alert.
+  alertAfterHours: 50
   # Default: config.backup-to.
   from: ''
   # The volume that holds the restored data, such as { ephemeral: { volumeClaimTemplate: ... } }. Default: an emptyDir.

@@ -126,6 +126,9 @@ test('the command of the restore drill passes on the files and variables of its 
     () => render({ ...REQUIRED, restoreDrill: { schedule: '@daily' } }),
     /requires restoreDrill.from/,
   )
+  const cronJob = find('CronJob', { schedule: '@daily' })
+  assert.equal(cronJob.spec.jobTemplate.spec.activeDeadlineSeconds, 12 * 3_600)
+  assert.equal(cronJob.metadata.annotations['argocd.argoproj.io/ignore-healthcheck'], 'true')
   const podOf = (more: object): Manifest =>
     find('CronJob', { schedule: '@daily', ...more }).spec.jobTemplate.spec.template
   const { metadata, spec } = podOf({})
@@ -160,24 +163,6 @@ test('without access to the cluster, as in Argo CD, the rollout is a Sync hook a
     find('Service', 'db-holdfast').spec.selector,
     find('Service', 'db-holdfast-peers').spec.selector,
   )
-})
-
-test('only an upgrade from a chart without the rollback check holds the cluster version unasked', async (t) => {
-  const chart = await temporaryDirectory(t)
-  cpSync(CHART, chart, { recursive: true })
-  const helpers = readFileSync(join(CHART, 'templates/_helpers.tpl'), 'utf8')
-  const holdAfter = (release: string, config: object = {}): unknown => {
-    // `helm template` cannot look up the installed StatefulSet, so the copy of the chart has it as a literal.
-    const installed = `dict "metadata" (dict "labels" (dict "app.kubernetes.io/version" "${release}"))`
-    const patched = helpers.replace(/(?<=\$installed := )lookup .*(?= -}})/, installed)
-    writeFileSync(join(chart, 'templates/_helpers.tpl'), patched)
-    const { data } = render({ ...REQUIRED, config }, chart).find(({ kind }) => kind === 'ConfigMap')
-    return parse(data['holdfast.yaml'])['hold-cluster-version']
-  }
-  assert.equal(holdAfter('0.9.0'), 9)
-  assert.equal(holdAfter('0.9.0', { 'hold-cluster-version': 8 }), 8)
-  assert.equal(holdAfter('0.10.0'), undefined)
-  assert.equal(holdAfter('0.10.0', { 'hold-cluster-version': 10 }), 10)
 })
 
 test('the services of the Compose file form a cluster, pass the health check and announce their published ports', async (t) => {
@@ -267,3 +252,36 @@ async function increment(t: TestContext, host: string): Promise<number> {
   t.after(() => client.disconnect())
   return client.incr('shared')
 }
+
+test('the alert fires when the last successful restore drill, or a CronJob without one, is too old', async (t) => {
+  const root = await temporaryDirectory(t)
+  const { spec } = render({ ...REQUIRED, ...OPTIONAL }).find(({ kind }) => kind === 'PrometheusRule')
+  writeFileSync(join(root, 'rules.json'), JSON.stringify(spec))
+  const labels = { namespace: 'prod', cronjob: 'db-holdfast-drill' }
+  const seriesOf = (name: string, hour: number) => ({
+    series: `${name}{namespace="prod", cronjob="db-holdfast-drill"}`,
+    values: `${hour * 3_600}x100`,
+  })
+  const [{ alert, annotations }] = spec.groups[0].rules
+  const firing = [{ exp_labels: { ...labels, severity: 'warning' }, exp_annotations: annotations }]
+  const tests = [null, 20].map((successHour) => ({
+    interval: '1h',
+    input_series: [
+      seriesOf('kube_cronjob_created', 0),
+      ...(successHour === null ? [] : [seriesOf('kube_cronjob_status_last_successful_time', successHour)]),
+    ],
+    alert_rule_test: [49, 51].map((ageHours) => ({
+      eval_time: `${(successHour ?? 0) + ageHours}h`,
+      alertname: alert,
+      exp_alerts: ageHours > 50 ? firing : [],
+    })),
+  }))
+  writeFileSync(
+    join(root, 'tests.json'),
+    JSON.stringify({ rule_files: ['rules.json'], evaluation_interval: '1h', tests }),
+  )
+  assert.match(
+    execFileSync('promtool', ['test', 'rules', 'tests.json'], { cwd: root, encoding: 'utf8' }),
+    /SUCCESS/,
+  )
+})

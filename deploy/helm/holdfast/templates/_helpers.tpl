@@ -51,22 +51,8 @@ annotations:
 {{- end -}}
 {{- end -}}
 
-{{/*
-The cluster version that an upgrade from a chart before 0.10 holds; otherwise empty. A rollback runs the hooks of its target,
-and those charts do not check the version, so a rollback to them must stay safe. Release 0.N has cluster version N.
-*/}}
-{{- define "holdfast.automaticHold" -}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-data" (include "holdfast.name" .)) -}}
-{{- $release := dig "metadata" "labels" "app.kubernetes.io/version" "" $installed -}}
-{{- if and (regexMatch `^0\.[1-9]\.\d+$` $release) (not (hasKey (default dict .Values.config) "hold-cluster-version")) -}}
-{{ (semver $release).Minor }}
-{{- end -}}
-{{- end -}}
-
 {{- define "holdfast.config" -}}
-{{- $config := deepCopy (default dict .Values.config) -}}
-{{- with include "holdfast.automaticHold" . }}{{ $config = set $config "hold-cluster-version" (int .) }}{{ end -}}
-{{ toYaml $config }}
+{{ toYaml (default dict .Values.config) }}
 {{- end -}}
 
 {{- define "holdfast.podSettings" -}}

@@ -19,6 +19,9 @@ kind: CronJob
 metadata:
   name: {{ $name }}-drill
   labels: {{- include "holdfast.labels" . | nindent 4 }}
+  annotations:
+    # Argo CD would count a failed drill against the application's health, and so fail the sync that repairs its cause.
+    argocd.argoproj.io/ignore-healthcheck: 'true'
 spec:
   schedule: {{ $drill.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -26,6 +29,8 @@ spec:
     spec:
       # Damage does not go away, and a failed Job is the signal.
       backoffLimit: 0
+      # No drill starts while another is active, so a pod that stays Pending would otherwise end all later ones.
+      activeDeadlineSeconds: {{ mul (int (default 12 $drill.deadlineHours)) 3600 }}
       template:
         metadata:
           # The Services and disruption budgets must not select this pod.
