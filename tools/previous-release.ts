@@ -56,11 +56,11 @@ export const RELEASE_0_8: PreviousRelease = {
   clusterVersion: 8,
   extraPaths: ['native'],
 }
-const RELEASE_0_9: PreviousRelease = {
+export const RELEASE_0_9: PreviousRelease = {
   name: '0.9.0',
   commit: '2a80b9ff8ec3237fae74431a787d35ea88b677af',
   clusterVersion: 9,
-  extraPaths: ['native'],
+  extraPaths: ['native', 'test/integration/api'],
 }
 export const RELEASE_0_10: PreviousRelease = {
   name: '0.10.0',

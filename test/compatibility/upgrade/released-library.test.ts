@@ -10,14 +10,13 @@ import {
   RELEASE_0_8,
   RELEASE_0_9,
   RELEASE_0_10,
-  releasesSince,
 } from '../../../tools/previous-release.ts'
 import * as currentSuite from '../../integration/api/suite.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
 const urlOf = (node: UpgradeNode): string => `holdfast://127.0.0.1:${node.ports.redis}`
 
-for (const earlier of releasesSince(RELEASE_0_9))
+for (const earlier of [RELEASE_0_9, LATEST_RELEASE])
   test(`from ${earlier.name}: a node of the current release serves that release's connect(), and locks out its open()`, async (t) => {
     const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
     const suite = (await importFromRelease(earlier, 'test/integration/api/suite.ts')) as typeof currentSuite
