@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { HoldfastError } from '../../../src/api/holdfast-error.ts'
 import { MEMORY_COSTS } from '../../../src/base/memory-lease.ts'
+import type { Row, RowKey } from '../../../src/index.ts'
 import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
 import { OutboxRelay } from '../../../src/server/collections/outbox/outbox-relay.ts'
 import type { WorkingMemory } from '../../../src/server/space/working-memory.ts'
@@ -18,6 +19,12 @@ function memoryOf(limitMib: number, availableMib: () => number) {
     measure: () => ({ limitBytes: limitMib * MIB, availableBytes: availableMib() * MIB, isCgroup: true }),
     collectGarbage: () => {},
   }
+}
+
+async function rowsOf(scan: AsyncIterable<Row>): Promise<Row[]> {
+  const rows: Row[] = []
+  for await (const row of scan) rows.push(row)
+  return rows
 }
 
 test('a follower passes on the refusal of rows with its advice, and keys, reads and deletes continue', async () => {
@@ -107,6 +114,52 @@ for (const remedy of ['deleting rows', 'keeping the vectors on disk'])
         assert.equal(await rows.count(), remedy === 'deleting rows' ? 48 : 96)
       },
     ))
+
+for (const kind of ['integer IDs', 'string IDs', 'shardBy'])
+  test(`a table with ${kind} that does not load can be scanned, and loads after a delete of the rows found`, () => {
+    let availableMib = 1_000
+    return runConnected(
+      { seed: 1, nodes: 1, node: { memory: memoryOf(2_048, () => availableMib) } },
+      async ({ connect, wait }) => {
+        const db = await connect()
+        const isString = kind === 'string IDs'
+        const schema = { tenant: 'string', rank: 'integer' }
+        const options = {
+          dimension: 4,
+          schema,
+          ...(isString && { id: 'string' }),
+          ...(kind === 'shardBy' && { shardBy: 'tenant' }),
+        }
+        await db.tables.create('rows', options as {})
+        const rows = db.tables.get('rows')
+        const rowOf = (at: number, rank: number) => {
+          const id = (at * 7_919) % 3_001
+          const text = `${['a', '\u{ff5e}', '\u{1f600}'][id % 3]}${id}`
+          return { id: isString ? text : id - 1_000, tenant: `t${id % 2}`, rank, vector: [id, 1, 2, 3] }
+        }
+        const range = (count: number): number[] => [...Array(count).keys()]
+        const keyOf = ({ id, tenant }: Row) => (kind === 'shardBy' ? { id, tenant } : id) as RowKey
+        await rows.insert(range(3_001).map((at) => rowOf(at, 0)))
+        await rows.upsert(range(300).map((at) => rowOf(at, 1)))
+        const all = await rowsOf(rows.scan())
+        // The first window of keys loses all its rows to these tombstones.
+        await rows.delete(all.slice(0, 1_200).map(keyOf))
+        await rows.release()
+        availableMib = 95
+        await wait(3_000)
+        await rows.load()
+        await assert.rejects(rows.count(), { code: 'memoryExhausted', hint: /scan\(\)/ })
+        await assert.rejects(rowsOf(rows.scan({ filter: 'rank == 1' })), { code: 'memoryExhausted' })
+
+        assert.deepEqual(await rowsOf(rows.scan()), all.slice(1_200))
+        const found = await rowsOf(rows.scan({ fields: ['tenant', 'rank'] }))
+        await rows.delete(found.filter(({ rank }) => rank === 0).map(keyOf))
+        availableMib = 100
+        await wait(3_000)
+        assert.equal(await rows.count(), all.slice(1_200).filter(({ rank }) => rank === 1).length)
+      },
+    )
+  })
 
 test('a job uses attempts for a commit that is too large, and none during a shortage', () => {
   let availableMib = 4

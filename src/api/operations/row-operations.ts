@@ -63,16 +63,22 @@ export function rowOperations(caller: Omit<ReadClient, 'targetOf'>): RowOperatio
     page: (name, options) => run(name, 'page', options, undefined, true),
     scan(name, options, cursor, mayPack) {
       checkOptions('scan()', options, [...FILTER_OPTIONS, 'fields'])
+      const hasFilter = Object.entries(options ?? {}).some(
+        ([option, value]) => option !== 'fields' && value !== undefined,
+      )
+      const pageCall = (call: Call, after: Id | null): Call =>
+        hasFilter ? call : { ...call, scanAfter: after === null ? null : String(after) }
       const read: Action<Collection, Page<ResultRows>> = (call, collection) =>
         shardKeyOf(collection.schema) !== null
           ? readBucketPage(
-              (page, bucket) => runQuery({ ...call, shards: [bucket] }, collection, page, mayPack),
+              (page, bucket, after) =>
+                runQuery({ ...pageCall(call, after), shards: [bucket] }, collection, page, mayPack),
               collection,
               options,
               cursor,
             )
           : readPage(
-              (page) => runQuery(call, collection, page, mayPack),
+              (page, after) => runQuery(pageCall(call, after), collection, page, mayPack),
               primaryKeyOf(collection.schema).name,
               options,
               cursor,

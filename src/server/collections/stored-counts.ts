@@ -1,6 +1,6 @@
 /**
- * Counts the live rows of a shard that is not loaded, or finds their keys. It replays the local replica's records, reduced to their
- * primary keys, into a temporary view. One shard is read at a time, and a count is reused until the shard is written to.
+ * Counts the live rows of a shard that is not loaded, finds their keys, or reads a page of them. It replays the local replica's records,
+ * reduced to what the answer needs, into a temporary view. One shard is read at a time, and a count is reused until the shard is written to.
  *
  * Failure model: null means that this node cannot read the shard now. A failed engine read rejects.
  */
@@ -13,6 +13,7 @@ import {
   fieldWithId,
 } from '../../collections/catalog/collections.ts'
 import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
+import type { Rows } from '../../collections/column.ts'
 import {
   decodeStoredBatch,
   encodeRecordBatch,
@@ -20,8 +21,9 @@ import {
   plainBatches,
   REVISION_FIELD,
   SECONDS_FIELD,
+  type StoredBatch,
 } from '../../collections/record-batch.ts'
-import { primaryKeyOf } from '../../collections/schema.ts'
+import { DataType, primaryKeyOf } from '../../collections/schema.ts'
 import {
   batchKey,
   EMPTY_HEAD,
@@ -32,11 +34,13 @@ import {
   shardId,
   u64Bytes,
 } from '../../collections/shard/shard-records.ts'
+import { KeyWindow } from '../../collections/view/key-window.ts'
 import { type Clock, logicalNowMs } from '../../env/clock.ts'
 import { shardPrefix } from '../../kv/record-keys.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { mergeRows } from './merge-replies.ts'
 import { isServed } from './shard-scope.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
@@ -61,6 +65,17 @@ export type StoredCountRequest = {
   /** The replica must have applied every record batch below this sequence number. */
   readonly next: number
   readonly signal: CancelSignal | undefined
+}
+
+type ScanQuestion = Extract<StoredQuestion, { readonly kind: 'query' }> & {
+  readonly scanAfter: string | null
+}
+
+/** The records of a shard with a sequence below `end`. */
+type Source = Pick<StoredCountRequest, 'shard' | 'signal'> & {
+  readonly state: FrozenState
+  readonly collection: Collection
+  readonly end: number
 }
 
 export class StoredCounts {
@@ -105,7 +120,10 @@ export class StoredCounts {
       const [stored] = await state.values([shardPrefix(shard) + HEAD_KEY])
       const head = typeof stored?.value === 'string' ? parseHead(stored.value) : EMPTY_HEAD
       if (head.next < next) return null
-      const reply = await this.#replay(state, collection, request, head.next)
+      const source = { state, collection, shard, end: head.next, signal: request.signal }
+      const reply = await (isScan(question)
+        ? this.#readPage(source, question)
+        : this.#replay(source, question))
       if (this.#remembered.size === REMEMBERED_MAX) this.#remembered.clear()
       if (reply !== null && isReusable && head.next === next) this.#remembered.set(name, reply)
       return reply
@@ -114,61 +132,104 @@ export class StoredCounts {
     }
   }
 
-  async #replay(
-    state: FrozenState,
-    collection: Collection,
-    { shard, question, signal }: StoredCountRequest,
-    end: number,
-  ): Promise<ViewReply | null> {
+  /**
+   * Reads a page of a scan. One pass over the records finds the keys of the page, and a second replays only their rows. If some
+   * of those are no longer live, both passes repeat for the following keys.
+   */
+  async #readPage(source: Source, question: ScanQuestion): Promise<ViewReply | null> {
+    const { schema } = source.collection
+    const keyField = primaryKeyOf(schema)
+    const { scanAfter } = question
+    const isInteger = scanAfter !== null && keyField.type === DataType.int64
+    let window: KeyWindow | null = KeyWindow.after(
+      keyField,
+      question.limit,
+      isInteger ? BigInt(scanAfter) : scanAfter,
+    )
+    const parts: Rows[] = []
+    for (
+      let count = 0;
+      window !== null && count < question.limit;
+      window = window.next(question.limit - count)
+    ) {
+      for await (const records of this.#pages(source)) for (const record of records) window.add(record)
+      if (this.#isStopped) return null
+      window.close()
+      const reply = await this.#replay(source, question, window)
+      if (reply?.kind !== 'rows') return reply
+      parts.push(reply.rows)
+      count += reply.rows.count
+    }
+    return { kind: 'rows', rows: mergeRows(schema, parts, question.limit) }
+  }
+
+  /** With `window`, the view gets only the rows of its keys, and has the fields that the question returns. */
+  async #replay(source: Source, question: StoredQuestion, window?: KeyWindow): Promise<ViewReply | null> {
     const { views, clock } = this.#sources
+    const { collection, signal } = source
+    const { schema } = collection
     const { expiredBy } = question
     const expiryField =
       expiredBy === undefined ? expiryFieldOf(collection) : fieldWithId(collection, expiredBy)
-    const fields = [primaryKeyOf(collection.schema), ...(expiryField === null ? [] : [expiryField])]
-    const kept = [SECONDS_FIELD, REVISION_FIELD, ...fields.map(({ id }) => id)]
-    const prefix = shardPrefix(shard)
+    const returned = window !== undefined && question.kind === 'query' ? question.fields : []
+    const kept = [SECONDS_FIELD, REVISION_FIELD, primaryKeyOf(schema).id, expiryField?.id, ...returned]
+    const fields = schema.fields.filter(({ id }) => kept.includes(id))
     this.#isViewLost = false
-    views.open(TEMPORARY_VIEW, { schema: { ...collection.schema, fields }, graphs: [], lifeSeconds: null })
+    views.open(TEMPORARY_VIEW, { schema: { ...schema, fields }, graphs: [], lifeSeconds: null })
     try {
-      for (let from = 1, isMore = true; isMore; ) {
-        const page = await state.page({ from: prefix + batchKey(from), to: prefix + batchKey(end), ...PAGE })
+      for await (const records of this.#pages(source)) {
         await views.settled()
-        signal?.throwIfAborted()
-        if (this.#isViewLost || this.#isStopped) return null
-        const batches = page.records.map(({ key, value }) => {
-          from = (sequenceOfBatch(key.slice(prefix.length)) as number) + 1
-          return withFields(from - 1, value, kept)
-        })
-        views.apply(TEMPORARY_VIEW, batches)
-        isMore = !page.isLast
+        if (this.#isViewLost) return null
+        views.apply(
+          TEMPORARY_VIEW,
+          records.map((record) => reduced(record, kept, window)),
+        )
       }
+      if (this.#isStopped) return null
       const nowMs = clock.wallMs()
       const expiry =
         expiryField === null || expiredBy !== undefined ? {} : { expiry: { field: expiryField.id, nowMs } }
       const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), logicalNowMs(clock))
-      return await views.ask(
-        TEMPORARY_VIEW,
-        { ...question, ...expiry, schemaRevision: collection.schema.revision ?? 0 },
-        sinceSeconds,
-        signal,
-      )
+      // Returned values must have the schema that the gateway expects. Keys do not depend on it.
+      const revision = window === undefined && { schemaRevision: schema.revision ?? 0 }
+      return await views.ask(TEMPORARY_VIEW, { ...question, ...expiry, ...revision }, sinceSeconds, signal)
     } finally {
       views.close(TEMPORARY_VIEW)
     }
   }
+
+  /** Ends early if the node stops. */
+  async *#pages({ state, shard, end, signal }: Source): AsyncGenerator<readonly StoredBatch[]> {
+    const prefix = shardPrefix(shard)
+    for (let from = 1, isMore = true; isMore; ) {
+      const page = await state.page({ from: prefix + batchKey(from), to: prefix + batchKey(end), ...PAGE })
+      signal?.throwIfAborted()
+      if (this.#isStopped) return
+      const records = page.records.map(({ key, value }) =>
+        decodeStoredBatch(extractBatch(sequenceOfBatch(key.slice(prefix.length)) as number, value)),
+      )
+      yield records
+      from = (records.at(-1)?.sequence ?? from) + 1
+      isMore = !page.isLast
+    }
+  }
 }
 
-/** Returns a copy of the record whose rows contain only the given fields. */
-function withFields(
-  sequence: number,
-  record: ByteString,
-  fields: readonly number[],
+function isScan(question: StoredQuestion): question is ScanQuestion {
+  return question.kind === 'query' && question.scanAfter !== undefined
+}
+
+/** Encodes a copy of the record that has only the given fields, and only the rows of the window. */
+function reduced(
+  { sequence, time, batch }: StoredBatch,
+  fields: readonly (number | undefined)[],
+  window: KeyWindow | undefined,
 ): Uint8Array<ArrayBuffer> {
-  const { time, batch } = decodeStoredBatch(extractBatch(sequence, record))
   const batches = plainBatches(batch).map((part) => {
     if (part.kind !== 'rows') return part
     const columns = new Map([...part.rows.columns].filter(([id]) => fields.includes(id)))
-    return { ...part, rows: { count: part.rows.count, columns } }
+    const rows = { count: part.rows.count, columns }
+    return { ...part, rows: window?.select(sequence, rows) ?? rows }
   })
   return extractBatch(sequence, u64Bytes(time) + encodeRecordBatch({ kind: 'several', batches }))
 }

@@ -1,6 +1,6 @@
 /**
  * Restarts a node with more rows than it would have accepted under its new memory limit. Rows that still load must stay writable,
- * and rows that do not must load once most of them are deleted.
+ * and rows that do not must load once most of them are listed and deleted.
  *
  *   node test/faults/memory-limit/lowered-limit.ts
  */
@@ -65,7 +65,10 @@ try {
       const rows = tables.get(name)
       await rows.load()
       if (name === 'vectors') await assert.rejects(rows.count(), { code: 'memoryExhausted' })
-      await rows.delete(range(10_000).filter((id) => id % 100 >= 3))
+      const ids: number[] = []
+      for await (const { id } of rows.scan({ fields: [] })) ids.push(id as number)
+      assert.deepEqual(ids, range(10_000))
+      await rows.delete(ids.filter((id) => id % 100 >= 3))
       const startedMs = performance.now()
       await cluster.until('the rest has loaded', () => rows.count().then(() => true, isShortage))
       assert.equal(await rows.count(), 300)

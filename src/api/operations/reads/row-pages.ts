@@ -22,8 +22,9 @@ export type Cursor = { readonly after: Id; readonly limit: number; readonly shar
 /** `next` is null at the end. */
 export type Page<Rows extends ResultRows = Row[]> = { readonly rows: Rows; readonly next: Cursor | null }
 
+/** `query` gets the key that the page follows. Its options already select the rows after that key. */
 export async function readPage<Rows extends ResultRows>(
-  query: (options: QueryOptions) => Promise<Rows>,
+  query: (options: QueryOptions, after: Id | null) => Promise<Rows>,
   key: string,
   options: QueryOptions,
   cursor: Cursor | null,
@@ -32,7 +33,7 @@ export async function readPage<Rows extends ResultRows>(
   const remaining = cursor === null ? options : afterKey(options, key, cursor.after)
   for (let limit = cursor?.limit ?? FIRST_PAGE_ROWS; ; limit = Math.max(1, limit >> 2)) {
     try {
-      const result = await query({ ...remaining, limit })
+      const result = await query({ ...remaining, limit }, cursor?.after ?? null)
       const rows = unpackRows(result)
       if (rows.length < limit) return { rows: result, next: null }
       const fitting = Math.min(PAGE_ROWS_MAX, Math.ceil((PAGE_BYTES * rows.length) / sizeOf(rows)))
@@ -50,7 +51,7 @@ export async function readPage<Rows extends ResultRows>(
  * cursor also gives the bucket. Only the last page can be empty.
  */
 export async function readBucketPage<Rows extends ResultRows>(
-  query: (options: QueryOptions, bucket: number) => Promise<Rows>,
+  query: (options: QueryOptions, bucket: number, after: Id | null) => Promise<Rows>,
   collection: Collection,
   options: QueryOptions,
   cursor: Cursor | null,
@@ -65,7 +66,7 @@ export async function readBucketPage<Rows extends ResultRows>(
   for (;;) {
     const bucket = remaining.shift() ?? Math.max(0, current)
     const { rows, next } = await readPage(
-      (page) => query(page, bucket),
+      (page, after) => query(page, bucket, after),
       name,
       options,
       cursor && bucket === current ? { after: cursor.after, limit: cursor.limit } : null,

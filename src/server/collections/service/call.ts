@@ -95,6 +95,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly leaderRounds: Map<GroupId, LeaderRound>
     /** Restricts the reads of a scan to one bucket. */
     readonly shards?: readonly number[]
+    /** Set for a page of a scan without a filter: the stored key that it follows, or null for the first page. */
+    readonly scanAfter?: string | null
     /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */
     detectsNewFields?: boolean
     /** Set for the methods that read or write rows. */

@@ -7,6 +7,7 @@ import { SEED_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.t
 import { sliceRows } from '../../../collections/gather-rows.ts'
 import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import type { Random } from '../../../env/random.ts'
+import { isLoadShortage } from '../feeds/load-budget.ts'
 import { type Call, requireVersion, requireVersion3 } from './call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
@@ -37,7 +38,12 @@ export async function queryRows(
     ...(orderBy.length > 0 && { orderBy }),
     ...(after !== undefined && { after }),
   } as const
-  const rows = await askForRows(call, collection, request, isStrong)
+  const { scanAfter } = call
+  const rows = await askForRows(call, collection, request, isStrong).catch((error: unknown) => {
+    // A scan also reads a table that does not fit into memory, so that its user can find the rows to delete.
+    if (scanAfter === undefined || !isLoadShortage(error)) throw error
+    return askForRows(call, collection, { ...request, isStored: true, scanAfter }, isStrong)
+  })
   return offset === 0 ? rows : sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
 }
 
