@@ -56,7 +56,7 @@ const CASES = [
   {
     name: 'relayed-publish-delivered-twice',
     source: 'The direct copy of a relayed message arrives when the link heals',
-    edits: [edit(BROADCAST, 'if (id === undefined) return true', 'return true')],
+    edits: [edit(BROADCAST, '(incarnation - lastIncarnation || sequence - lastSequence) <= 0', 'false')],
     test: BROKEN_LINK,
   },
 ]

@@ -21,8 +21,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         SENDER,
-        'applied: this.#state.encoded }',
-        'applied: encodeApplied(this.#dependencies.store.applied) }',
+        'applied: this.#state.encoded,',
+        'applied: encodeApplied(this.#dependencies.store.applied),',
       ),
       edit(
         SENDER,

@@ -14,6 +14,6 @@ export type KvExecutor = (transaction: KvTransaction, args: readonly ByteString[
 export type KvCommandSpec = {
   readonly info: CommandInfo
   readonly execute: KvExecutor
-  /** The cluster version that introduced the command, or the options in `args`. Absent: 1. */
+  /** The cluster version that the command, or the options in `args`, need. Absent: every version at which a node serves. */
   readonly minimumVersion?: number | ((args: readonly ByteString[]) => number)
 }

@@ -11,8 +11,6 @@ export type ClusterNode = {
   readonly peerPort: number
   /** Whether the local node is connected to this node. */
   readonly isConnected: boolean
-  /** The node may run a release without SENTINEL, ROLE and client tracking. */
-  readonly mayLackSentinel: boolean
 }
 
 /** The slots of one group. Any node accepts commands for these slots, but only `leader` executes them without forwarding. */

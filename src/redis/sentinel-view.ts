@@ -21,13 +21,14 @@ export function sentinelViewOf(cluster: ClusterView | null, name: string): Senti
   const reachable = shards.find(({ reachesMajority }) => reachesMajority)
   const shard = reachable ?? shards[0]
   if (cluster === null || shard === undefined) return null
-  const nodes = cluster.nodes.filter(({ mayLackSentinel }) => !mayLackSentinel)
-  // Clients verify the master with ROLE, so if the leader may not support it, report a connected node that does. The local node
-  // always qualifies.
-  const master = shard.leader.mayLackSentinel
-    ? (nodes.find(({ isConnected }) => isConnected) as ClusterNode)
-    : shard.leader
-  return { name, self: cluster.self, nodes, master, isDown: reachable === undefined, epoch: shard.term }
+  return {
+    name,
+    self: cluster.self,
+    nodes: cluster.nodes,
+    master: shard.leader,
+    isDown: reachable === undefined,
+    epoch: shard.term,
+  }
 }
 
 export function addressOf({ host, port }: ClusterNode): string {

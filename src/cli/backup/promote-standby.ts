@@ -39,7 +39,6 @@ export async function promoteStandby(flags: PromoteFlags, context: CommandContex
     // A standby of an earlier release exits when it meets the entries of an upgraded primary.
     if (isRestoring()) await promoteStopped(directory, flags, context)
     if (!existsSync(join(directory, IDENTITY_FILE))) throw notFollowing(directory)
-    // A standby of an earlier release leaves no record.
     const promotion = (await readRecord(directory))?.promotion
     await rm(join(directory, STANDBY_FILE), { force: true })
     context.write(`promoted the standby in ${directory}\n`)
@@ -58,9 +57,6 @@ async function promoteRunning(
   { cluster }: PromoteFlags,
   context: CommandContext,
 ): Promise<void> {
-  const record = await readRecord(directory)
-  if (cluster !== undefined && record?.dismissed === undefined && cluster !== record?.clusterId)
-    throw promotionRefused('a standby of an earlier release ignores --cluster; stop it first')
   const trigger = join(directory, PROMOTE_FILE)
   await writeFile(`${trigger}.tmp`, cluster ?? '')
   await rename(`${trigger}.tmp`, trigger)

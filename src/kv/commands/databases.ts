@@ -112,7 +112,6 @@ export const holdfastKeyspaceCommand: KvCommandSpec = {
       complexity: 'O(1)',
     },
   },
-  minimumVersion: FEATURE_VERSIONS.databases,
   execute(transaction) {
     const keys = databasesAt(FEATURE_VERSIONS.databases).map(
       (database) => readCounts((key) => transaction.get(key), database)?.keys,

@@ -21,7 +21,6 @@ function publishSpec(name: string, since: string, summary: string): KvCommandSpe
         complexity: 'O(N+M) in the subscribers and the subscribed patterns',
       },
     },
-    minimumVersion: 3,
     execute(transaction, args) {
       transaction.publish(args[1] as ByteString, args[2] as ByteString, name === 'spublish')
       return 0

@@ -56,7 +56,7 @@ function spec(
     categories: ['@scripting'],
     docs,
   }
-  return { info, minimumVersion: FEATURE_VERSIONS.scripts, execute }
+  return { info, execute }
 }
 
 function invocation(name: string, since: string, summary: string): KvCommandSpec {

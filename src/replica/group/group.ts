@@ -581,7 +581,6 @@ export class Group<Command, Reply> {
       if (this.#failures.abandonEngineIfBehind()) this.#parts.compactor.considerSpilling()
     }
     if (this.#leadership.takeChange()) {
-      this.receiver.termChanged()
       this.#callbacks.onChange()
     }
   }

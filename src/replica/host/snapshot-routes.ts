@@ -24,11 +24,7 @@ export type RaftSnapshotParties = {
   readonly sending: (id: GroupId) => SendingGroup | null
 }
 
-const STARTING_KINDS: ReadonlySet<number> = new Set([
-  RequestKind.snapshotBegin,
-  RequestKind.snapshotOpen,
-  RequestKind.filesProbe,
-])
+const STARTING_KINDS: ReadonlySet<number> = new Set([RequestKind.snapshotOpen, RequestKind.filesProbe])
 
 export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties: RaftSnapshotParties): void {
   const route = (
@@ -44,11 +40,9 @@ export function routeRaftSnapshots(transport: Pick<Transport, 'handle'>, parties
       else if (isStart && parties.hasSpace?.(id) === false) respond(null)
       else take(group, from, body, respond)
     })
-  route(RequestKind.snapshotBegin, ({ receiver }, ...request) => receiver.begin(...request))
   route(RequestKind.snapshotOpen, ({ receiver }, ...request) => receiver.open(...request))
   route(RequestKind.snapshotCompare, ({ receiver }, ...request) => receiver.compare(...request))
   route(RequestKind.snapshotChunk, ({ receiver }, ...request) => receiver.chunk(...request))
-  route(RequestKind.snapshotUpdate, ({ receiver }, ...request) => receiver.update(...request))
   route(RequestKind.snapshotEnd, ({ receiver }, ...request) => receiver.end(...request))
   // A repair has no file receiver. It declines at once, because the sender serves one transfer per peer and the repair needs records.
   route(RequestKind.filesProbe, ({ receiver: { files } }, _from, body, respond) =>

@@ -9,7 +9,6 @@ import {
   propose,
   ReplicaCluster,
 } from '../../../test/support/replica-cluster.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { EngineFault } from '../../env/engine.ts'
 
 type Repair = {
@@ -22,7 +21,6 @@ type Repair = {
 /** Corrupts a follower's engine and stops the other follower, so that no write commits without the victim. */
 function duringRepair(seed: number, body: (repair: Repair) => Promise<void>): Promise<void> {
   const cluster = new ReplicaCluster(seed, { ...SMALL, snapshotChunkBytes: 100 })
-  cluster.version = FEATURE_VERSIONS.resumableSnapshots
   cluster.keepsHistory = true
   return cluster.run(async () => {
     await cluster.found(3)

@@ -11,7 +11,6 @@ import {
   type TestNetworkNode,
 } from '../../../test/support/replica-network.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
-import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { INDEX_ZERO, type LogPosition, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -30,7 +29,6 @@ import { readStagedSnapshot } from '../state/staging-area.ts'
 import { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 import { WholeState } from '../state/whole-state.ts'
-import { writeBegin, writeChunk, writeEnd, writeUpdate } from './snapshot-codec.ts'
 import { RaftSnapshotReceiver } from './snapshot-receiver.ts'
 import { sendRaftSnapshot } from './snapshot-sender.ts'
 
@@ -196,7 +194,7 @@ class Rig {
       group: GROUP,
       number: index,
       term: TERM,
-      resumable: { totalBytes: 1 },
+      totalBytes: 1,
     }
     return sendRaftSnapshot(dependencies, target)
   }
@@ -357,38 +355,6 @@ test('staged records are kept until they are obsolete, abandoned, or idle on a f
     })
   }
 })
-
-test('a snapshot of releases 0.7 to 0.9 is installed with its updates', () =>
-  withRig(6, null, async (rig) => {
-    const id = { group: GROUP, number: 1 }
-    const request = (kind: 'begin' | 'chunk' | 'update' | 'end', write: (writer: ByteWriter) => void) =>
-      new Promise<void>((resolve) => {
-        const writer = new ByteWriter()
-        write(writer)
-        rig.receiver[kind](rig.senders[0]?.id ?? assert.fail(), new ByteReader(writer.takeBytes()), () =>
-          resolve(),
-        )
-      })
-    const final = new Map([
-      ['b', 'new'],
-      ['c', 'added'],
-    ])
-    const records = [
-      { key: 'a', value: 'deleted' },
-      { key: 'b', value: 'old' },
-    ]
-    const updates = [{ key: 'a', value: null }, ...[...final].map(([key, value]) => ({ key, value }))]
-    await request('begin', (writer) =>
-      writeBegin(writer, { id, term: TERM, applied: encodeApplied(appliedAt(5)) }),
-    )
-    await request('chunk', (writer) => writeChunk(writer, { id, ordinal: 0, records }))
-    await request('update', (writer) =>
-      writeUpdate(writer, { id, ordinal: 1, applied: encodeApplied(appliedAt(8)), records: updates }),
-    )
-    await request('end', (writer) => writeEnd(writer, { id, chunks: 2, digest: hashOf(final).digest() }))
-    await rig.assertInstalls(final)
-    assert.equal(rig.store.applied.position.index, 8)
-  }))
 
 test('the checkpoint of format version 1 is read, and one of another version is ignored', async () => {
   const engine = await createMemoryEngineStore().open('e')

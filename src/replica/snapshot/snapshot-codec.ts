@@ -7,28 +7,25 @@ import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type LogIndex, makeLogIndex, makeTerm, type Term } from '../../base/log-entry.ts'
-import type { Found, KeyValue } from '../../base/machine.ts'
+import type { KeyValue } from '../../base/machine.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { KeySpan } from '../state/record-pages.ts'
 
 export const FINGERPRINT_BYTES = 8
-/**
- * The ordinal of a chunk with one empty record, which shows that the sender is waiting for its copy rate. Earlier releases reject it
- * as out of order, which also keeps their transfer from becoming idle.
- */
+/** The ordinal of a chunk with one empty record, which shows that the sender is waiting for its copy rate. */
 export const KEEPALIVE_ORDINAL = 2 ** 32 - 1
 
 export type RaftSnapshotId = { readonly group: GroupId; readonly number: number }
 
-export type RaftSnapshotBegin = {
+export type RaftSnapshotOpen = {
   readonly id: RaftSnapshotId
   /** The sender's term, which distinguishes a deposed leader's snapshot from a current one. */
   readonly term: Term
   /** The sender's encoded applied record. The receiver ignores its epochs. */
   readonly applied: ByteString
+  /** An estimate, or 0 if the sender has none. */
+  readonly totalBytes: number
 }
-/** Like `begin`, for a resumable transfer. `totalBytes` is an estimate, or 0 if the sender has none. */
-export type RaftSnapshotOpen = RaftSnapshotBegin & { readonly totalBytes: number }
 /** `mustCompare`: the receiver has records of its own, so the next chunk must start with a `compare`. */
 export type ChunkReply = { readonly mustCompare: boolean }
 export type OpenReply = ChunkReply & { readonly nextOrdinal: number }
@@ -55,46 +52,28 @@ export type RaftSnapshotChunk = {
   readonly ordinal: number
   readonly records: readonly KeyValue[]
 }
-export type RaftSnapshotUpdate = {
-  readonly id: RaftSnapshotId
-  /** Continues the numbering of the chunks. */
-  readonly ordinal: number
-  /** Replaces the applied record of `begin`. */
-  readonly applied: ByteString
-  /** The keys are distinct. */
-  readonly records: readonly Found[]
-}
 export type RaftSnapshotEnd = {
   readonly id: RaftSnapshotId
   readonly chunks: number
   readonly digest: ByteString
 }
 
-export function writeBegin(writer: ByteWriter, begin: RaftSnapshotBegin): void {
-  writeId(writer, begin.id)
-  writer.varint(begin.term)
-  writer.byteString(begin.applied)
-}
-
-export function readBegin(reader: ByteReader): RaftSnapshotBegin {
-  const begin = readHeader(reader)
-  reader.expectEnd()
-  return begin
-}
-
 export function writeOpen(writer: ByteWriter, open: RaftSnapshotOpen): void {
-  writeBegin(writer, open)
+  writeId(writer, open.id)
+  writer.varint(open.term)
+  writer.byteString(open.applied)
   writer.varint(open.totalBytes)
 }
 
 export function readOpen(reader: ByteReader): RaftSnapshotOpen {
-  const open = { ...readHeader(reader), totalBytes: reader.varint() }
+  const open = {
+    id: readId(reader),
+    term: makeTerm(reader.varint()),
+    applied: reader.byteString(),
+    totalBytes: reader.varint(),
+  }
   reader.expectEnd()
   return open
-}
-
-function readHeader(reader: ByteReader): RaftSnapshotBegin {
-  return { id: readId(reader), term: makeTerm(reader.varint()), applied: reader.byteString() }
 }
 
 /** Null declines the snapshot. */
@@ -183,25 +162,6 @@ export function readChunk(reader: ByteReader): RaftSnapshotChunk {
   for (let at = 0; at < count; at++) records.push({ key: reader.byteString(), value: reader.byteString() })
   reader.expectEnd()
   return { id, ordinal, records }
-}
-
-export function writeUpdate(writer: ByteWriter, update: RaftSnapshotUpdate): void {
-  writeId(writer, update.id)
-  writer.varint(update.ordinal)
-  writer.byteString(update.applied)
-  for (const { key, value } of update.records) {
-    writer.byteString(key)
-    writer.u8(value === null ? 0 : 1)
-    if (value !== null) writer.byteString(value)
-  }
-}
-
-export function readUpdate(reader: ByteReader): RaftSnapshotUpdate {
-  const header = { id: readId(reader), ordinal: reader.varint(), applied: reader.byteString() }
-  const records: Found[] = []
-  while (reader.remaining > 0)
-    records.push({ key: reader.byteString(), value: reader.u8() === 0 ? null : reader.byteString() })
-  return { ...header, records }
 }
 
 export function writeEnd(writer: ByteWriter, end: RaftSnapshotEnd): void {

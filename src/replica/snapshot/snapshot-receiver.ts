@@ -3,8 +3,8 @@
  * (docs/internals/formats/snapshot-stream.md). Each group receives one snapshot at a time: as records here, or as files
  * in the `FileReceiver` to which this class passes its group's events.
  *
- * A resumable transfer survives a new term and a restart. Another sender may take over once it is idle, and inherits its
- * records. A transfer of an earlier release ends with its sender's term, and its records are deleted.
+ * A transfer survives a new term and a restart. Another sender may take over once it is idle, and inherits its
+ * records.
  *
  * Failure model: after any error, the staged records are discarded and the sender starts again.
  */
@@ -39,8 +39,7 @@ import * as codec from './snapshot-codec.ts'
 const CHUNK_MS_MAX = 10 * 60_000
 
 type Transfer = StagedSnapshot & {
-  /** Null unless the transfer is resumable. */
-  readonly reuse: RecordReuse | null
+  readonly reuse: RecordReuse
   /** The next chunk has been compared, and waits for the records that were missing. */
   compared: { readonly span: KeySpan; readonly kept: readonly KeyValue[] } | null
   /** `doneBytes` at the last checkpoint. */
@@ -55,13 +54,13 @@ type ReceiverPhase =
   | { readonly name: 'empty' }
   /** A checkpoint from before a restart was found. The transfer cannot end until its sender repeats the header. */
   | { readonly name: 'recovered'; readonly transfer: Transfer }
-  /** The first checkpoint of a resumable transfer is being written. It inherits the records of the previous transfer. */
+  /** The first checkpoint of a transfer is being written. It inherits the records of the previous transfer. */
   | { readonly name: 'starting'; readonly transfer: Transfer }
   | { readonly name: 'receiving'; readonly transfer: Transfer; readonly header: Header }
 
 /** A transfer that is accepted, discarded or has failed leads to `empty`. A sender repeats its header whenever it resumes. */
 const TRANSITIONS: Transitions<ReceiverPhase> = {
-  empty: ['recovered', 'starting', 'receiving'],
+  empty: ['recovered', 'starting'],
   recovered: ['receiving', 'starting', 'empty'],
   starting: ['receiving', 'empty'],
   receiving: ['receiving', 'starting', 'empty'],
@@ -154,26 +153,7 @@ export class RaftSnapshotReceiver {
     return this.#dependencies.clock.monotonicMs() - this.#idleFromMs
   }
 
-  /** Starts or continues a transfer that is not resumable. */
-  begin(from: ReplicaId, body: ByteReader, respond: Respond): void {
-    const begin = codec.readBegin(body)
-    this.#enqueue(respond, async () => {
-      if (begin.term < Math.max(this.#header?.term ?? 0, this.#dependencies.term())) return respond(null)
-      let transfer = this.#transferOf(from, begin.id)
-      if (transfer === null) {
-        const applied = this.#appliedOf(begin)
-        if (this.files?.yieldTo(from) === false) return respond(null)
-        await this.#discard()
-        const epoch = this.#dependencies.store.allocateEpoch()
-        transfer = this.#makeTransfer(emptyStaged(epoch, from, begin.id, applied, 0), null)
-        this.#phase.enter({ name: 'receiving', transfer, header: { term: begin.term, applied } })
-      }
-      const { nextOrdinal } = transfer
-      respond((writer) => writer.varint(nextOrdinal))
-    })
-  }
-
-  /** Starts or continues a resumable transfer. */
+  /** Starts or continues a transfer. */
   open(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const open = codec.readOpen(body)
     this.#enqueue(respond, async () => {
@@ -211,8 +191,8 @@ export class RaftSnapshotReceiver {
     const compare = codec.readCompare(body)
     this.#enqueue(respond, async () => {
       const transfer = this.#transferOf(from, compare.id)
-      const reuse = transfer?.reuse ?? null
-      if (transfer?.nextOrdinal !== compare.ordinal || reuse?.isExhausted !== false) return respond(null)
+      if (transfer?.nextOrdinal !== compare.ordinal || !mustCompare(transfer)) return respond(null)
+      const { reuse } = transfer
       const { kept, isMissing, changes } = await reuse.reuse(compare)
       transfer.compared = { span: compare.span, kept }
       const isComplete = !isMissing.includes(true)
@@ -226,51 +206,21 @@ export class RaftSnapshotReceiver {
     })
   }
 
+  /** Stages the next chunk, acknowledges a duplicate, and rejects any other. */
   chunk(from: ReplicaId, body: ByteReader, respond: Respond): void {
     const { id, ordinal, records } = codec.readChunk(body)
     if (ordinal === codec.KEEPALIVE_ORDINAL) {
       if (this.#transferOf(from, id) !== null) this.#signsOfProgress += 1
       return respond(null)
     }
-    this.#stage(from, id, ordinal, respond, async (transfer) => {
-      if (transfer.compared !== null) await transfer.reuse?.advancePast(transfer.compared.span)
-      await this.#finishChunk(transfer, records, records)
-    })
-  }
-
-  /** Replaces records that changed during the transfer. Only releases 0.7 to 0.9 send such updates. */
-  update(from: ReplicaId, body: ByteReader, respond: Respond): void {
-    const update = codec.readUpdate(body)
-    const { store, partitionOf } = this.#dependencies
-    this.#stage(from, update.id, update.ordinal, respond, async (transfer) => {
-      const term = this.#header?.term
-      if (term !== undefined)
-        this.#phase.enter({ name: 'receiving', transfer, header: { term, applied: this.#appliedOf(update) } })
-      for (const keys = update.records.map(({ key }) => key); keys.length > 0; ) {
-        for (const value of await store.staging.get(transfer.epoch, keys)) {
-          const key = keys.shift() as ByteString
-          if (value !== null) transfer.hash.subtract(partitionOf(key), key, value)
-        }
-      }
-      await this.#finishChunk(transfer, update.records, update.records)
-    })
-  }
-
-  /** Runs `take` for the next chunk, acknowledges a duplicate, and rejects any other. */
-  #stage(
-    from: ReplicaId,
-    id: codec.RaftSnapshotId,
-    ordinal: number,
-    respond: Respond,
-    take: (transfer: Transfer) => Promise<void>,
-  ): void {
     this.#enqueue(respond, async () => {
       const transfer = this.#transferOf(from, id)
       if (transfer === null || ordinal > transfer.nextOrdinal) return respond(null)
       if (ordinal === transfer.nextOrdinal) {
         // Only a comparison removes the leftovers in the chunk's span.
         if (mustCompare(transfer) && transfer.compared === null) return respond(null)
-        await take(transfer)
+        if (transfer.compared !== null) await transfer.reuse.advancePast(transfer.compared.span)
+        await this.#finishChunk(transfer, records, records)
       }
       respond((writer) => codec.writeChunkReply(writer, { mustCompare: mustCompare(transfer) }))
     })
@@ -280,13 +230,12 @@ export class RaftSnapshotReceiver {
   async #finishChunk(
     transfer: Transfer,
     writes: readonly Found[],
-    received: readonly Found[],
+    received: readonly KeyValue[],
   ): Promise<void> {
     const { store, partitionOf, checkpointBytes } = this.#dependencies
     await this.#put(transfer, writes)
     for (const records of [transfer.compared?.kept ?? [], received]) {
       for (const { key, value } of records) {
-        if (value === null) continue
         transfer.hash.add(partitionOf(key), key, value)
         transfer.doneBytes += key.length + value.length
       }
@@ -294,7 +243,7 @@ export class RaftSnapshotReceiver {
     transfer.compared = null
     transfer.nextOrdinal += 1
     this.#chunksTaken += 1
-    if (transfer.reuse === null || transfer.doneBytes - transfer.savedBytes < checkpointBytes) return
+    if (transfer.doneBytes - transfer.savedBytes < checkpointBytes) return
     transfer.savedBytes = transfer.doneBytes
     await store.staging.checkpoint(transfer)
     await store.staging.persist()
@@ -322,16 +271,10 @@ export class RaftSnapshotReceiver {
       const isAccepted = isComplete && this.#offer(transfer, header)
       if (isAccepted === null) return respond(null)
       if (isAccepted) this.#phase.enter({ name: 'empty' })
-      // The records of a resumable snapshot that came too late are kept for the next one.
-      else if (!isComplete || transfer.reuse === null) await this.#discard()
+      // The records of a snapshot that came too late are kept for the next one.
+      else if (!isComplete) await this.#discard()
       respond((writer) => writer.u8(isAccepted ? 1 : 0))
     })
-  }
-
-  /** Call when the replica's term changes. */
-  termChanged(): void {
-    const { term } = this.#dependencies
-    this.#discardIf(({ reuse }) => reuse === null && (this.#header?.term ?? 0) < term())
   }
 
   /** Call while a large message from the peer is arriving. It may be a chunk, or delay one on the same connection. */
@@ -350,14 +293,13 @@ export class RaftSnapshotReceiver {
   tick(needsSpace: () => boolean): void {
     this.files?.tick()
     if (this.#transfer === null || this.#queued > 0) return
-    this.#discardIf(({ reuse, index }) => {
-      if (reuse === null) return false
+    this.#discardIf(({ index }) => {
       if (this.#dependencies.isObsolete(index)) return true
       return this.#idleMs >= ABANDONED_MS || (this.#idleMs >= 0 && needsSpace())
     })
   }
 
-  /** Rejects further requests. Saves the progress of a resumable transfer, and discards any other snapshot that is not installed. */
+  /** Rejects further requests. Saves the progress of a transfer, and discards an accepted snapshot that is not installed. */
   async stop(): Promise<void> {
     const { staging } = this.#dependencies.store
     this.#isStopped = true
@@ -365,8 +307,7 @@ export class RaftSnapshotReceiver {
     const accepted = this.#accepted
     this.#accepted = null
     if (accepted !== null) await staging.discard(accepted.applied.epochs.data)
-    if (this.#transfer?.reuse === null) await this.#discard()
-    else if (this.#transfer !== null) await staging.checkpoint(this.#transfer)
+    if (this.#transfer !== null) await staging.checkpoint(this.#transfer)
   }
 
   /** Removes and returns the snapshot that Raft accepted at this position. */
@@ -393,7 +334,7 @@ export class RaftSnapshotReceiver {
   }
 
   /** Also counts the transfer's sender as active. */
-  #makeTransfer(staged: StagedSnapshot, reuse: RecordReuse | null): Transfer {
+  #makeTransfer(staged: StagedSnapshot, reuse: RecordReuse): Transfer {
     this.#idleFromMs = this.#dependencies.clock.monotonicMs() + IDLE_MS
     return { ...staged, reuse, compared: null, savedBytes: staged.doneBytes }
   }
@@ -462,7 +403,7 @@ function emptyStaged(
 }
 
 function mustCompare({ reuse }: Transfer): boolean {
-  return reuse?.isExhausted === false
+  return !reuse.isExhausted
 }
 
 function ignore(): void {}

@@ -6,7 +6,7 @@
  * records that the receiver lacks.
  *
  * Failure model: after a broken connection or a timeout, the transfer resumes at the chunk that the receiver names. It is
- * abandoned after `ATTEMPTS_MAX` consecutive attempts without progress. A resumable transfer that has made progress waits
+ * abandoned after `ATTEMPTS_MAX` consecutive attempts without progress. A transfer that has made progress waits
  * longer, because the receiver may be restarting.
  */
 
@@ -41,7 +41,7 @@ const PROMPT_ANSWER_MS = 100
 const KEEPALIVE_MS = 1_000
 const ATTEMPTS_MAX = 30
 const ATTEMPT_PAUSE_MS = 200
-/** How long a resumable transfer waits for its receiver. Meanwhile the engine snapshot keeps overwritten data on disk. */
+/** How long a transfer that has made progress waits for its receiver. Meanwhile the engine snapshot keeps overwritten data on disk. */
 export const RESUME_TIMEOUT_MS = 10 * 60_000
 /**
  * The timeout for sending a message, writing it to the receiver's engine and receiving the reply. Retrying is harmless:
@@ -78,8 +78,8 @@ export type SnapshotTarget = {
   readonly number: number
   /** A term in which the sender leads. */
   readonly term: Term
-  /** Set if the receiver supports resumable transfers. The size is an estimate, for its progress reports. */
-  readonly resumable?: { readonly totalBytes: number } | undefined
+  /** An estimate of the snapshot's size, for the receiver's progress reports. */
+  readonly totalBytes: number
 }
 
 type SenderPhase =
@@ -164,8 +164,7 @@ class Transfer {
       if (outcome.name === 'ended') return outcome.index
       // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
-      if (failures === 0 && this.#target.resumable !== undefined)
-        resumeByMs = clock.monotonicMs() + RESUME_TIMEOUT_MS
+      if (failures === 0) resumeByMs = clock.monotonicMs() + RESUME_TIMEOUT_MS
       // Abandon the transfer if the receiver is short of space. It estimates a snapshot's size from the leader's current data, so
       // after deletes it would accept this older, larger snapshot.
       if (failures > 0 && isReceiverFull?.() === true) break
@@ -197,13 +196,8 @@ class Transfer {
 
   /** Returns null if the receiver has no use for this snapshot. */
   async #open(): Promise<codec.OpenReply | null | 'retry'> {
-    const { term, resumable } = this.#target
-    const begin = { id: this.#id, term, applied: this.#state.encoded }
-    if (resumable === undefined) {
-      const body = await this.#request(RequestKind.snapshotBegin, (writer) => codec.writeBegin(writer, begin))
-      return body === null ? 'retry' : { nextOrdinal: body.varint(), mustCompare: false }
-    }
-    const open = { ...begin, ...resumable }
+    const { term, totalBytes } = this.#target
+    const open = { id: this.#id, term, applied: this.#state.encoded, totalBytes }
     const body = await this.#request(RequestKind.snapshotOpen, (writer) => codec.writeOpen(writer, open))
     return body === null ? 'retry' : codec.readOpenReply(body)
   }

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
-import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
+import { bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { type LogIndex, makeLogIndex } from '../../base/log-entry.ts'
@@ -74,13 +74,6 @@ export class StagingArea {
   deleteSpan(epoch: number, span: KeySpan): Promise<void> {
     const ranges = engineRangesOf(epochsOf(epoch), span)
     return this.#host.write(ranges.map((range) => ({ kind: 'deleteRange', ...range })))
-  }
-
-  /** The staged values of the first of `keys`, at least one. */
-  get(epoch: number, keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]> {
-    const staged = makeEngineKeys(epochsOf(epoch))
-    const engineKeys = keys.map((key) => staged.of(key))
-    return this.#host.engine.getMany(engineKeys, true)
   }
 
   page(epoch: number, span: KeySpan, limits: PageLimits): Promise<RecordPage> {

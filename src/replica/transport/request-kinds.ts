@@ -1,11 +1,12 @@
-/** Numbers of the requests and notices between nodes (docs/internals/formats/peer-frames.md); part of the wire format. */
+/**
+ * Numbers of the requests and notices between nodes (docs/internals/formats/peer-frames.md); part of the wire format.
+ * Requests 1 and 6 are retired; never reuse the numbers.
+ */
 export const RequestKind = {
-  snapshotBegin: 1,
   snapshotChunk: 2,
   snapshotEnd: 3,
   sendState: 4,
   followerAhead: 5,
-  snapshotUpdate: 6,
   snapshotOpen: 7,
   snapshotCompare: 8,
   snapshotStatus: 9,

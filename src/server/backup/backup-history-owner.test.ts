@@ -37,7 +37,6 @@ function ownerOf(
     disk: {} as Disk,
     logger: { info: () => undefined } as unknown as Logger,
     clusterId: () => CLUSTER,
-    isSupported: async () => true,
     submit: async ({ kind }) => (kind === 'readHistory' ? RECORD : write()),
     hasDiverged: async () => hasDiverged,
     members: () => [1],

@@ -61,8 +61,6 @@ type OwnerParts = {
   readonly logger: Logger
   readonly manifests?: ManifestCache
   readonly clusterId: () => string
-  /** Whether the cluster version allows the history record. */
-  readonly isSupported: () => Promise<boolean>
   readonly submit: (command: HistoryCommand) => Promise<HistoryRecord | null>
   /** Whether the group's log is known to lack the entry `after`, or to have another in its place. Null if it is unavailable. */
   readonly hasDiverged: (request: FetchRequest) => Promise<boolean | null>
@@ -71,7 +69,7 @@ type OwnerParts = {
   readonly recovery: () => number
   /** Whether every group has a quorum. */
   readonly areGroupsAvailable: () => Promise<boolean>
-  /** This node's report, and then those of its reachable peers if the cluster version allows it. */
+  /** This node's report, and then those of its reachable peers. */
   readonly directories: () => Promise<readonly DirectoryReport[]>
 }
 
@@ -86,7 +84,6 @@ export class HistoryOwner {
   constructor(parts: OwnerParts) {
     this.#parts = {
       ...parts,
-      isSupported: () => this.#untilStopped(parts.isSupported),
       submit: (command) => this.#untilStopped(() => parts.submit(command)),
     }
   }
@@ -110,10 +107,9 @@ export class HistoryOwner {
     return this.#latest
   }
 
-  /** The ID of the current history, without checking any store. Null if the cluster version has no history record. */
-  async currentId(): Promise<string | null> {
-    const { isSupported, submit } = this.#parts
-    return (await isSupported()) ? this.#describe(await submit({ kind: 'readHistory' })).id : null
+  /** The ID of the current history, without checking any store. */
+  async currentId(): Promise<string> {
+    return this.#describe(await this.#parts.submit({ kind: 'readHistory' })).id
   }
 
   /** Call before writing to the store. A backup needs a new token, which no earlier copy of the data has. */
@@ -147,8 +143,7 @@ export class HistoryOwner {
     const { clock, random, disk, logger, submit, clusterId, members } = this.#parts
     // List first, so that the record has the token of every listed backup that this cluster took.
     const backups = await listBackups(source.store, this.#parts.manifests)
-    const isSupported = await this.#parts.isSupported()
-    const record = isSupported ? await submit({ kind: 'readHistory' }) : null
+    const record = await submit({ kind: 'readHistory' })
     const reports = await this.#parts.directories()
     const sites = reports.map(({ site }) => site)
     const recordedRecovery = record?.clusterId === clusterId() ? (record.recovery ?? 0) : 0
@@ -158,8 +153,7 @@ export class HistoryOwner {
     const recorded = record?.directories ?? []
     const directories = directoriesToRecord(members(), recorded, reports)
     const own = manifestsOf(backups, current.id)
-    const isCopied =
-      current.stamp === null ? isSupported && areNewerThanBackup(own, reports) : areCopies(recorded, reports)
+    const isCopied = current.stamp === null ? areNewerThanBackup(own, reports) : areCopies(recorded, reports)
     let reason: string | null = isCopied ? BRANCH_REASONS.copied : null
     if (recovery > recordedRecovery) {
       // Branch only after the recovery, which may need the current history to restore a group.
@@ -173,13 +167,6 @@ export class HistoryOwner {
         this.#claimed.get(source.store.location) === current.id
           ? BRANCH_REASONS.takenOver
           : BRANCH_REASONS.diverged
-    if (!isSupported) {
-      if (reason === null) return current
-      throw storageError('clusterVersionTooLow', {
-        message: `cannot continue the backups in ${source.store.location}: ${reason}`,
-        hint: 'Finish the upgrade, so that the cluster can begin a new history, or use another location.',
-      })
-    }
     const isRecorded = current.stamp !== null && isDeepStrictEqual(recorded, directories)
     if (reason === null && isRecorded && !needsToken) return current
     const token = randomHex(random, 6)

@@ -19,7 +19,6 @@ import type { Transport } from '../../replica/transport/transport.ts'
 import type { ChangesSince } from '../../storage/backup/write-group.ts'
 import type { RunRecord } from '../../storage/objects/run-records.ts'
 import type { FrozenState } from './frozen-state.ts'
-import { readLegacyPages } from './legacy-pages.ts'
 import { type Contents, decodePages, partOf, Step } from './state-codec.ts'
 
 /** How long to retry while the other node is unreachable. No timeout limits a wait for the copy rate. */
@@ -34,8 +33,6 @@ export type RemoteStateWorld = {
   readonly clock: Clock
   readonly transport: Pick<Transport, 'request' | 'isConnected'>
   readonly streams: ByteStreams
-  /** See `FEATURE_VERSIONS.byteStreams`. */
-  readonly hasStreams: () => boolean
   readonly replicasOf: (group: GroupId) => readonly ReplicaId[]
   readonly isStopping: () => boolean
 }
@@ -46,8 +43,6 @@ export async function freezeRemote(
   group: GroupId,
   signal: CancelSignal,
 ): Promise<FrozenState> {
-  // Decide before the freeze: a node that runs an earlier release at that time knows no stream with the state's handle.
-  const isStreamed = world.hasStreams()
   let failure: StorageError = storageError('groupUnavailable', {
     message: `backup failed: no replica of group ${group} is reachable`,
   })
@@ -58,7 +53,7 @@ export async function freezeRemote(
         writer.varint(group)
       })
       if (answer === null) continue
-      return new RemoteState(world, replica, answer, { isStreamed, signal })
+      return new RemoteState(world, replica, answer, signal)
     } catch (error) {
       failure = toStorageError(error)
     }
@@ -66,20 +61,18 @@ export async function freezeRemote(
   throw failure
 }
 
-type Reading = { readonly isStreamed: boolean; readonly signal: CancelSignal }
-
 class RemoteState implements FrozenState {
   readonly encoded: string
   readonly digest: string
   readonly #world: RemoteStateWorld
   readonly #server: ReplicaId
   readonly #handle: number
-  readonly #reading: Reading
+  readonly #signal: CancelSignal
   #pass = 0
   #timer: Timer
 
-  constructor(world: RemoteStateWorld, server: ReplicaId, answer: ByteReader, reading: Reading) {
-    this.#reading = reading
+  constructor(world: RemoteStateWorld, server: ReplicaId, answer: ByteReader, signal: CancelSignal) {
+    this.#signal = signal
     this.#world = world
     this.#server = server
     this.#handle = answer.varint()
@@ -89,20 +82,16 @@ class RemoteState implements FrozenState {
   }
 
   pages(): AsyncGenerator<readonly KeyValue[]> {
-    if (this.#reading.isStreamed) return this.#read('records') as AsyncGenerator<readonly KeyValue[]>
-    const pass = ++this.#pass
-    return readLegacyPages((page) => this.#ask(Step.page, pass, page))
+    return this.#read('records') as AsyncGenerator<readonly KeyValue[]>
   }
 
   readonly changesSince: ChangesSince = async (applied, recordsMax) => {
-    if (!this.#reading.isStreamed) return null
     const answer = await this.#ask(Step.changes, applied, recordsMax)
     return answer.u8() === 0 ? null : this.#read('changes')
   }
 
   /** If the request is lost, the server keeps tracking from an earlier state, which only adds keys to the next changes. */
   readonly commit = async (keysMax: number): Promise<void> => {
-    if (!this.#reading.isStreamed) return
     const request = (writer: ByteWriter): void => this.#write(writer, Step.commit, keysMax)
     await ask(this.#world, this.#server, request).catch(() => undefined)
   }
@@ -119,7 +108,7 @@ class RemoteState implements FrozenState {
 
   /** Numbers the pass when its first page is requested, because the server ends all passes with a lower number. */
   async *#read(contents: Contents): AsyncGenerator<readonly RunRecord[]> {
-    const options = { part: partOf(++this.#pass, contents), retryMs: RETRY_MS, signal: this.#reading.signal }
+    const options = { part: partOf(++this.#pass, contents), retryMs: RETRY_MS, signal: this.#signal }
     yield* decodePages(this.#world.streams.read(this.#server, this.#handle, options))
     // The states of all groups stay open until the backup ends, and each would hold a window of bytes. If this request is lost, one does.
     const request = (writer: ByteWriter): void => this.#write(writer, Step.received, options.part)

@@ -3,10 +3,9 @@
  *
  *   request  = step u8, then
  *     0 freeze:   group varint
- *     1 page:     below cluster version 11 (legacy-pages.ts)
+ *     1           retired; never reuse the number
  *     2 check:    handle varint                    (fails on known corruption; also a keepalive)
  *     3 close:    handle varint
- *   and from cluster version 11
  *     4 changes:  handle varint, applied record bytes, record limit varint   (prepares the changes since that state)
  *     5 commit:   handle varint, records varint    (the state is backed up)
  *     6 received: handle varint, part varint       (the reader has the whole part, so the sender can free its window)
@@ -25,7 +24,7 @@ import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { RecordJoiner, type RunRecord, writeRecord } from '../../storage/objects/run-records.ts'
 
-export const Step = { freeze: 0, page: 1, check: 2, close: 3, changes: 4, commit: 5, received: 6 } as const
+export const Step = { freeze: 0, check: 2, close: 3, changes: 4, commit: 5, received: 6 } as const
 
 export type Contents = 'records' | 'changes'
 

@@ -9,14 +9,12 @@ import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { ByteStreams } from '../../replica/stream/byte-streams.ts'
-import type { CopyPacer } from '../../replica/stream/copy-pacer.ts'
 import { GeneratedSource } from '../../replica/stream/generated-source.ts'
 import { writeDone, writeError } from '../../replica/stream/stream-codec.ts'
 import type { ServedStream, StreamSource } from '../../replica/stream/stream-server.ts'
 import type { Respond } from '../../replica/transport/transport.ts'
 import type { RunRecord } from '../../storage/objects/run-records.ts'
 import type { FrozenState } from './frozen-state.ts'
-import { LegacyPageServer } from './legacy-pages.ts'
 import { contentsOf, encodePage, Step } from './state-codec.ts'
 
 /** The idle timeout. A reader sends a keepalive every 30 seconds. */
@@ -27,7 +25,6 @@ type ServedState = {
   readonly state: FrozenState
   readonly stream: ServedStream
   readonly pages: GeneratedSource
-  readonly legacyPages: LegacyPageServer
   /** The result of the last request for the changes. */
   changes: AsyncIterable<readonly RunRecord[]> | null
 }
@@ -35,7 +32,6 @@ type ServedState = {
 export type StateServerWorld = {
   readonly clock: Clock
   readonly streams: ByteStreams
-  readonly pacer: CopyPacer
   /** See `MemoryLeases.charge`. */
   readonly charge: (bytes: number) => void
 }
@@ -78,11 +74,9 @@ export class StateServer {
       throw storageError('groupUnavailable', {
         message: 'the frozen state has expired, or its node has restarted',
       })
-    const { state, stream, pages, legacyPages } = served
+    const { state, stream, pages } = served
     stream.touch()
     switch (step) {
-      case Step.page:
-        return legacyPages.answer(body.varint(), body.varint())
       case Step.check:
         await state.assertSound()
         return () => {}
@@ -103,24 +97,22 @@ export class StateServer {
   }
 
   async #freeze(id: GroupId): Promise<Answer> {
-    const { streams, pacer } = this.#world
+    const { streams } = this.#world
     const freezing = streams.isStopped || this.#served.size >= STATES_MAX ? null : this.#freezeHere(id)
     if (freezing === null)
       throw storageError('groupUnavailable', { message: `this node cannot serve a snapshot of group ${id}` })
     const state = await freezing
-    const legacyPages = new LegacyPageServer(state, pacer)
     const pages = new GeneratedSource((part) => this.#encode(served, part))
     const source: StreamSource = {
       read: (part, offset, bytes) => pages.read(part, offset, bytes),
       close: async () => {
         this.#served.delete(served.stream.handle)
-        await Promise.all([pages.close(), legacyPages.close()]).finally(() => state.close())
+        await pages.close().finally(() => state.close())
       },
     }
     const served: ServedState = {
       state,
       pages,
-      legacyPages,
       changes: null,
       stream: streams.serve(source, IDLE_MS),
     }

@@ -2,7 +2,6 @@
  * A node's part in automatic balancing (docs/operations/scaling.md). Every node reports to the control leader, carries out
  * leadership transfers and deletes replicas that have moved away. The control leader also runs the `Balancer`.
  */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
@@ -64,8 +63,6 @@ export class BalanceService {
 
   status(): BalanceStatus {
     const none = { mode: this.#options.mode, unreachable: [] }
-    if (this.#node.upgrade.clusterVersion < FEATURE_VERSIONS.balancing)
-      return { ...none, state: 'off', detail: `requires cluster version ${FEATURE_VERSIONS.balancing}` }
     return (
       this.#recentRequest?.status ?? {
         ...none,
@@ -83,9 +80,9 @@ export class BalanceService {
   }
 
   #runRound(): void {
-    const { cluster, upgrade, control, world, isStopping } = this.#node
+    const { cluster, control, world, isStopping } = this.#node
     const { catalog } = cluster
-    if (catalog === null || isStopping || upgrade.clusterVersion < FEATURE_VERSIONS.balancing) return
+    if (catalog === null || isStopping) return
     if (catalog.nextReplicaMove !== undefined) void this.#deleteMovedReplicas(catalog)
     const group = this.#node.groupHere(CONTROL_GROUP)
     if (group?.isLeader !== true) {

@@ -8,7 +8,6 @@
 import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { showBytes, showText } from '../../base/display/show-bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { keySlotOwner } from '../../cluster/key-slots.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -77,7 +76,7 @@ export class CrossSlotCalls {
 
   #propose(...uses: readonly [SlotUse, SlotUse]): void {
     const router = this.#sources.routers()?.cluster ?? null
-    if (this.#isProposing || (router?.clusterVersion ?? 1) < FEATURE_VERSIONS.pinnedKeySlots) return
+    if (this.#isProposing) return
     const [one, other] = uses.map(describe)
     const example = one === other ? `several slots of ${one}` : `${one} and ${other}`
     this.#isProposing = true

@@ -78,7 +78,6 @@ test('the lease ends a pause, and later positions and pins are outside the cut',
     transport: { handle: () => {}, request: () => assert.fail(), isConnected: () => false },
     groupHere: (id) => (id === led ? (group as unknown as AnyGroup) : null),
     replicasOf: () => [],
-    isSupported: () => true,
   })
   assert.deepEqual([await cuts.pause([led, leaderless], 0), pauses], [null, 0])
   const paused = (await cuts.pause([led], 0)) ?? assert.fail()

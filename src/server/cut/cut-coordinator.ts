@@ -42,8 +42,6 @@ export type CutWorld = {
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
   readonly groupHere: (group: GroupId) => AnyGroup | null
   readonly replicasOf: (group: GroupId) => readonly ReplicaId[]
-  /** Whether the cluster version allows pause requests. If not, only the groups that this node leads can pause. */
-  readonly isSupported: () => boolean
 }
 
 export type PausedGroups = {
@@ -83,7 +81,7 @@ export class CutCoordinator {
 
   /** Whether a caller without a cut should try again. If not, it keeps its result and reports `NO_CUT`. */
   mayRetry(retries: number): boolean {
-    return retries < RETRIES_MAX && this.#world.isSupported()
+    return retries < RETRIES_MAX
   }
 
   /** Resolves to null unless all groups paused. The caller resumes each group as soon as it has read it. */
@@ -118,10 +116,10 @@ export class CutCoordinator {
 
   /** Takes the first replica that answers as leader, so that an unresponsive follower costs no timeout. */
   async #findLeader(group: GroupId): Promise<Leader | null> {
-    const { transport, replicasOf, isSupported } = this.#world
+    const { transport, replicasOf } = this.#world
     const probe = { step: PauseStep.probe, group, cut: 0 }
     const local = await this.#send(null, probe)
-    if (local !== null || !isSupported()) return local
+    if (local !== null) return local
     const peers = replicasOf(group).filter((peer) => transport.isConnected(peer))
     return new Promise((resolve) => {
       const probes = peers.map((peer) => this.#send(peer, probe).then((leader) => leader && resolve(leader)))

@@ -7,7 +7,6 @@
 
 import { BUCKET_COUNT } from '../../base/buckets.ts'
 import { showDuration, showSize } from '../../base/display/show-quantity.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { QueryTotals } from '../../dashboard/state.ts'
 import { CLOCK_SET_BACK, SATURATION } from '../alerts/alert-rules.ts'
@@ -306,9 +305,7 @@ function upgradeWarnings(statuses: readonly NodeStatus[]): readonly Warning[] {
     warnings.push({
       what: `value size limits differ: ${nodes.map(({ nodeId, maxValueBytes }) => `${nodeId} ${showSize(maxValueBytes)}`).join(', ')}`,
       action:
-        version < FEATURE_VERSIONS.valueLimit
-          ? 'At cluster version 1, this can make replicas diverge. Finish the upgrade, or restart the nodes with the same legacy-max-value-size.'
-          : 'Whether a large write succeeds depends on the node that receives it. Set the same max-value-size on every node.',
+        'Whether a large write succeeds depends on the node that receives it. Set the same max-value-size on every node.',
     })
   return warnings
 }

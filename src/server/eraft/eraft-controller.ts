@@ -4,7 +4,6 @@
  * step is therefore idempotent.
  */
 
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot, moveOfSlot, type NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply, Configuration } from '../../cluster/cluster-machine.ts'
@@ -80,10 +79,6 @@ export class EraftController {
       if (known !== undefined && known.founding === null) continue
       if (known !== undefined) return 'again'
       const isNext = gid === catalog.nextGroup
-      if (!isNext && (this.#sources.router()?.clusterVersion ?? 1) < FEATURE_VERSIONS.chosenGroupNumber)
-        return refusal(
-          `below cluster version ${FEATURE_VERSIONS.chosenGroupNumber} groups are numbered consecutively, and the next is ${catalog.nextGroup}`,
-        )
       // The request ID derives from the group, so that a retry through any node is the same request.
       const request = REQUESTS_FROM + gid
       const added = await this.#ask(

@@ -35,7 +35,6 @@ function viewWith(changes: Partial<ClusterSources>) {
   const sources: ClusterSources = {
     self: one,
     isConnected: () => true,
-    supportsVersion: () => true,
     leaderOf: () => ({ leader: two, term: 7 }),
     groups: new Map(),
   }

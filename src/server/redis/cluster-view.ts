@@ -1,5 +1,4 @@
 /** This node's view of the cluster, in the terms of the Redis Cluster protocol (redis/cluster-view.ts). */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog, Endpoint, NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterNode, ClusterShard, ClusterView } from '../../redis/cluster-view.ts'
@@ -8,8 +7,6 @@ import type { AnyGroup } from '../../replica/group/group-factory.ts'
 export type ClusterSources = {
   readonly self: ReplicaId
   readonly isConnected: (replica: ReplicaId) => boolean
-  /** Whether the node is known to support the cluster version. */
-  readonly supportsVersion: (node: NodeId, version: number) => boolean
   /** Null: the leader is unknown. */
   readonly leaderOf: (group: GroupId) => { readonly leader: ReplicaId; readonly term: number } | null
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
@@ -20,13 +17,12 @@ export type ClusterSources = {
 const REPLICA_DIGITS = 8
 
 export function buildClusterView(catalog: Catalog, sources: ClusterSources): ClusterView {
-  const { self, isConnected, supportsVersion, leaderOf, groups, announced } = sources
+  const { self, isConnected, leaderOf, groups, announced } = sources
   const describe = ({ replicaId, nodeId, redis, peer }: NodeRecord): ClusterNode => ({
     id: clusterNodeId(catalog.clusterId, replicaId),
     ...(announced?.get(nodeId) ?? redis),
     peerPort: peer.port,
     isConnected: replicaId === self || isConnected(replicaId),
-    mayLackSentinel: replicaId !== self && !supportsVersion(nodeId, FEATURE_VERSIONS.sentinel),
   })
   const nodes = new Map(catalog.nodes.map((node) => [node.replicaId, describe(node)]))
   const shards: ClusterShard[] = []

@@ -11,7 +11,6 @@
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -43,7 +42,6 @@ export type PeerSpaceSources = {
   readonly transport: Transport
   readonly budget: Pick<DiskBudget, 'latest' | 'shortage'>
   readonly groups: () => readonly AnyGroup[]
-  readonly clusterVersion: () => number
 }
 
 export class PeerSpace {
@@ -109,13 +107,13 @@ export class PeerSpace {
 
   /** Call after every measurement. */
   update(): void {
-    const { clock, transport, groups, clusterVersion } = this.#sources
+    const { clock, transport, groups } = this.#sources
     const nowMs = clock.monotonicMs()
     for (const [peer, { expiresMs }] of this.#reports) if (expiresMs <= nowMs) this.#reports.delete(peer)
     this.#decide()
     const hasChanged = this.#level !== this.#sentLevel
     const hasSpace = this.#level === Level.available && groups().every((group) => this.acceptsSnapshot(group))
-    if ((!hasChanged && hasSpace) || clusterVersion() < FEATURE_VERSIONS.peerSpace) return
+    if (!hasChanged && hasSpace) return
     this.#sentLevel = this.#level
     const peers = groups().flatMap((group) =>
       allMembers(membershipOf(group)).filter((id) => id !== group.raft.id),
@@ -169,7 +167,7 @@ export class PeerSpace {
 
   /** The size of the leader's replica. Until the leader has reported it, nothing is assumed to fit. */
   #leaderBytes({ id, raft }: AnyGroup): number {
-    if (raft.leader === raft.id || this.#sources.clusterVersion() < FEATURE_VERSIONS.peerSpace) return 0
+    if (raft.leader === raft.id) return 0
     const report = raft.leader === null ? undefined : this.replicaOf(id, raft.leader)
     return report?.dataBytes ?? Number.POSITIVE_INFINITY
   }

@@ -83,8 +83,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
       onChecked: (shortage) => this.#onChecked(shortage),
     })
     const { budget } = this.monitor
-    const clusterVersion = (): number => node.upgrade.clusterVersion
-    this.#peers = new PeerSpace({ clock, transport: node.transport, budget, groups, clusterVersion })
+    this.#peers = new PeerSpace({ clock, transport: node.transport, budget, groups })
     const measure = (): Promise<void> => this.monitor.check()
     this.#reclaimer =
       engineSpace === undefined

@@ -7,7 +7,7 @@
  * Failure model: nothing is persisted but the version entry. Any control leader polls the members again.
  */
 import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
-import type { NodeId, ReplicaId } from '../../base/ids.ts'
+import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -129,15 +129,6 @@ export class UpgradeService {
   stop(): void {
     this.#isStopped = true
     this.#task?.cancel()
-  }
-
-  /**
-   * Whether the member supports `version`. Above the cluster version, the result comes from the last poll and is false for a
-   * member that did not answer.
-   */
-  memberSupports(member: NodeId, version: number): boolean {
-    if (version <= this.#clusterVersion) return true
-    return (this.#members.find(({ nodeId }) => nodeId === member)?.supported?.max ?? 0) >= version
   }
 
   status(): UpgradeStatus {

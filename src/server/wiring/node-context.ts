@@ -159,7 +159,6 @@ export class NodeContext {
       transport: this.transport,
       groupHere: (group) => this.groupHere(group),
       replicasOf: (group) => this.cluster.replicasOf(group),
-      isSupported: () => this.upgrade.clusterVersion >= FEATURE_VERSIONS.consistentCuts,
     })
   }
 

@@ -2,7 +2,6 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { readLastBackup } from '../../storage/backup/last-backup.ts'
 import { ManifestCache } from '../../storage/backup/manifest-cache.ts'
@@ -29,8 +28,6 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
     replicasOf: (group) => node.cluster.replicasOf(group),
     isStopping: () => node.isStopping,
     streams: node.byteStreams,
-    pacer: node.copyPacer,
-    hasStreams: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.byteStreams,
     charge: (bytes) => node.workingMemory.charge(bytes),
     tracker: backup?.to
       ? new ChangeTracker(node.world, {
@@ -43,9 +40,6 @@ export function wireFrozenStates(node: NodeContext): FrozenStates {
 
 function wireHistory(node: NodeContext, source: () => LogSource, manifests: ManifestCache): HistoryOwner {
   const { clock, random, disk, logger } = node.world
-  const isSupported = (): boolean =>
-    Math.max(node.upgrade.clusterVersion, node.groupHere(CONTROL_GROUP)?.store.applied.machineVersion ?? 0) >=
-    FEATURE_VERSIONS.backupHistory
   return new HistoryOwner({
     clock,
     random,
@@ -53,15 +47,9 @@ function wireHistory(node: NodeContext, source: () => LogSource, manifests: Mani
     logger,
     manifests,
     clusterId: () => node.clusterId as string,
-    isSupported: async () => {
-      // A node that is replaying its WAL may not know the cluster version yet, so wait for a linearizable read.
-      if (!isSupported()) await submitControl(node.routers, { kind: 'read' }, false)
-      return isSupported()
-    },
     submit: async (command) =>
       ((await submitControl(node.routers, command, command.kind === 'changeHistory')) as HistoryReply).record,
     hasDiverged: async (request) => {
-      if (node.upgrade.clusterVersion < FEATURE_VERSIONS.archive) return false
       const { kind } = await source().fetch(request)
       const exists =
         request.group === CONTROL_GROUP ||
@@ -79,7 +67,7 @@ function wireHistory(node: NodeContext, source: () => LogSource, manifests: Mani
     },
     directories: async () => {
       const own = await reportDirectory(node)
-      return own === null ? [] : [own, ...(isSupported() ? await source().peerDirectories() : [])]
+      return own === null ? [] : [own, ...(await source().peerDirectories())]
     },
   })
 }
@@ -144,15 +132,13 @@ export function wireArchive(
   const { clock, logger, backups: world } = node.world
   const options = node.options.backup ?? NO_SCHEDULE
   const { to, archive } = options
-  const isSupported = (): boolean => node.upgrade.clusterVersion >= FEATURE_VERSIONS.archive
   const hasSpace = (): boolean =>
     space.monitor.budget.latest === null || space.availableBytes >= AVAILABLE_BYTES_MIN
   const limitBytes = node.options.memory?.measure().limitBytes ?? Number.POSITIVE_INFINITY
   const hold = new LogHold({
     clock,
     groups: () => node.host?.groups.values() ?? [],
-    // Also retain entries during startup, because the cluster version is unknown while the replicas recover.
-    mayHold: () => (isSupported() || !node.isServing) && hasSpace(),
+    mayHold: hasSpace,
     bytesMax: () => archive?.heldBytesMax ?? heldBytesMax(limitBytes, node.workingMemory.entryBytesMax()),
   })
   const source = new LogSource({
@@ -181,11 +167,7 @@ export function wireArchive(
     backups,
     control: () => node.groupHere(CONTROL_GROUP),
     history: backups.history,
-    blocker: () => {
-      if (!isSupported())
-        return `log archiving needs cluster version ${FEATURE_VERSIONS.archive}; finish the upgrade`
-      return node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null
-    },
+    blocker: () => (node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null),
   })
   return source
 }

@@ -1,6 +1,5 @@
 /** Connects a node's collection service to its groups and routers. */
 
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { departingVoters } from '../../cluster/replica-moves.ts'
 import { UNLIMITED_MEMORY } from '../../env/memory.ts'
 import { CollectionService } from '../collections/collection-service.ts'
@@ -53,11 +52,8 @@ function wireIndexCopies(node: NodeContext, space: SpaceService): IndexCopies | 
     ...world,
     transport,
     streams: node.byteStreams,
-    pacer: node.copyPacer,
-    hasStreams: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.byteStreams,
     storage: world.indexStorage,
     availableBytes: () => space.availableBytes,
-    isSupported: () => node.upgrade.clusterVersion >= FEATURE_VERSIONS.indexCopies,
     peers: () => node.reachable().filter((peer) => peer !== node.self && transport.isResponsive(peer)),
   })
 }

@@ -1,6 +1,5 @@
 /** Connects the control plane of a node: membership, bootstrap and slot moves. */
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { NodeFacts } from '../../cluster/catalog.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
@@ -76,9 +75,7 @@ export function wireMoves(node: NodeContext, warmth: WarmthProbe): MoveService {
     self,
     groupHere: (group) => node.groupHere(group),
     replicasOf: (group) =>
-      node.upgrade.clusterVersion < FEATURE_VERSIONS.warmViews
-        ? []
-        : node.cluster.replicasOf(group).filter((one) => one === self || transport.isConnected(one)),
+      node.cluster.replicasOf(group).filter((one) => one === self || transport.isConnected(one)),
   })
   return new MoveService({
     clock: node.world.clock,

@@ -172,7 +172,6 @@ function clusterView(node: NodeContext): ClusterView | null {
   return buildClusterView(catalog, {
     self: node.self as ReplicaId,
     isConnected: (replica) => node.transport.isConnected(replica),
-    supportsVersion: (nodeId, version) => node.upgrade.memberSupports(nodeId, version),
     leaderOf: (group) => node.routers?.keys.leaderOf(group) ?? null,
     groups: node.host?.groups ?? new Map(),
     announced: node.options.announcedRedis,

@@ -24,7 +24,6 @@ import {
   HELLO_BYTES_MAX,
   makeFrame,
 } from '../../../src/replica/transport/frame.ts'
-import { readPage, writePage } from '../../../src/server/backup/legacy-pages.ts'
 import {
   readReply,
   readRequest,
@@ -115,11 +114,11 @@ const FROZEN_STATE: Format = {
       written((writer) => {
         if (random.chance(0.5)) return writeError(writer, storageError('groupUnavailable'))
         writeDone(writer)
-        writePage(writer, [{ key: 'key', value: 'value' }])
+        writer.varint(1)
       }),
     ),
   check(input) {
-    const read = (): unknown => readPage(readOutcome(new ByteReader(bytesToBuffer(input))))
+    const read = (): unknown => readOutcome(new ByteReader(bytesToBuffer(input))).varint()
     // A `StorageError` is the peer's error, correctly decoded.
     return unlessRejected(MalformedBytes, () => unlessRejected(StorageError, read) ?? true) !== undefined
   },
@@ -180,15 +179,20 @@ export const PEER_FORMATS: readonly Format[] = [
     (answer, writer) => writeProposalAnswer(writer, answer),
     readProposalAnswer,
   ),
-  codec<snapshot.RaftSnapshotBegin>(
+  codec<snapshot.RaftSnapshotOpen>(
     'snapshot headers',
-    (random) => ({ id: SNAPSHOT_ID, term: makeTerm(1), applied: corpus.randomApplied(random) }),
-    (begin, writer) =>
-      snapshot.writeBegin(writer, { ...begin, applied: encodeApplied(decodeApplied(begin.applied)) }),
+    (random) => ({
+      id: SNAPSHOT_ID,
+      term: makeTerm(1),
+      applied: corpus.randomApplied(random),
+      totalBytes: 1,
+    }),
+    (open, writer) =>
+      snapshot.writeOpen(writer, { ...open, applied: encodeApplied(decodeApplied(open.applied)) }),
     (reader) => {
-      const begin = snapshot.readBegin(reader)
-      decodeApplied(begin.applied)
-      return begin
+      const open = snapshot.readOpen(reader)
+      decodeApplied(open.applied)
+      return open
     },
   ),
   codec<snapshot.RaftSnapshotChunk>(

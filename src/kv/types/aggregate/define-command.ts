@@ -1,7 +1,6 @@
 /** Compact command table rows for the data types. */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandDocs, CommandFlag, CommandInfo, KeyPositions } from '../../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../../command-spec.ts'
 import { parseInteger } from '../../numbers/integers.ts'
@@ -66,14 +65,10 @@ export function plainCommandGroup(group: CommandDocs['group'], category: string)
 }
 
 /** For commands that use the early exits of control-flow.ts. */
-export function commandGroup(
-  group: CommandDocs['group'],
-  category: string,
-  minimumVersion: number = FEATURE_VERSIONS.aggregates,
-): Define {
+export function commandGroup(group: CommandDocs['group'], category: string): Define {
   const define = plainCommandGroup(group, category)
   return (...row) => {
     const { info, execute } = define(...row)
-    return { info, execute: guarded(execute), minimumVersion }
+    return { info, execute: guarded(execute) }
   }
 }

@@ -1,12 +1,11 @@
 /** The command table rows of geospatial indexes, which are sorted sets. */
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { commandGroup, GROW, keysAt, READ } from '../aggregate/define-command.ts'
 import { geoadd, geodist, geohash, geopos } from './positions.ts'
 import { geosearch } from './search.ts'
 import { radiusKeys } from './search-arguments.ts'
 
-const define = commandGroup('geo', '@geo', FEATURE_VERSIONS.geo)
+const define = commandGroup('geo', '@geo')
 const EACH = 'O(1) per member'
 const AREA = 'O(log N + M) for M members near the area'
 const MAY_STORE = { ...keysAt(1, 1), findKeys: radiusKeys }

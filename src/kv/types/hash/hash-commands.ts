@@ -1,7 +1,6 @@
 /** The command table rows of the hash commands. */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import {
@@ -16,8 +15,7 @@ import { hexpire, hgetdel, hgetex, hpersist, hsetex, httl } from './expiring-fie
 import { hdel, hgetall, hincrby, hincrbyfloat, hmget, hscan, hset, hsetnx, openHash } from './hashes.ts'
 import { hrandfield } from './random-fields.ts'
 
-const define = commandGroup('hash', '@hash', 1)
-const expiring = commandGroup('hash', '@hash', FEATURE_VERSIONS.fieldExpiry)
+const define = commandGroup('hash', '@hash')
 const ONE = 'O(1)'
 const EACH = 'O(N) in the number of fields'
 const ALL = 'O(N) in the size of the hash'
@@ -84,16 +82,16 @@ export const HASH_COMMANDS: readonly KvCommandSpec[] = [
     ],
     hscan,
   ),
-  expiring('hexpire', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields after some seconds.'], hexpire),
-  expiring('hpexpire', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields after some milliseconds.'], hexpire),
-  expiring('hexpireat', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields at a Unix time.'], hexpire),
-  expiring('hpexpireat', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields at a Unix time in ms.'], hexpire),
-  expiring('hpersist', -5, WRITE_FAST, ['7.4.0', TIMED, 'Removes the expiry of fields.'], hpersist),
-  expiring('httl', -5, READ_FAST, ['7.4.0', EACH, 'Returns the TTL of fields in seconds.'], httl),
-  expiring('hpttl', -5, READ_FAST, ['7.4.0', EACH, 'Returns the TTL of fields in milliseconds.'], httl),
-  expiring('hexpiretime', -5, READ_FAST, ['7.4.0', EACH, 'Returns field expiries as Unix times.'], httl),
-  expiring('hpexpiretime', -5, READ_FAST, ['7.4.0', EACH, 'Returns field expiries as Unix ms.'], httl),
-  expiring('hgetex', -5, WRITE_FAST, ['8.0.0', TIMED, 'Returns fields and changes their expiry.'], hgetex),
-  expiring('hsetex', -6, GROW_FAST, ['8.0.0', TIMED, 'Sets fields and their expiry.'], hsetex),
-  expiring('hgetdel', -5, WRITE_FAST, ['8.0.0', EACH, 'Returns fields and deletes them.'], hgetdel),
+  define('hexpire', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields after some seconds.'], hexpire),
+  define('hpexpire', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields after some milliseconds.'], hexpire),
+  define('hexpireat', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields at a Unix time.'], hexpire),
+  define('hpexpireat', -6, WRITE_FAST, ['7.4.0', TIMED, 'Expires fields at a Unix time in ms.'], hexpire),
+  define('hpersist', -5, WRITE_FAST, ['7.4.0', TIMED, 'Removes the expiry of fields.'], hpersist),
+  define('httl', -5, READ_FAST, ['7.4.0', EACH, 'Returns the TTL of fields in seconds.'], httl),
+  define('hpttl', -5, READ_FAST, ['7.4.0', EACH, 'Returns the TTL of fields in milliseconds.'], httl),
+  define('hexpiretime', -5, READ_FAST, ['7.4.0', EACH, 'Returns field expiries as Unix times.'], httl),
+  define('hpexpiretime', -5, READ_FAST, ['7.4.0', EACH, 'Returns field expiries as Unix ms.'], httl),
+  define('hgetex', -5, WRITE_FAST, ['8.0.0', TIMED, 'Returns fields and changes their expiry.'], hgetex),
+  define('hsetex', -6, GROW_FAST, ['8.0.0', TIMED, 'Sets fields and their expiry.'], hsetex),
+  define('hgetdel', -5, WRITE_FAST, ['8.0.0', EACH, 'Returns fields and deletes them.'], hgetdel),
 ]

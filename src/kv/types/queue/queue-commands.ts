@@ -1,5 +1,4 @@
 /** The command table entries for queues. Only the commands that add are `denyoom`, so that a queue drains on a full disk. */
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandFlag } from '../../command-info.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { commandGroup, GROW, keysAt, READ, WRITE } from '../aggregate/define-command.ts'
@@ -10,8 +9,6 @@ import { qadd, qenqueue, qremove, qretry } from './jobs.ts'
 import { qcomplete, qrelease, qrenew, qstart } from './leases.ts'
 import { qfire, qschedule, qunschedule } from './schedules.ts'
 
-const { queues, queueControls } = FEATURE_VERSIONS
-const SCHEDULE_ARITY = 7
 /** The ACL categories are those of Redis, which has none for queues. */
 const KEYS = { ...keysAt(1, 1), categories: [] }
 
@@ -31,7 +28,7 @@ const ROWS: readonly Row[] = [
   ['qrelease', -6, WRITE, qrelease, 'Retries, defers or fails a leased job.'],
   ['qretry', 3, WRITE, qretry, 'Requeues a failed job.'],
   ['qremove', 3, WRITE, qremove, 'Deletes a job in any state.'],
-  ['qschedule', -SCHEDULE_ARITY, GROW, qschedule, 'Creates or updates a cron schedule.'],
+  ['qschedule', -7, GROW, qschedule, 'Creates or updates a cron schedule.'],
   ['qunschedule', 3, WRITE, qunschedule, 'Deletes a schedule.'],
   ['qfire', 5, GROW, qfire, 'Adds the job of a due schedule, and advances the schedule.'],
   ['qget', 3, READ, qget, 'Returns a job.'],
@@ -48,15 +45,12 @@ const CONTROL_ROWS: readonly Row[] = [
   ['qclear', 4, WRITE, qclear, 'Deletes a page of the jobs in a state.'],
 ]
 
-function specOf([name, arity, flags, run, summary]: Row, since: string, version: number): KvCommandSpec {
-  const define = commandGroup('queue', '', version)
-  const spec = define(`holdfast.${name}`, arity, flags, [since, 'O(log N) per job', summary], run, KEYS)
-  if (run !== qschedule) return spec
-  // A gateway of cluster version 5 refuses the options by their arity, so it never forwards this form.
-  return { ...spec, minimumVersion: (args) => (args.length > SCHEDULE_ARITY ? queueControls : queues) }
+function specOf([name, arity, flags, run, summary]: Row, since: string): KvCommandSpec {
+  const define = commandGroup('queue', '')
+  return define(`holdfast.${name}`, arity, flags, [since, 'O(log N) per job', summary], run, KEYS)
 }
 
 export const QUEUE_COMMANDS: readonly KvCommandSpec[] = [
-  ...ROWS.map((row) => specOf(row, '0.5.0', queues)),
-  ...CONTROL_ROWS.map((row) => specOf(row, '0.6.0', queueControls)),
+  ...ROWS.map((row) => specOf(row, '0.5.0')),
+  ...CONTROL_ROWS.map((row) => specOf(row, '0.6.0')),
 ]

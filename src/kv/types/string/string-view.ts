@@ -20,7 +20,6 @@ export function stringViewCommand(
   const { name, arity, flags, keys = { first: 1, last: 1, step: 1 }, ...docs } = row
   return {
     info: { name, arity, flags, keys, categories: [`@${group}`], docs: { ...docs, group } },
-    minimumVersion: 3,
     execute,
   }
 }

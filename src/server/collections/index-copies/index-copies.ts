@@ -36,8 +36,6 @@ export type IndexStorage = { readonly disk: IndexDisk } & Partial<typeof THRESHO
 export type IndexCopySources = PeerWorld & {
   readonly storage: IndexStorage
   readonly availableBytes: () => number
-  /** See `FEATURE_VERSIONS.indexCopies`. */
-  readonly isSupported: () => boolean
   /** The other nodes that are responsive. */
   readonly peers: () => readonly ReplicaId[]
 }
@@ -142,7 +140,6 @@ export class IndexCopies {
    * That is this node, unless a peer has many more.
    */
   async offers(shard: ByteString = ''): Promise<IndexOffer[]> {
-    if (!this.#sources.isSupported()) return []
     const prefix = hexOfShard(shard)
     const own = await this.#directory.offers(prefix).catch((error: unknown) => this.#logFailure(error))
     const chosen = Map.groupBy(this.#largeOf(own ?? []), shardOf)
@@ -154,10 +151,7 @@ export class IndexCopies {
 
   /** The files of each peer, beginning with the peer that has the most bytes. */
   async #peerOffers(prefix: string): Promise<IndexOffer[][]> {
-    const { isSupported, peers } = this.#sources
-    const listings = await Promise.all(
-      (isSupported() ? peers() : []).map((peer) => this.#peers.offers(peer, prefix)),
-    )
+    const listings = await Promise.all(this.#sources.peers().map((peer) => this.#peers.offers(peer, prefix)))
     return listings
       .map((offers) => this.#largeOf(offers))
       .sort((left, right) => totalBytes(right) - totalBytes(left))

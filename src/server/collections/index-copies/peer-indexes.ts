@@ -14,15 +14,14 @@ import type { ReplicaId } from '../../../base/ids.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { ByteStreams } from '../../../replica/stream/byte-streams.ts'
-import type { CopyPacer } from '../../../replica/stream/copy-pacer.ts'
 import type { ServedStream, StreamSource } from '../../../replica/stream/stream-server.ts'
 import { RequestKind } from '../../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../../replica/transport/timed-request.ts'
 import type { Transport } from '../../../replica/transport/transport.ts'
 import type { IndexDirectory } from './index-directory.ts'
 import { copyableOf, type IndexEntry, type IndexOffer, type IndexReader, positionOf } from './index-offer.ts'
-import { type LegacyBlockServer, readLegacyBlocks, serveLegacyBlocks } from './legacy-blocks.ts'
 
+/** Steps 3 and 4 are retired; never reuse the numbers. */
 const Step = { list: 1, open: 2 } as const
 const TIMEOUT_MS = 5_000
 /** A chunk waits for its turn under the copy rate. */
@@ -39,19 +38,15 @@ export type PeerWorld = {
   readonly logger: Logger
   readonly transport: Pick<Transport, 'handle' | 'request'>
   readonly streams: ByteStreams
-  readonly pacer: CopyPacer
-  /** See `FEATURE_VERSIONS.byteStreams`. */
-  readonly hasStreams: () => boolean
 }
 
 type Response = ((writer: ByteWriter) => void) | null
-type OpenFile = { readonly stream: ServedStream; readonly legacyBlocks: LegacyBlockServer }
 
 export class PeerIndexes {
   readonly #world: PeerWorld
   readonly #directory: IndexDirectory
   /** By the stream's handle, in decimal as on the wire. The file that was read least recently comes first. */
-  readonly #open = new Map<string, OpenFile>()
+  readonly #open = new Map<string, ServedStream>()
   readonly #stopped = new Cancellation()
 
   constructor(world: PeerWorld, directory: IndexDirectory) {
@@ -86,18 +81,15 @@ export class PeerIndexes {
   }
 
   async #openRemote(peer: ReplicaId, wanted: string): Promise<IndexReader> {
-    const { streams, hasStreams } = this.#world
-    const isStreamed = hasStreams()
+    const { streams } = this.#world
     const opened = await this.#ask(peer, Step.open, wanted, TIMEOUT_MS, (body) => {
       const [entry, handle] = [readEntry(body), body.byteString()]
       if (positionOf(entry.name) !== positionOf(wanted)) throw new MalformedBytes('not the requested file')
-      if (isStreamed && !/^\d{1,15}$/.test(handle)) throw new MalformedBytes('not the handle of a stream')
+      if (!/^\d{1,15}$/.test(handle)) throw new MalformedBytes('not the handle of a stream')
       return { entry, handle }
     })
     if (opened === null) throw new Error('the peer did not open the file')
     const { entry, handle } = opened
-    if (!isStreamed)
-      return readLegacyBlocks(entry, (step, read) => this.#ask(peer, step, handle, READ_TIMEOUT_MS, read))
     const limits = { retryMs: RETRY_MS, timeoutMs: READ_TIMEOUT_MS, signal: this.#stopped }
     return {
       ...entry,
@@ -129,7 +121,7 @@ export class PeerIndexes {
   async #answer(step: number, argument: string): Promise<Response> {
     if (this.#stopped.aborted) return null
     if (step === Step.open) return this.#openLocal(argument)
-    if (step !== Step.list) return this.#use(argument)?.legacyBlocks(step) ?? null
+    if (step !== Step.list) return null
     const offers = await this.#directory.offers(argument)
     return (writer) => {
       for (const offer of offers) writeEntry(writer, offer)
@@ -137,7 +129,7 @@ export class PeerIndexes {
   }
 
   async #openLocal(name: string): Promise<Response> {
-    const { streams, pacer } = this.#world
+    const { streams } = this.#world
     const file = await this.#directory.open(name)
     const source: StreamSource = {
       read: (_part, offset, bytes) => {
@@ -151,8 +143,8 @@ export class PeerIndexes {
     }
     const stream = streams.serve(source, IDLE_MS)
     const handle = String(stream.handle)
-    this.#open.set(handle, { stream, legacyBlocks: serveLegacyBlocks(file, stream, pacer) })
-    for (const oldest of [...this.#open.values()].slice(0, -OPEN_FILES_MAX)) void oldest.stream.close()
+    this.#open.set(handle, stream)
+    for (const oldest of [...this.#open.values()].slice(0, -OPEN_FILES_MAX)) void oldest.close()
     return (writer) => {
       writeEntry(writer, file)
       writer.byteString(handle)
@@ -160,12 +152,11 @@ export class PeerIndexes {
   }
 
   /** Records a read of one file, which restarts the idle timeout of all. */
-  #use(handle: string): OpenFile | undefined {
+  #use(handle: string): void {
     const file = this.#open.get(handle)
     this.#open.delete(handle)
     if (file !== undefined) this.#open.set(handle, file)
-    for (const { stream } of this.#open.values()) stream.touch()
-    return file
+    for (const stream of this.#open.values()) stream.touch()
   }
 }
 

@@ -128,9 +128,8 @@ export class Broadcast {
     return Array.isArray(counts) ? counts : []
   }
 
-  /** Returns whether the batch is new. A batch without an ID comes from an earlier release, which sends only one copy. */
+  /** Returns whether the batch is new. */
   #admit(origin: number, id: Reply | undefined): boolean {
-    if (id === undefined) return true
     const [incarnation, sequence] = [asNumber(asList(id)[0]), asNumber(asList(id)[1])]
     const [lastIncarnation, lastSequence] = this.#delivered.get(origin) ?? [0, 0]
     if ((incarnation - lastIncarnation || sequence - lastSequence) <= 0) return false
