@@ -27,8 +27,7 @@ import { ThreadViews } from './collections-thread.ts'
 
 function nameOf(collection: number): string {
   const shard = hexOfShard(shardId({ collection, number: 0 }))
-  const rows = { segment: 0, field: 101, metric: 'L2', rows: 10, count: 10 } as const
-  return formatIndexFile({ ...rows, shard, time: 1n, fingerprint: '0123456789abcdef' })
+  return formatIndexFile({ shard, start: 0, field: 101, metric: 'L2', count: 10, sequence: 1 })
 }
 
 test('the indexes of abandoned shards are removed even if no collection is loaded', async () => {

@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import {
-  makeColumn,
-  makeField,
-  tableOf,
-  type Value,
-} from '../../../test/support/collections/arbitrary-rows.ts'
+import { makeColumn, makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import { MemoryShard } from '../../../test/support/collections/memory-shard.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Rows } from '../column.ts'
@@ -193,7 +188,6 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
         const loaded = shard.load()
         const expected = contentOf(shard.live)
         assert.deepEqual(contentOf(loaded), expected)
-        for (const view of views) checkNumbers(view, loaded)
       }
       for (const view of views) assert.deepEqual(contentOf(view), contentOf(shard.live))
       const sinceSeconds = Math.max(0, shard.timeMs / 1_000 - 5)
@@ -204,21 +198,3 @@ test('compaction preserves the rows for every view, whenever it was loaded', () 
     { numRuns: 100, examples: [[REORDERED]] },
   )
 })
-
-/** Views with the same fingerprint must number their rows identically. */
-function checkNumbers(left: ShardView, right: ShardView): void {
-  for (let rows = 1; rows <= (left.segments[0]?.count ?? 0); rows++) {
-    const fingerprint = left.fingerprintOf(0, rows)
-    if (fingerprint === null || fingerprint !== right.fingerprintOf(0, rows)) continue
-    assert.deepEqual(numbersOf(left, rows), numbersOf(right, rows))
-  }
-}
-
-function numbersOf(view: ShardView, rows: number): readonly Value[] {
-  const column = view.segments[0]?.gather(
-    NUMBER,
-    Uint32Array.from({ length: rows }, (_, row) => row),
-  )
-  assert(column !== undefined)
-  return tableOf({ count: rows, columns: new Map([[NUMBER.id, column]]) })[NUMBER.id] as readonly Value[]
-}

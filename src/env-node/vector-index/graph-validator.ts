@@ -42,7 +42,7 @@ export type ExpectedGraph = {
   readonly shape: IndexShape
   readonly sizeBytes: number
   readonly hasCodes: boolean
-  /** Every label is below this number, unless it is 0: files of versions 1 and 2 have no row IDs. */
+  /** Every label is below this number, unless it is 0 because the index was built without row IDs. */
   readonly rowIdCount: number
 }
 

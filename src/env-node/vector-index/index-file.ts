@@ -18,13 +18,11 @@
  *   method         u32       1: the version of the calibration. Releases up to 0.10 write 0, and ignore it when they read
  *   checksum       u32       CRC32 of all preceding bytes
  *
- * Numbers are little-endian. Version 2 has only the quantiser, and version 1 no section. In both, a SHA-256 checksum follows the
- * graph size. Release 0.4 writes zeros for the settings and the expansion, and ignores them when it reads.
+ * Numbers are little-endian. Release 0.4 writes zeros for the settings and the expansion, and ignores them when it reads.
  *
  * Corruption that occurs after the verification is not detected until the file is opened again.
  */
 import { Buffer } from 'node:buffer'
-import { createHash } from 'node:crypto'
 import { closeSync, fstatSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
 import path from 'node:path'
 import { crc32 } from '../../base/checksum.ts'
@@ -34,15 +32,12 @@ import { type GraphSettings, INDEX_METRICS, type IndexShape } from '../../env/ne
 
 const MAGIC = 'HFNEARBY'
 const VERSION = FORMAT_VERSIONS.vectorIndex
-const VERSION_MIN = 1
 const SECTION_SIZES_AT = 32
 const TUNING_AT = 44
 const METHOD_AT = 56
 /** Raise this when stored calibrations can be too low, so that nodes repeat them. */
 const CALIBRATION_METHOD = 1
 const CRC32_AT = 60
-const SHA256_AT = 32
-const SHA256_VERSION_MAX = 2
 const FOOTER_BYTES = 64
 const CHUNK_BYTES = 1024 * 1024
 /** Far above any result of a calibration. */
@@ -107,17 +102,13 @@ export function* checkIndexFile(
     readWhole(descriptor, file, footer, bodyBytes)
     if (footer.toString('latin1', 0, 8) !== MAGIC)
       throw corrupt('invalidHeader', file, 'invalid trailer: truncated or not an index')
-    const isLegacy = footer.readUInt32LE(8) <= SHA256_VERSION_MAX
-    const isIntact = isLegacy
-      ? sha256OfFile(descriptor, file, bodyBytes + SHA256_AT).equals(footer.subarray(SHA256_AT))
-      : (yield* crc32OfFile(descriptor, file, bodyBytes + CRC32_AT)) === footer.readUInt32LE(CRC32_AT)
+    const isIntact =
+      (yield* crc32OfFile(descriptor, file, bodyBytes + CRC32_AT)) === footer.readUInt32LE(CRC32_AT)
     if (!isIntact) throw corrupt('checksumMismatch', file, 'checksum mismatch')
     checkFooter(file, footer, shape)
     const graphBytes = Number(footer.readBigUInt64LE(24))
     let position = graphBytes
-    const sizes = isLegacy
-      ? [Math.max(0, bodyBytes - position), 0, 0]
-      : SECTIONS.map((_, at) => footer.readUInt32LE(SECTION_SIZES_AT + 4 * at))
+    const sizes = SECTIONS.map((_, at) => footer.readUInt32LE(SECTION_SIZES_AT + 4 * at))
     if (sizes.reduce((sum, size) => sum + size, position) !== bodyBytes)
       throw corrupt('invalidHeader', file, `its sections do not fill a body of ${bodyBytes} bytes`)
     const next = (): Uint8Array => {
@@ -126,7 +117,7 @@ export function* checkIndexFile(
       position += section.length
       return section
     }
-    const tuning = isLegacy ? { settings: {}, calibratedExpansion: null } : readTuning(footer)
+    const tuning = readTuning(footer)
     if ((tuning.calibratedExpansion ?? 0) > EXPANSION_MAX) throw malformed(file, 'invalid calibration')
     return { quantizer: next(), productSpace: next(), rowIds: next(), tuning, graphBytes }
   } finally {
@@ -150,8 +141,7 @@ function readTuning(footer: Buffer): IndexTuning {
  */
 function checkFooter(file: string, footer: Buffer, shape: IndexShape): void {
   const version = footer.readUInt32LE(8)
-  if (version < VERSION_MIN || version > VERSION)
-    throw corrupt('invalidHeader', file, `unsupported version ${version}`)
+  if (version !== VERSION) throw corrupt('invalidHeader', file, `unsupported version ${version}`)
   const found = [INDEX_METRICS[footer.readUInt32LE(12)], footer.readUInt32LE(16), footer.readUInt32LE(20)]
   const expected = [shape.metric, shape.dimension, shape.count]
   if (found.join() !== expected.join())
@@ -196,12 +186,6 @@ function* crc32OfFile(descriptor: number, file: string, sizeBytes: number): Gene
     yield
   }
   return sum
-}
-
-function sha256OfFile(descriptor: number, file: string, sizeBytes: number): Buffer {
-  const hash = createHash('sha256')
-  for (const chunk of chunksOf(descriptor, file, sizeBytes)) hash.update(chunk)
-  return hash.digest()
 }
 
 /** Each chunk is valid until the next is read. */

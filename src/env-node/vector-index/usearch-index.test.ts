@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { createHash } from 'node:crypto'
 import {
   appendFileSync,
   copyFileSync,
@@ -330,29 +329,28 @@ describe('a quantised index', () => {
       index.close()
     })
 
-  for (const version of [2, 3])
-    it(`opens the fixture of format version ${version}`, () => {
-      copyFileSync(fixtureOf(version), file)
-      const index = indexes.open(file, FIXTURE_SHAPE)
-      const { rows, scores } = index.search(new Float32Array(16).fill(107.25), 3, 20)
-      assert.deepEqual([...rows], [7, 8, 6])
-      for (const [at, exact] of [1, 9, 25].entries())
-        assert(Math.abs(Math.sqrt(exact) - Math.sqrt(scores[at] as number)) < 0.4)
-      assert.deepEqual(
-        index.rowIds,
-        Uint32Array.from({ length: version === 3 ? 40 : 0 }, (_, word) => word),
-      )
-      assert.deepEqual([index.settings, index.calibratedExpansion], [{}, null])
-      index.close()
-      const sample = { rows: Uint32Array.of(7), vectors: new Float32Array(16).fill(107), isSample: true }
-      indexes.build(file, FIXTURE_SHAPE, [sample], {
-        base: { path: file, shape: FIXTURE_SHAPE },
-        settings: { connectivity: 32 },
-      })
-      const calibrated = indexes.open(file, FIXTURE_SHAPE)
-      assert.deepEqual([calibrated.calibratedExpansion, calibrated.connectivity], [56, 16])
-      calibrated.close()
+  it('opens the fixture of format version 3', () => {
+    copyFileSync(fixtureOf(3), file)
+    const index = indexes.open(file, FIXTURE_SHAPE)
+    const { rows, scores } = index.search(new Float32Array(16).fill(107.25), 3, 20)
+    assert.deepEqual([...rows], [7, 8, 6])
+    for (const [at, exact] of [1, 9, 25].entries())
+      assert(Math.abs(Math.sqrt(exact) - Math.sqrt(scores[at] as number)) < 0.4)
+    assert.deepEqual(
+      index.rowIds,
+      Uint32Array.from({ length: 40 }, (_, word) => word),
+    )
+    assert.deepEqual([index.settings, index.calibratedExpansion], [{}, null])
+    index.close()
+    const sample = { rows: Uint32Array.of(7), vectors: new Float32Array(16).fill(107), isSample: true }
+    indexes.build(file, FIXTURE_SHAPE, [sample], {
+      base: { path: file, shape: FIXTURE_SHAPE },
+      settings: { connectivity: 32 },
     })
+    const calibrated = indexes.open(file, FIXTURE_SHAPE)
+    assert.deepEqual([calibrated.calibratedExpansion, calibrated.connectivity], [56, 16])
+    calibrated.close()
+  })
 
   it('returns no candidates for a query far outside the trained range', () => {
     build('L2', makeClusters(count, dimension, 20))
@@ -491,19 +489,9 @@ describe('a corrupt file', () => {
     isRefused(shape)
   })
 
-  it('is not reported for format version 1, which opens; a newer format version is rejected', () => {
+  it('is reported for a newer format version', () => {
     const { file, shape } = buildSmall('L2')
-    const bytes = readFileSync(file)
-    const newer = Buffer.from(bytes)
-    bytes.writeUInt32LE(1, bytes.length - 56)
-    createHash('sha256')
-      .update(bytes.subarray(0, -32))
-      .digest()
-      .copy(bytes, bytes.length - 32)
-    writeFileSync(corrupt, bytes)
-    const index = indexes.open(corrupt, shape)
-    assert.equal(index.search(new Float32Array(4), 5, 20).rows.length, 5)
-    index.close()
+    const newer = readFileSync(file)
     newer.writeUInt32LE(4, newer.length - 56)
     newer.writeUInt32LE(crc32(newer.subarray(0, -4)), newer.length - 4)
     writeFileSync(corrupt, newer)

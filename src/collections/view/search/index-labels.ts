@@ -193,21 +193,6 @@ function* labelFinder(ids: Uint32Array): Task<(words: Uint32Array, at: number) =
   return (words, at) => slots[slotOf(words, at)] as number
 }
 
-/** For an index of format version 1 or 2, whose labels are the numbers of the first `count` rows. */
-export function rowNumberLabels(indexed: IndexedField, count: number): IndexLabels {
-  const living = rowsOfBits(indexableRows(indexed), count)
-  const livingIds = rowIdsOf(indexed, living)
-  const ids = new Uint32Array(ROW_ID_WORDS * count)
-  const rows = new Uint32Array(count).fill(NO_ROW)
-  for (let at = 0; at < living.length; at++) {
-    const row = living[at] as number
-    rows[row] = row
-    for (let word = 0; word < ROW_ID_WORDS; word++)
-      ids[ROW_ID_WORDS * row + word] = livingIds[ROW_ID_WORDS * at + word] as number
-  }
-  return labelsOf(indexed, ids, rows, count)
-}
-
 /**
  * `indexed` is the compacted copy of a segment, and `kept` holds the row number that each of its rows had before compaction,
  * ascending.

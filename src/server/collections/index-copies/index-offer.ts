@@ -6,7 +6,6 @@
 import type { Buffer } from 'node:buffer'
 import type { TransferWindow } from '../../../env/transfer-window.ts'
 import {
-  type CurrentIndexFile,
   formatIndexFile,
   parseIndexFile,
   parsePostingsFile,
@@ -39,7 +38,7 @@ export type IndexOffer = IndexEntry & {
 /** Whether a view could have written a file with this name. No other name may reach the disk, because names come from outside the node. */
 export function isCopyable(name: string): boolean {
   if (name.length > NAME_LENGTH_MAX) return false
-  const file = vectorIndexOf(name)
+  const file = parseIndexFile(name)
   if (file === null) return parsePostingsFile(name) !== null
   const { start, field, count, sequence } = file
   return [start, field, count, sequence].every(Number.isSafeInteger) && formatIndexFile(file) === name
@@ -52,7 +51,7 @@ export function shardOf({ name }: Pick<IndexEntry, 'name'>): string {
 
 /** Identifies the segment and field of a file. A file and its successors have the same position. */
 export function positionOf(name: string): string {
-  const file = vectorIndexOf(name)
+  const file = parseIndexFile(name)
   return file === null ? name : formatIndexFile({ ...file, count: 0, sequence: 0 })
 }
 
@@ -83,17 +82,17 @@ export function forShard(offer: IndexOffer, shard: string): IndexOffer {
  */
 export function asOfSequence(
   offer: IndexOffer,
-  sequence: number = vectorIndexOf(offer.name)?.sequence ?? 0,
+  sequence: number = parseIndexFile(offer.name)?.sequence ?? 0,
 ): IndexOffer {
   return renamed(offer, (name) => {
-    const file = vectorIndexOf(name)
+    const file = parseIndexFile(name)
     return file === null ? name : formatIndexFile({ ...file, sequence: Math.min(file.sequence, sequence) })
   })
 }
 
 /** Whether `kept` is likely to cover nearly all rows of `offered`, a file with the same position. */
 export function isRecent(kept: IndexEntry, offered: IndexEntry): boolean {
-  const [before, after] = [vectorIndexOf(kept.name), vectorIndexOf(offered.name)]
+  const [before, after] = [parseIndexFile(kept.name), parseIndexFile(offered.name)]
   if (before === null || after === null)
     return Math.abs(offered.sizeBytes - kept.sizeBytes) <= CHANGED_SHARE_MAX * offered.sizeBytes
   if (before.sequence > after.sequence) return true
@@ -115,7 +114,7 @@ export function planCopy(
   offers: readonly IndexOffer[],
   mayBeStale: boolean,
 ): CopyPlan {
-  const startOf = ({ name }: IndexEntry): number | undefined => vectorIndexOf(name)?.start
+  const startOf = ({ name }: IndexEntry): number | undefined => parseIndexFile(name)?.start
   const isVectors = (entry: IndexEntry): boolean => startOf(entry) !== undefined
   const kept = new Map(own.map((entry) => [positionOf(entry.name), entry]))
   const wanted = offers.filter((offer) => {
@@ -141,12 +140,6 @@ function renamed(offer: IndexOffer, rename: (name: string) => string): IndexOffe
       return { ...reader, name: rename(reader.name) }
     },
   }
-}
-
-/** Null for a legacy index too, whose labels are the row numbers of one view. */
-function vectorIndexOf(name: string): CurrentIndexFile | null {
-  const file = parseIndexFile(name)
-  return file !== null && 'start' in file ? file : null
 }
 
 function bySize(left: IndexEntry, right: IndexEntry): number {

@@ -123,14 +123,11 @@ export class OpenIndex {
     return this.livingCount >= livingMin && !this.#isOutdated(graph)
   }
 
-  /** Its settings have changed, or it is a legacy inner product index, which cannot detect the queries that it answers poorly. */
+  /** Whether its settings have changed. */
   #isOutdated({ settings }: Graph): boolean {
-    const { file } = this
     // An index of release 0.4 or earlier ignored the settings. It is kept, so that an upgrade neither rebuilds it nor lowers its recall.
     const built = this.#index.calibratedExpansion === null ? settings : this.#index.settings
-    if (built?.connectivity !== settings?.connectivity || built?.expansionAdd !== settings?.expansionAdd)
-      return true
-    return file.metric === 'IP' && !('start' in file)
+    return built?.connectivity !== settings?.connectivity || built?.expansionAdd !== settings?.expansionAdd
   }
 
   /**

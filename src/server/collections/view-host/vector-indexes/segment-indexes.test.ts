@@ -15,7 +15,7 @@ import { ShardView } from '../../../../collections/view/shard-view.ts'
 import type { Graph } from '../../view-messages.ts'
 import { SpillFiles } from '../spill-files.ts'
 import { footprintOf } from '../view-memory.ts'
-import { formatIndexFile, hexOfShard } from './index-file-name.ts'
+import { hexOfShard } from './index-file-name.ts'
 import { type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
@@ -220,36 +220,13 @@ test('an existing graph is charged with its own connectivity until it needs a re
   assert.equal(buildBytes() - extensionBytes, ROWS * 8 * (32 - 16))
 })
 
-test('a legacy index is used if its fingerprint matches, and its extension survives compaction', async () => {
+test('an index file of format 1 or 2 is deleted, and the index is built again', async () => {
   const world = createWorld()
-  const batches = [insertion(0, ROWS), deletion(0, 2)]
-  const fingerprint = world.begin(batches).view.fingerprintOf(0, ROWS) ?? assert.fail()
-  const legacy = {
-    shard: hexOfShard(SHARD),
-    segment: 0,
-    field: PLACE.id,
-    metric: 'HAMMING',
-    time: 1n,
-  } as const
-  const store = (): void => {
-    const name = formatIndexFile({ ...legacy, rows: ROWS, count: ROWS - 2, fingerprint })
-    world.files.add(name)
-    world.stored.set(name, {
-      labels: Array.from({ length: ROWS - 2 }, (_, at) => at + 2),
-      rowIds: new Uint32Array(),
-    })
-  }
-  store()
-  assert.equal(world.begin(batches.toReversed()).indexes.proposerOf(SHARD), null)
-  assert.equal(world.files.size, 0)
-  store()
-  const { indexes, view } = world.begin([...batches, insertion(ROWS, ROWS + 10)])
-  assert.deepEqual(proposedKeys(indexes, view, 2), [2n, 3n])
-  settle(indexes)
-  await world.built()
-  assert.equal(world.added, 10)
-  const next = world.begin([insertion(3, 100), insertion(100, 200), insertion(200, ROWS + 10)])
-  assert.equal(proposedKeys(next.indexes, next.view, ROWS + 10).length, ROWS + 7)
+  const obsolete = `${hexOfShard(SHARD)}-0-${PLACE.id}-HAMMING-${ROWS}-${ROWS}-1-0123456789abcdef.index`
+  world.files.add(obsolete)
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  assert.deepEqual([world.files.has(obsolete), world.files.size], [false, 1])
+  assert.deepEqual(proposedKeys(indexes, view, 2), [0n, 1n])
 })
 
 test('an index serves a compacted segment until its successor is ready', async () => {

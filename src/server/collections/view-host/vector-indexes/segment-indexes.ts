@@ -15,12 +15,11 @@ import type { Metric } from '../../../../collections/distance/metric.ts'
 import { toNumbers } from '../../../../collections/distance/to-numbers.ts'
 import type { Field } from '../../../../collections/schema.ts'
 import { parseShardId } from '../../../../collections/shard/shard-records.ts'
-import { finish, runWhile, type Task } from '../../../../collections/task.ts'
+import { runWhile, type Task } from '../../../../collections/task.ts'
+import type { IndexedField } from '../../../../collections/view/search/index-labels.ts'
 import {
-  type IndexedField,
   type IndexLabels,
   matchLabels,
-  rowNumberLabels,
   unmatchedLabels,
 } from '../../../../collections/view/search/index-labels.ts'
 import { scanCost } from '../../../../collections/view/search/scan-costs.ts'
@@ -37,6 +36,7 @@ import {
   formatIndexFile,
   hexOfShard,
   type IndexFile,
+  isObsoleteIndexFile,
   parseIndexFile,
   shardOfIndexFile,
 } from './index-file-name.ts'
@@ -128,7 +128,11 @@ export class SegmentIndexes {
 
   open(shard: ByteString, view: ShardView, graphs: readonly Graph[], source?: IndexSource): void {
     const prefix = hexOfShard(shard)
-    this.#withFiles ??= new Set(this.#folder.names().filter(parseIndexFile).map(shardOfIndexFile))
+    if (this.#withFiles === null) {
+      const all = this.#folder.names()
+      for (const name of all.filter(isObsoleteIndexFile)) this.#folder.remove(name)
+      this.#withFiles = new Set(all.filter(parseIndexFile).map(shardOfIndexFile))
+    }
     const names = this.#withFiles.has(shard) ? this.#folder.names() : []
     const waiting = names.flatMap((name) => {
       const file = parseIndexFile(name)
@@ -155,7 +159,7 @@ export class SegmentIndexes {
     }
     this.#shards.set(shard, tracked)
     this.change(shard, graphs, source)
-    view.startSegmentsAt(waiting.flatMap((file) => ('start' in file ? [file.start] : [])))
+    view.startSegmentsAt(waiting.map(({ start }) => start))
     view.onCompacted((compacted, segment, kept) => {
       for (const { number, index } of tracked.ready.values())
         if (number === compacted) index.renumber(segment, kept)
@@ -222,24 +226,13 @@ export class SegmentIndexes {
 
   /**
    * Opens the index files from before the restart whose rows are now loaded. If `isIdle`, no more rows are arriving, so a
-   * legacy file whose rows are still missing is obsolete.
+   * file is also opened if the view has most of its rows.
    */
   #takeWaiting(tracked: Tracked, isIdle: boolean): void {
     const { view } = tracked
     tracked.waiting = tracked.waiting.filter((file) => {
-      if ('start' in file) {
-        if (view.sequence < file.sequence && !(isIdle && hasMostRowsOf(tracked, file))) return true
-        this.#start(tracked, this.#adopt(tracked, file, view.segmentStarts.indexOf(file.start), null))
-        return false
-      }
-      if (view.time < file.time) return true
-      const count = view.segments[file.segment]?.count ?? 0
-      if (view.time === file.time && count < file.rows && !isIdle) return true
-      if (view.fingerprintOf(file.segment, file.rows) === file.fingerprint)
-        finish(
-          this.#adopt(tracked, file, file.segment, null, (indexed) => rowNumberLabels(indexed, file.rows)),
-        )
-      else this.#folder.remove(formatIndexFile(file))
+      if (view.sequence < file.sequence && !(isIdle && hasMostRowsOf(tracked, file))) return true
+      this.#start(tracked, this.#adopt(tracked, file, view.segmentStarts.indexOf(file.start), null))
       return false
     })
   }

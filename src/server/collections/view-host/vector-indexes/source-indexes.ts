@@ -16,7 +16,7 @@ import type { Segment } from '../../../../collections/view/segment.ts'
 import type { ShardView } from '../../../../collections/view/shard-view.ts'
 import type { Logger } from '../../../../env/logger.ts'
 import type { Graph } from '../../view-messages.ts'
-import { type CurrentIndexFile, formatIndexFile, parseIndexFile } from './index-file-name.ts'
+import { formatIndexFile, type IndexFile, parseIndexFile } from './index-file-name.ts'
 import { type IndexFolder, openIndexFile } from './index-folder.ts'
 import { OpenIndex } from './open-index.ts'
 
@@ -55,7 +55,7 @@ export class SourceIndexes {
   }
 
   /** Returns the segment's own name for a file that fits. Null if there is none, or if the rebuild is still copying. */
-  *link(number: number, graph: Graph): Task<CurrentIndexFile | null> {
+  *link(number: number, graph: Graph): Task<IndexFile | null> {
     const { isCopying } = this
     const view = this.#view
     const indexed = { segment: view.segments[number] as Segment, keyField: view.keyField, field: graph.field }
@@ -63,7 +63,7 @@ export class SourceIndexes {
     for (const name of this.#listFiles()) {
       const file = parseIndexFile(name)
       // Any field's file may fit, because a rebuild renumbers the fields.
-      if (file?.shard !== this.#shards.source || !('start' in file) || file.metric !== graph.metric) continue
+      if (file?.shard !== this.#shards.source || file.metric !== graph.metric) continue
       try {
         if (!(yield* this.#fits(file, indexed, graph, isCopying))) continue
         if (isCopying) {
@@ -100,7 +100,7 @@ export class SourceIndexes {
   }
 
   /** A file fits unless it would be rebuilt at once. During a copy, the rows so far stand for all of them. */
-  *#fits(file: CurrentIndexFile, indexed: IndexedField, graph: Graph, isCopying: boolean): Task<boolean> {
+  *#fits(file: IndexFile, indexed: IndexedField, graph: Graph, isCopying: boolean): Task<boolean> {
     const opened = yield* openIndexFile(this.#folder, file, graph.field)
     try {
       const labels = yield* matchLabels(indexed, unmatchedLabels(opened.rowIds))

@@ -4,7 +4,7 @@ import type { Metric } from '../../../../collections/distance/metric.ts'
 import type { Field } from '../../../../collections/schema.ts'
 import type { ShardView } from '../../../../collections/view/shard-view.ts'
 import type { Graph } from '../../view-messages.ts'
-import type { CurrentIndexFile, IndexFile } from './index-file-name.ts'
+import type { IndexFile } from './index-file-name.ts'
 import type { OpenIndex } from './open-index.ts'
 import type { RowPace } from './row-pace.ts'
 import type { SourceIndexes } from './source-indexes.ts'
@@ -55,7 +55,7 @@ export function indexOf(
  * Whether a waiting file is worth opening although the view has not reached its sequence. A preloaded view does not reach it until the
  * takeover if compaction has removed the shard's last records.
  */
-export function hasMostRowsOf({ view, isLoaded }: Tracked, { start, count }: CurrentIndexFile): boolean {
+export function hasMostRowsOf({ view, isLoaded }: Tracked, { start, count }: IndexFile): boolean {
   const rows = view.segments[view.segmentStarts.indexOf(start)]?.aliveCount ?? 0
   return isLoaded && rows >= LOADED_SHARE_MIN * count
 }
