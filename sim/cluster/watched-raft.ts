@@ -83,6 +83,10 @@ class WatchedRaft implements Raft {
     return this.#raft.lastIndex
   }
 
+  get logEntries(): number {
+    return this.#raft.logEntries
+  }
+
   get logBytes(): number {
     return this.#raft.logBytes
   }

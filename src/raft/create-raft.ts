@@ -82,6 +82,11 @@ class Replica implements Raft {
     return this.#core.log.lastIndex
   }
 
+  get logEntries(): number {
+    const { log } = this.#core
+    return log.lastIndex - log.base.index
+  }
+
   get logBytes(): number {
     const { log } = this.#core
     return log.bytesBetween(log.base.index, log.lastIndex)

@@ -20,6 +20,24 @@ const logOf = (...terms: number[]): RaftLog =>
     terms.map((term, slot) => entry(slot + 1, term)),
   )
 
+test('the log retains no buffer that its payloads were views of', () => {
+  const log = logOf()
+  const sizes = [0, 1, 40, 2_048, 2_049, 30_000, ...Array<number>(1_000).fill(40)]
+  for (const [slot, bytes] of sizes.entries())
+    log.append({
+      ...entry(slot + 1, 1),
+      payload: new Uint8Array(65_536).fill(slot, 7, 7 + bytes).subarray(7, 7 + bytes),
+    })
+  const payloads = log.slice(at(1), log.lastIndex).map(({ payload }) => payload)
+  assert.deepEqual(
+    payloads.map((payload) => [...payload]),
+    sizes.map((bytes, slot) => Array(bytes).fill(slot % 256)),
+  )
+  const buffers = [...new Set(payloads.map(({ buffer }) => buffer))]
+  const retainedBytes = buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)
+  assert(retainedBytes < 2 * log.bytesBetween(at(0), log.lastIndex), `${retainedBytes} bytes`)
+})
+
 test('an index outside the log has a null term, not term 0', () => {
   const log = logOf(1, 1, 2)
   assert.equal(log.termAt(0), 0)

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict'
 import type { Entry, LogIndex, LogPosition, Term } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
+import { PayloadStore } from './payload-store.ts'
 
 /**
  * Compacted slots are released once there are this many and they fill half the array, so compaction is
@@ -30,6 +31,7 @@ export class RaftLog {
   #sums: number[] = []
   /** Slots before this one are compacted. */
   #head = 0
+  readonly #payloads = new PayloadStore()
 
   constructor(base: LogPosition, entries: readonly Entry[]) {
     this.#base = base
@@ -90,7 +92,10 @@ export class RaftLog {
     if (entry.term < lastTerm) assert.fail(`term ${entry.term} follows ${lastTerm} at ${entry.index}`)
     const before =
       this.#sums.length === this.#head ? this.#baseSum : (this.#sums[this.#sums.length - 1] as number)
-    this.#entries.push(entry)
+    const payload = this.#payloads.keep(entry.payload)
+    this.#entries.push(
+      payload === entry.payload ? entry : { index: entry.index, term: entry.term, kind: entry.kind, payload },
+    )
     this.#sums.push(before + entry.payload.length)
   }
 

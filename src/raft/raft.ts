@@ -205,6 +205,8 @@ export interface Raft {
   readonly lastIndex: LogIndex
   /** Payload bytes of the entries held in memory. */
   readonly logBytes: number
+  /** The number of entries held in memory. */
+  readonly logEntries: number
   /** The log was corrupt and has not been repaired yet. */
   readonly isRepairing: boolean
   /** A leadership transfer has started, and has neither completed nor timed out. */

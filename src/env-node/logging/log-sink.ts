@@ -6,6 +6,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { write, writeSync } from 'node:fs'
+import { ownBytes } from '../../base/own-bytes.ts'
 
 const QUEUE_BYTES_MAX = 16 * 1024 * 1024
 const RETRY_MS = 20
@@ -42,7 +43,7 @@ export class LogSink {
   write(line: string): void {
     const bytes = Buffer.from(line)
     if (this.#queuedBytes + bytes.length > QUEUE_BYTES_MAX) return this.#countDropped(bytes)
-    this.#queue.push(bytes)
+    this.#queue.push(ownBytes(bytes))
     this.#queuedBytes += bytes.length
     if (busySinks.has(this)) return
     if (busySinks.size === 0) process.on('exit', flushAll)

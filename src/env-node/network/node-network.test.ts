@@ -8,7 +8,8 @@ import { connect as openTlsSocket } from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import { describeNetwork } from '../../../test/support/conformance/network-suite.ts'
 import { sleep } from '../../env/clock.ts'
-import type { NetworkFault } from '../../env/network.ts'
+import type { Connection, NetworkFault } from '../../env/network.ts'
+import { collectGarbage } from '../collect-garbage.ts'
 import { ClientLimits } from '../limits/client-limits.ts'
 import { createNodeClock } from '../node-clock.ts'
 import { createNodeNetwork } from './node-network.ts'
@@ -30,6 +31,38 @@ const certificatesOf = (folder: string): PeerCertificates =>
 describeNetwork('node network with certificates', () => {
   const network = createNodeNetwork({ certificates: certificatesOf('node') })
   return { server: network, client: network, host: '127.0.0.1', clock, run: (body) => body() }
+})
+
+test('writes that wait for a stalled peer retain neither the buffers nor the strings that they were slices of', async () => {
+  const accepted = Promise.withResolvers<Connection>()
+  const listener = await createNodeNetwork().listen({ host: '127.0.0.1', port: 0 }, (connection) => {
+    connection.handle({ onData: () => {}, onClose: () => {} })
+    accepted.resolve(connection)
+  })
+  const stalled = openSocket(listener.address).pause()
+  const connection = await accepted.promise
+  const usedBytes = (): number => {
+    for (let count = 0; count < 2; count++) collectGarbage(Number.POSITIVE_INFINITY)
+    const { heapUsed, external } = process.memoryUsage()
+    return heapUsed + external
+  }
+  try {
+    // More than the kernel's buffers take.
+    connection.write(Buffer.alloc(64 * 2 ** 20))
+    await sleep(clock, 1)
+    const before = usedBytes()
+    for (let count = 0; count < 40; count++) {
+      const large = Buffer.alloc(2 ** 20, count)
+      connection.write(count % 2 === 0 ? large.subarray(0, 40) : large.latin1Slice().slice(0, 40))
+      await sleep(clock, 1)
+    }
+    const retainedBytes = usedBytes() - before
+    assert(retainedBytes < 8 * 2 ** 20, `${retainedBytes} bytes`)
+  } finally {
+    connection.destroy()
+    stalled.destroy()
+    await listener.close()
+  }
 })
 
 test('a peer without a certificate from the same CA is rejected', async () => {

@@ -13,6 +13,7 @@ import { Buffer } from 'node:buffer'
 import { createServer, connect as openSocket, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer, connect as openTlsSocket } from 'node:tls'
 import type { ByteString } from '../../base/bytes.ts'
+import { ownBytes } from '../../base/own-bytes.ts'
 import {
   type Address,
   type Connection,
@@ -328,7 +329,9 @@ class SocketConnection implements Connection {
     const buffered = this.bufferedBytes
     if (buffered >= HIGH_WATER_BYTES) this.#isAwaitingDrain = true
     const onWritten = buffered * 2 >= HIGH_WATER_BYTES ? this.#onWritten : undefined
-    if (this.#chunks.length > 0) return this.#writeChunks(onWritten)
+    // A short text that must wait is encoded at once, because it may be a slice of a long value.
+    const isShortAndQueued = this.#text.length <= MAX_JOINED_BYTES && this.#socket.writableLength > 0
+    if (this.#chunks.length > 0 || isShortAndQueued) return this.#writeChunks(onWritten)
     const text = this.#text
     this.#text = ''
     this.#socket.write(text, 'latin1', onWritten)
@@ -342,8 +345,10 @@ class SocketConnection implements Connection {
     this.#chunkBytes = 0
     const last = chunks.at(-1)
     assert(last !== undefined && totalBytes > 0)
-    if (chunks.length > 1 && totalBytes <= MAX_JOINED_BYTES) {
-      this.#socket.write(Buffer.concat(chunks, totalBytes), onWritten)
+    if (totalBytes <= MAX_JOINED_BYTES) {
+      const bytes = chunks.length === 1 ? last : Buffer.concat(chunks, totalBytes)
+      // Behind an unfinished write, the bytes stay in memory for as long as the peer does not read.
+      this.#socket.write(this.#socket.writableLength > 0 ? ownBytes(bytes) : bytes, onWritten)
       return
     }
     this.#socket.cork()

@@ -21,6 +21,7 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
   const store = emptyStore(gated.engine, {}, { onFailure: () => events.push('store failed') })
   const world = {
     logBytes: 1_000,
+    logEntries: 1,
     canCompact: true,
     isFirstOversized: false,
     ends: 0,
@@ -31,9 +32,15 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
     get logBytes() {
       return world.logBytes
     },
+    get logEntries() {
+      return world.logEntries
+    },
+    get lastIndex() {
+      return makeLogIndex(world.logEntries)
+    },
     compactionPoint(upTo, keepBytes) {
       if (keepBytes === 0)
-        return world.isFirstOversized
+        return world.isFirstOversized || world.logEntries > 1
           ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP }
           : null
       events.push(`cuttable to ${upTo}, keeping ${keepBytes}`)
@@ -77,6 +84,17 @@ test('a log within its limit is not compacted', async () => {
   compactor.consider()
   await settled()
   assert.deepEqual(events, [])
+})
+
+test('a log of many small entries is compacted, unless they are on hold', async () => {
+  const { compactor, store, world, events } = await makeWorld()
+  Object.assign(world, { logBytes: 100, logEntries: 5_000, canCompact: false, heldAfter: 10 })
+  for (let count = 0; count < 5_000; count++) apply(store)
+  assert.equal(compactor.isDue, false)
+  world.heldAfter = null
+  compactor.consider()
+  await compactor.stop()
+  assert.deepEqual(events.slice(-2), ['base 3976', 'forget 3976'])
 })
 
 test('dropping the applied entries costs no engine sync while all of them are retained', async () => {

@@ -1,5 +1,5 @@
 /**
- * Compacts a group's log when it is too large or retains too many WAL segments. The applied state is made durable in
+ * Compacts a group's log when it is too large, has too many entries or retains too many WAL segments. The applied state is made durable in
  * the engine first, then the entries are saved in the log history, and only then is the log truncated
  * (docs/internals/formats/recovery.md). It keeps the entries that are on hold (log-holds.ts).
  */
@@ -29,6 +29,13 @@ const FULL_FACTOR = 3
  * up to this multiple of the log's limit.
  */
 const NEEDED_FACTOR = 8
+/**
+ * The objects of an entry take several times the memory of a small payload. The log therefore keeps at most one entry for this
+ * many bytes of its size limit, though never fewer than `ENTRIES_MIN`. A compaction for that reason keeps `KEPT_SHARE` of them.
+ */
+const BYTES_PER_ENTRY = 1_024
+const ENTRIES_MIN = 4_096
+const KEPT_SHARE = 1 / 4
 
 export type LogCompactorWorld = {
   readonly clock: Clock
@@ -72,9 +79,29 @@ export class LogCompactor {
     this.#options = options
   }
 
-  /** The log exceeds its size limit. */
   get isDue(): boolean {
+    return this.#isTooLarge || this.#isTooLong
+  }
+
+  get #isTooLarge(): boolean {
     return this.#raft.logBytes > this.#options.logBytesMax && this.#unheldBytes > this.#bytesMax
+  }
+
+  /** Counts only the entries that a compaction could drop. */
+  get #isTooLong(): boolean {
+    const { logEntries, lastIndex } = this.#raft
+    if (logEntries <= this.#entriesMax) return false
+    const { index } = this.#store.applied.position
+    const upTo = Math.min(
+      index,
+      this.#neededInMemoryAfter ?? index,
+      this.#holds.requiredInMemoryAfter ?? index,
+    )
+    return logEntries - (lastIndex - upTo) > this.#entriesMax
+  }
+
+  get #entriesMax(): number {
+    return Math.max(ENTRIES_MIN, this.#options.logBytesMax / BYTES_PER_ENTRY)
   }
 
   /**
@@ -186,10 +213,12 @@ export class LogCompactor {
 
   async cut(keepBytes: number = this.#options.logKeepBytes): Promise<void> {
     const durable = await this.#store.persist()
-    const needed = this.isDue ? null : this.#neededInMemoryAfter
+    const needed = this.#isTooLarge ? null : this.#neededInMemoryAfter
     const { index } = durable.position
     const upTo = Math.min(index, needed ?? index, this.#holds.requiredInMemoryAfter ?? index) as LogIndex
-    const base = this.#raft.compactionPoint(upTo, keepBytes) ?? this.#pastOversizedEntry(upTo)
+    const bySize = this.#raft.compactionPoint(upTo, keepBytes) ?? this.#pastOversizedEntry(upTo)
+    const byCount = this.#pastSurplusEntries(upTo)
+    const base = (byCount?.position.index ?? 0) > (bySize?.position.index ?? 0) ? byCount : bySize
     if (base === null) return
     // The engine has the entries, so the log is truncated even if the history could not save them.
     await this.#world.history?.save(base.position.index)
@@ -225,8 +254,14 @@ export class LogCompactor {
    * followers, compaction would stay due for ever.
    */
   #pastOversizedEntry(upTo: LogIndex): RaftSnapshotPosition | null {
-    if (!this.isDue) return null
+    if (!this.#isTooLarge) return null
     return this.#raft.compactionPoint(Math.min(upTo, this.#raft.status().firstIndex) as LogIndex, 0)
+  }
+
+  #pastSurplusEntries(upTo: LogIndex): RaftSnapshotPosition | null {
+    if (!this.#isTooLong) return null
+    const index = Math.min(upTo, this.#raft.lastIndex - Math.floor(KEPT_SHARE * this.#entriesMax))
+    return this.#raft.compactionPoint(index as LogIndex, 0)
   }
 
   async stop(): Promise<void> {

@@ -22,7 +22,7 @@ export const RECOVERY_OPTIONS = {
     computedDefault: '3% of `max-memory`, from 8MiB to 16MiB',
     summary: 'Raft log size at which the log is compacted',
     detail:
-      'The log is held in memory. A quarter of it is retained, and a follower that lags by more catches up ' +
+      'The log is held in memory, so a log of small entries is compacted earlier, at one entry per KiB. A quarter of it is retained, and a follower that lags by more catches up ' +
       "from the log history on disk. The node's groups share the threshold, down to 2MiB each.",
     section: 'Limits',
   },

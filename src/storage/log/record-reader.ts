@@ -8,6 +8,7 @@ import { Buffer } from 'node:buffer'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, EntryKind, HardState, LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
+import { fillsHalfOfBuffer } from '../../base/own-bytes.ts'
 import type { SegmentStart } from './frame-writer.ts'
 import { RecordTag } from './log-format.ts'
 import type { Cause, LogCorruption } from './shared-log.ts'
@@ -146,7 +147,7 @@ function readEntries(group: GroupId, reader: ByteReader): GroupRecord {
  */
 export function detachEntry(entry: Entry): Entry {
   const { payload } = entry
-  return 2 * payload.length > payload.buffer.byteLength ? entry : { ...entry, payload: Buffer.from(payload) }
+  return fillsHalfOfBuffer(payload) ? entry : { ...entry, payload: Buffer.from(payload) }
 }
 
 function readHardState(reader: ByteReader): HardState {
