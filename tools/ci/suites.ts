@@ -76,6 +76,13 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
     parts: ['node test/faults/queue/exactly-once.ts --jobs 1000'],
   },
   {
+    name: 'soak',
+    summary: 'Small writes between reads of every kind; the memory of three nodes must level off',
+    stages: ['change', 'release'],
+    load: 'exclusive',
+    parts: [`${MEMORY}/soak.ts --nodes 3 --writes 3000 --clients 3`],
+  },
+  {
     name: 'call_cost',
     summary: 'The [cost of a call](bench/README.md#the-cost-of-one-call)',
     stages: ['change', 'release'],
@@ -146,7 +153,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   },
   {
     name: 'memory',
-    summary: 'Large calls, full nodes and steady updates under memory limits',
+    summary: 'Large calls, full nodes and steady updates under memory limits; the full soak',
     needs: `${CGROUPS}, 12 GB of disk`,
     stages: RELEASE_AND_NIGHTLY,
     load: 'alone',
@@ -163,6 +170,8 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
       `${MEMORY}/steady-updates.ts`,
       // As many calls as above. After a tenth of them, the process is still warming up.
       `${MEMORY}/steady-updates.ts --rows-per-call 10 --updates 5000000`,
+      `${MEMORY}/soak.ts`,
+      `${MEMORY}/soak.ts --nodes 3`,
     ],
   },
   {
