@@ -3,7 +3,7 @@
  * folded here. A value used as a condition throws a `FilterError`.
  */
 
-import { DataType, type ScalarValue } from '../schema.ts'
+import { DataType, fieldNamed, type ScalarValue } from '../schema.ts'
 import { compileCaseless } from './caseless.ts'
 import {
   assertItems,
@@ -17,22 +17,26 @@ import {
   compileOperand,
   compilePath,
   findField,
+  isNullWord,
   nested,
   type Operand,
   typeName,
 } from './compile-operands.ts'
-import { FilterError } from './filter-error.ts'
+import { FilterError, nearFields } from './filter-error.ts'
 import { splitImported } from './imported-columns.ts'
 import { makeJsonMembers } from './json-members.ts'
 import { compilePattern } from './like-pattern.ts'
 import { compileListEquality } from './list-equality.ts'
 import { type Condition, costOf, type Source } from './plan.ts'
 import { compileSample } from './random-sample.ts'
+import { describeValue } from './syntax/fold-constants.ts'
 import type { List, Name, Syntax } from './syntax/syntax.ts'
 import { compileTextMatch } from './text-match.ts'
 import { parseInstant } from './time/parse-instant.ts'
 import { compileIllFormed } from './unpaired-surrogates.ts'
 import { makeTextSet } from './value-sets.ts'
+
+const EXAMPLE_TIME = '2026-01-31T12:00:00Z'
 
 export function compileCondition(context: Context, syntax: Syntax): Condition {
   return nested(context, syntax.at, () => {
@@ -61,6 +65,7 @@ function compileNested(context: Context, syntax: Syntax): Condition {
       return negate(compileCondition(context, syntax.operand))
     case 'comparison': {
       const left = compileOperand(context, syntax.left)
+      refuseBareText(context, left, syntax.right)
       const right = compileOperand(context, syntax.right)
       const isEquality = syntax.operator === '==' || syntax.operator === '!='
       const equal = isEquality ? (compileListEquality(left, right) ?? compileListEquality(right, left)) : null
@@ -72,7 +77,7 @@ function compileNested(context: Context, syntax: Syntax): Condition {
       const { list } = syntax
       return compileMembership(
         operand,
-        isTime(operand) ? { ...list, values: list.values.map(toInstant) } : list,
+        isTime(operand) ? { ...list, values: list.values.map((value) => toInstant(value, list.at)) } : list,
       )
     }
     case 'like':
@@ -104,11 +109,31 @@ function isTime(operand: Operand): boolean {
  */
 function asTime(operand: Operand, other: Operand): Operand {
   if (operand.kind !== 'constant' || !isTime(other)) return operand
-  return { ...operand, constant: { ...operand.constant, value: toInstant(operand.constant.value) } }
+  const { value, at, isNumeral } = operand.constant
+  if (isNumeral)
+    throw new FilterError(
+      `a time cannot be compared with the number ${value}`,
+      at,
+      `write ISO "${EXAMPLE_TIME}"`,
+    )
+  return { ...operand, constant: { ...operand.constant, value: toInstant(value, at) } }
 }
 
-function toInstant(value: ScalarValue): ScalarValue {
-  return typeof value === 'string' && value.endsWith('Z') ? (parseInstant(value) ?? value) : value
+function toInstant(value: ScalarValue, at: number): ScalarValue {
+  if (typeof value !== 'string') return value
+  const instant = parseInstant(value)
+  if (instant !== null && value.endsWith('Z')) return instant
+  const hint = `write ISO "${instant === null ? EXAMPLE_TIME : value}", or a text in UTC such as "${EXAMPLE_TIME}"`
+  throw new FilterError(`a time cannot be compared with ${describeValue(value)}`, at, hint)
+}
+
+/** In `category == bags`, a name that is not a field is probably a text without quotes. */
+function refuseBareText({ schema }: Context, left: Operand, right: Syntax): void {
+  if (right.kind !== 'name' || right.path.length > 0 || (left.kind !== 'text' && left.kind !== 'json')) return
+  const { name, at } = right
+  if (fieldNamed(schema, name) !== null || isNullWord(name)) return
+  const hint = `for a text, write "${name}"; the collection has ${nearFields(name, schema.fields)}`
+  throw new FilterError(`there is no field ${name}`, at, hint)
 }
 
 /** Compiles a value that is used as a condition: `flag` means `flag == true`. */

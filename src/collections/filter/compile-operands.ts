@@ -104,13 +104,17 @@ function constantType({ value, isFloat }: Constant): string {
   return isFloat ? 'a float' : 'an integer'
 }
 
+export function isNullWord(name: string): boolean {
+  return ['null', 'none', 'nil'].includes(name.toLowerCase())
+}
+
 /** The column a name belongs to, and the path within it. */
 export function findField(
   { schema, fields }: Context,
   { name, path, at }: Name,
 ): { readonly field: Field; readonly path: readonly (string | number)[] } {
   const known = fieldNamed(schema, name)
-  if (known === null && ['null', 'none', 'nil'].includes(name.toLowerCase())) {
+  if (known === null && isNullWord(name)) {
     throw new FilterError(`${name} is not a value`, at, 'write field is null, or field is not null')
   }
   const field = known ?? dynamicFieldOf(schema)

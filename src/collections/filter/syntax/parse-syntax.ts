@@ -289,7 +289,9 @@ class Parser {
     const { at, kind, text, number, isFloat } = token
     if (kind === 'number' || kind === 'string') {
       token.advance()
-      return kind === 'number' ? makeConstant(at, number, isFloat) : makeConstant(at, text)
+      return kind === 'number'
+        ? { kind: 'constant', at, value: number, isFloat, isNumeral: true }
+        : makeConstant(at, text)
     }
     if (kind === 'word' && !KEYWORDS.has(text)) {
       token.advance()
@@ -306,7 +308,7 @@ class Parser {
     }
     token.advance()
     const inner = this.#nested(() => this.#parseExpression(OR))
-    this.#take(')', 'close the parenthesis')
+    this.#take(')', token.isSymbol(',') ? 'write a list in brackets: a in [1, 2]' : 'close the parenthesis')
     return inner
   }
 
@@ -468,7 +470,7 @@ function assertScalar(value: unknown, name: string, at: number): void {
 }
 
 function makeSigned(operator: '-' | '+' | '~', at: number, operand: Syntax): Syntax {
-  if (operand.kind === 'constant') return foldSign(operator, at, operand)
+  if (operand.kind === 'constant') return keepNumeral(foldSign(operator, at, operand), operand)
   if (operator === '+') return operand
   // -a is 0 - a, and ~a is a ^ -1.
   if (operator === '-')
@@ -477,6 +479,11 @@ function makeSigned(operator: '-' | '+' | '~', at: number, operand: Syntax): Syn
 }
 
 function makeArithmetic(operator: ArithmeticOperator, at: number, left: Syntax, right: Syntax): Syntax {
-  if (left.kind === 'constant' && right.kind === 'constant') return foldArithmetic(operator, at, left, right)
+  if (left.kind === 'constant' && right.kind === 'constant')
+    return keepNumeral(foldArithmetic(operator, at, left, right), left, right)
   return { kind: 'arithmetic', at, operator, left, right }
+}
+
+function keepNumeral(folded: Constant, left: Constant, right = left): Constant {
+  return left.isNumeral && right.isNumeral ? { ...folded, isNumeral: true } : folded
 }

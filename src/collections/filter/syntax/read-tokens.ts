@@ -27,6 +27,10 @@ const ESCAPES: Readonly<Record<string, string>> = {
   _: '\\_',
 }
 
+/** A date without quotes, which would otherwise be a subtraction. */
+const BARE_DATE = /(?:19|20)\d\d-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])(?!\d)(?:T[\d:.+Z-]{1,30})?/y
+const DOTTED_KEYS = /(?:\.[\p{L}_][\p{L}\p{N}_]{0,63}){1,8}/uy
+
 /** The fields hold the current token, and `advance` moves to the next. */
 export class TokenReader {
   kind: TokenKind = 'end'
@@ -107,6 +111,15 @@ export class TokenReader {
     this.kind = 'word'
     this.text = this.#source.slice(this.at, end)
     this.#next = end
+    const keys = this.#source[end] === '.' ? this.#match(DOTTED_KEYS, end) : undefined
+    if (keys === undefined) return
+    const hint = `write ${this.describe()}${keys.replace(/\.([^.]+)/g, '["$1"]')}`
+    throw new FilterError('a dot does not select a key', end, hint)
+  }
+
+  #match(sticky: RegExp, at: number): string | undefined {
+    sticky.lastIndex = at
+    return sticky.exec(this.#source)?.[0]
   }
 
   #readSymbol(): void {
@@ -130,6 +143,11 @@ export class TokenReader {
     this.kind = 'number'
     this.isFloat = false
     const length = end - this.at
+    const date = length === 4 && source[end] === '-' ? this.#match(BARE_DATE, this.at) : undefined
+    if (date !== undefined) {
+      const hint = `write ISO "${date}" for a date, or "${date}" for a text; to subtract, put spaces around the signs`
+      throw new FilterError(`${date} needs quotes`, this.at, hint)
+    }
     const isOctal = source.charCodeAt(this.at) === 0x30 && length > 1
     // Fast path for nearly all numbers: up to 15 digits are exact in a double, and up to 18 fit in 64 bits.
     if (length > 0 && length <= 18 && !isOctal && !isNumberPart(source.charCodeAt(end))) {

@@ -17,6 +17,8 @@ export type Constant = {
   readonly value: ScalarValue
   /** Written as a float (2.0) or computed from one. Selects float rather than integer division. */
   readonly isFloat: boolean
+  /** Written as a number, or computed from such. It cannot stand for a time, unlike an ISO literal or a template. */
+  readonly isNumeral?: true
 }
 
 /** A field, or a path into one: `a`, `a["b"][0]`. */

@@ -49,6 +49,23 @@ test('adding an interval to a field or a constant uses calendar arithmetic', () 
     assert.throws(() => compileFilter(filter, schema), { message })
 })
 
+test('a date that is not a time literal is refused with a form that works', () => {
+  for (const [filter, message] of [
+    ['t > 2026-03-01', /2026-03-01 needs quotes .* write ISO "2026-03-01" for a date/],
+    ['t in [2026-03-01T10:00:00Z]', /write ISO "2026-03-01T10:00:00Z"/],
+    ['t > "2026-03-01"', /write ISO "2026-03-01"/],
+    ['t in ["2026-03-01T10:00"]', /write ISO "2026-03-01T10:00"/],
+    ['t > "March"', /write ISO "2026-01-31T12:00:00Z"/],
+    ...['t > 2026', '2026/03/01 < t', 't > 2026-3-1', 't > -1', 't > 1772323200000'].map(
+      (one) => [one, /a time cannot be compared with the number .* write ISO/] as const,
+    ),
+  ] as const)
+    assert.throws(() => compileFilter(filter, schema), { message })
+  for (const filter of ['t > ISO "2026-03-01"', 't > "2026-03-01T00:00:00Z"'])
+    assert.deepEqual([passes(filter, '2026-02-28'), passes(filter, '2026-03-02')], [false, true])
+  assert(passes('t is not null and 2026 - 3 - 1 == 2022 and 2000-10-1 == 1989', '2026-01-01'))
+})
+
 test('random_sample passes the requested fraction of rows, independently for different seeds', () => {
   const count = 20_000
   const rows = {

@@ -19,6 +19,16 @@ export function isTimeZone(name: string): boolean {
   }
 }
 
+/**
+ * The runtime accepts some abbreviations as zones, with surprising meanings: BST is Bangladesh, and EST has no daylight saving time.
+ * Returns the reason to refuse such a name, or null for any other.
+ */
+export function abbreviationProblem(name: unknown): string | null {
+  if (typeof name !== 'string' || !/^(?!GMT|UCT)[a-z]{2}T$/i.test(name) || !isTimeZone(name)) return null
+  const meaning = formatOf(name).resolvedOptions().timeZone
+  return `the time zone '${name}' is an ambiguous abbreviation; use an IANA name such as 'Europe/London', or '${meaning}', as which the runtime reads it`
+}
+
 /** How far the zone is ahead of UTC at an instant. */
 export function zoneOffsetMs(zone: string, instantMs: number): number {
   if (zone === UTC) return 0
