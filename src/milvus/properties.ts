@@ -3,7 +3,12 @@
  * Milvus' internals, and rejects those that it cannot ignore without changing what clients see.
  */
 
-import { DISABLED_VALUES, TRUE_TEXT, timeZoneOf } from '../collections/request/property-values.ts'
+import {
+  DISABLED_VALUES,
+  refuseAbbreviation,
+  TRUE_TEXT,
+  timeZoneOf,
+} from '../collections/request/property-values.ts'
 import { RequestError } from '../collections/request/request-error.ts'
 import type { KeyValue } from './messages.ts'
 
@@ -22,6 +27,7 @@ const REFUSED: readonly (readonly [name: RegExp, instead: string])[] = [
 /** Validates the properties and returns them unchanged. */
 export function checkProperties(pairs: readonly KeyValue[]): readonly KeyValue[] {
   for (const { key, value } of pairs) {
+    if (key === 'timezone') refuseAbbreviation(value)
     const [, instead] = REFUSED.find(([name]) => name.test(key)) ?? []
     if (instead !== undefined && !DISABLED_VALUES.has(value.toLowerCase()))
       throw new RequestError('unimplemented', `the property ${key} is not supported: ${instead}`)

@@ -1,12 +1,13 @@
 /** The `timezone` and `time_fields` parameters of a query or search. */
 
-import { checkTimeZone } from '../collections/request/property-values.ts'
+import { checkTimeZone, refuseAbbreviation } from '../collections/request/property-values.ts'
 import { RequestError } from '../collections/request/request-error.ts'
 import { TIME_PARTS, type TimeFormat } from '../collections/values/timestamps.ts'
 import type { Parameters } from './parameters.ts'
 
 export function decodeTimeFormat({ text }: Parameters, defaultZone: string): TimeFormat {
   const zone = text('timezone')
+  if (zone !== null) refuseAbbreviation(zone)
   const names = (text('time_fields') ?? '')
     .toLowerCase()
     .split(/[\s,]+/)

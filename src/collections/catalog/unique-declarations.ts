@@ -10,7 +10,7 @@ import { DataType, type Field, fieldNamed, isComparable, type Schema } from '../
 import { shardKeyOf } from '../sharding.ts'
 import { showValue } from '../values/bad-value.ts'
 import { narrow } from '../values/exact-json.ts'
-import { formatTimestamp, parseTimestamp } from '../values/timestamps.ts'
+import { formatTimestamp, lacksOffset, parseTimestamp } from '../values/timestamps.ts'
 import type { UniqueRule, ValueTest } from './collections.ts'
 import { fieldsReadBy, hasOptions } from './constraints.ts'
 
@@ -63,6 +63,8 @@ function parseTests(schema: Schema, where: unknown): ValueTest[] {
     if (operator === 'ne' && operand === null) return { field: field.id, value: null, isNegated: true }
     if (operator !== null && operator !== 'eq') refuse(`where.${name} must be a value, null or { ne: null }`)
     if (operand === null) return { field: field.id, value: null }
+    if (field.type === DataType.timestamptz && typeof operand === 'string' && lacksOffset(operand))
+      refuse(`where.${name} has no UTC offset; write '${operand}Z', or pass a Date`)
     return {
       field: field.id,
       value: textOf(field, operand) ?? refuse(`where.${name} cannot be ${showValue(operand)}`),

@@ -7,6 +7,7 @@
 
 import type { UniqueRule } from '../catalog/collections.ts'
 import { fieldsReadBy } from '../catalog/constraints.ts'
+import { declaredOptions } from '../catalog/unique-declarations.ts'
 import { tableNotLoaded } from '../request/messages.ts'
 import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
@@ -198,9 +199,11 @@ export function violation(table: Table, row: RowVersion, rule: UniqueRule): Reje
   const pairs = fields.map(
     (field) => `${field.name} = ${showValue(storedValues(field, [row.cell(field)])[0])}`,
   )
+  const { where } = declaredOptions(schema, rule)
+  const scope = where === undefined ? '' : ` among the rows where ${JSON.stringify(where)}`
   return new Rejection(
     'uniqueViolation',
-    `duplicate value in collection '${name}': ${pairs.join(', ')} must be unique${rule.folded ? ' in any letter case' : ''}`,
+    `duplicate value in collection '${name}': ${pairs.join(', ')} must be unique${rule.folded ? ' in any letter case' : ''}${scope}`,
     fields.map((field) => field.name),
   )
 }

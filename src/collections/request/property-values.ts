@@ -1,7 +1,7 @@
 /** Interprets the properties of collections and databases, which the catalog stores as strings. */
 import type { Collection, Properties } from '../catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../catalog/row-life.ts'
-import { isTimeZone, UTC } from '../filter/time/time-zone.ts'
+import { abbreviationProblem, isTimeZone, UTC } from '../filter/time/time-zone.ts'
 import { RequestError } from './request-error.ts'
 
 /** Values that leave a property disabled. */
@@ -25,6 +25,12 @@ export function checkExpiryField(collection: Pick<Collection, 'schema' | 'proper
     'parameterInvalid',
     `${EXPIRY_FIELD_PROPERTY} must name a Timestamptz field, not '${name}'`,
   )
+}
+
+/** Checks a zone that a Milvus client names. Like Milvus, it accepts only the abbreviations that the IANA database has. */
+export function refuseAbbreviation(name: string): void {
+  const problem = /^(CET|EET|EST|HST|MET|MST|WET)$/.test(name) ? null : abbreviationProblem(name)
+  if (problem !== null) throw new RequestError('parameterInvalid', problem)
 }
 
 export function checkTimeZone(name: string): string {

@@ -42,6 +42,12 @@ export function parseTimestamp(text: string, zone: string = UTC): bigint | null 
   return isTimestamp(microseconds) ? microseconds : null
 }
 
+/** Whether the text has a time of day but no UTC offset, so that its instant depends on a time zone. */
+export function lacksOffset(text: string): boolean {
+  const match = PATTERN.exec(text.trim())
+  return match?.[4] !== undefined && (match[8] ?? match[9]) === undefined
+}
+
 export function isTimestamp(microseconds: bigint): boolean {
   return microseconds >= MIN_MICROSECONDS && microseconds <= MAX_MICROSECONDS
 }
