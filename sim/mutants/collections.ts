@@ -9,8 +9,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/shard-reader.ts',
-        'isStrong ? await (early ?? this.nextSequence(shard)) : 1',
-        'isStrong ? Math.min(1, await (early ?? this.nextSequence(shard))) : 1',
+        'isStrong ? await (early ?? this.nextSequence(shard)) :',
+        'isStrong ? Math.min(1, await (early ?? this.nextSequence(shard))) :',
       ),
     ],
   },

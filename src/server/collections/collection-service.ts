@@ -30,6 +30,7 @@ import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
 import { RebuildTurns } from './rebuild-turns.ts'
+import { RecentReads } from './service/recent-reads.ts'
 import { ShardHolders } from './shard-holders.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
@@ -70,6 +71,7 @@ export class CollectionService {
   readonly outbox: OutboxRelay
   readonly outboxSweeper: OutboxSweeper
   readonly crossSlotCalls: CrossSlotCalls
+  readonly recentReads: RecentReads
   readonly writer: CollectionWriter
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
@@ -102,6 +104,7 @@ export class CollectionService {
       delayOf: (shard) => this.feeds.feedOf(shard)?.pace.delay() ?? null,
     })
     this.crossSlotCalls = new CrossSlotCalls(sources)
+    this.recentReads = new RecentReads(clock)
     this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
     this.outbox = new OutboxRelay(this.router)
     this.outboxSweeper = new OutboxSweeper({

@@ -76,8 +76,8 @@ export class ShardReader {
   }
 
   /**
-   * A strong read sees every write acknowledged before it, or before `early` was requested from `nextSequence`. Rejects with the
-   * reason of `signal` once that aborts.
+   * A strong read sees every write acknowledged before it, or before `early` was requested from `nextSequence`. Another read sees
+   * only the latter, and has no bound without `early`. Rejects with the reason of `signal` once that aborts.
    */
   async ask(
     shard: ByteString,
@@ -86,7 +86,7 @@ export class ShardReader {
     signal?: CancelSignal,
     early?: Promise<number>,
   ): Promise<ViewReply> {
-    const next = isStrong ? await (early ?? this.nextSequence(shard)) : 1
+    const next = isStrong ? await (early ?? this.nextSequence(shard)) : early === undefined ? 1 : await early
     return await this.askAt(shard, request, next, signal)
   }
 

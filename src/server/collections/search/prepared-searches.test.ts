@@ -15,6 +15,7 @@ import { createMilvusService } from '../milvus/milvus-service.ts'
 import type { Action, CollectionParts, OfCollection } from '../service/call.ts'
 import { createCallDispatcher } from '../service/call-dispatcher.ts'
 import { collectionToRead } from '../service/read-rows.ts'
+import { RecentReads } from '../service/recent-reads.ts'
 import { searchCollection } from './prepared-searches.ts'
 import type { Found } from './run-search.ts'
 
@@ -110,6 +111,7 @@ function createNode() {
       ({
         catalog,
         reader,
+        recentReads: new RecentReads({ monotonicMs: () => 0 }),
         clock: { wallMs: () => 1 },
         clusterVersion: () => 7,
       }) as unknown as CollectionParts,

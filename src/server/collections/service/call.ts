@@ -32,6 +32,7 @@ import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { SnapshotApi } from '../snapshots/snapshot-api.ts'
 import type { EarlySequences } from './early-sequences.ts'
+import type { RecentReads } from './recent-reads.ts'
 
 export type CollectionParts = {
   readonly clock: Clock
@@ -40,6 +41,7 @@ export type CollectionParts = {
   readonly catalog: CollectionCatalog
   readonly writer: CollectionWriter
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
+  readonly recentReads: RecentReads
   readonly router: ShardRouter
   readonly outbox: OutboxRelay
   readonly crossSlotCalls: CrossSlotCalls
@@ -99,6 +101,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly scanAfter?: string | null
     /** While this is set, a view refuses a read with `UNKNOWN_FIELD` if it has values of a newer field than the reader knows. */
     detectsNewFields?: boolean
+    /** Set if the call reads at the `Bounded` level. */
+    isBounded?: boolean
     /** Set for the methods that read or write rows. */
     tracked?: TrackedCall | undefined
     /**

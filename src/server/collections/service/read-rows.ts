@@ -36,11 +36,15 @@ import {
   requireVersion3,
 } from './call.ts'
 
+/** No shard has this ID. */
+const CATALOG_KEY = ''
+
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 
 /**
- * Resolves the collection for a read. A stale read uses this node's copy of the catalog. A strong read reads the catalog
+ * Resolves the collection for a read. A stale read uses this node's copy of the catalog, which for a `Bounded` read must
+ * have been confirmed recently. A strong read reads the catalog
  * linearizably, and concurrently requests the shards' sequence numbers. Of a sharded table, it requests only those of the
  * values that `expected` returns.
  */
@@ -54,7 +58,12 @@ export async function collectionToRead(
   const copy = catalog.known
   const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
   earlySequences.discard()
-  if (known !== null && !isStrongRead(known, consistency)) return known
+  if (known !== null && !isStrongRead(known, consistency)) {
+    call.isBounded = isBoundedRead(known, consistency)
+    if (!call.isBounded) return known
+    const version = await call.recentReads.get(CATALOG_KEY, async () => (await catalog.read()).version)
+    if (copy.version >= version) return known
+  }
   if (known !== null && known.loaded !== null) {
     const shardKey = shardKeyOf(known.schema)
     earlySequences.request(reader, known, routeValues(known, shardKey && expected(shardKey)).shards)
@@ -62,7 +71,22 @@ export async function collectionToRead(
   const current = await catalog.read()
   // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
   if (current.version !== copy.version) earlySequences.discard()
-  return findCollection(current, call, request)
+  const found = findCollection(current, call, request)
+  call.isBounded = isBoundedRead(found, consistency)
+  return found
+}
+
+/** The sequence number that a shard's view must reach before it serves a read. Undefined leaves that to `ShardReader.ask`. */
+export function sequenceToReach(
+  call: Pick<Call, 'reader'> & Partial<Pick<Call, 'earlySequences' | 'isBounded' | 'recentReads'>>,
+  collection: number,
+  number: number,
+  isStrong: boolean,
+): Promise<number> | undefined {
+  if (isStrong) return call.earlySequences?.of(collection, number)
+  if (call.isBounded !== true) return undefined
+  const shard = shardId({ collection, number })
+  return call.recentReads?.get(shard, () => call.reader.nextSequence(shard))
 }
 
 export function choiceOf(
@@ -161,7 +185,13 @@ export async function askAll(
   for (const number of shards) tracked?.onRequest(collection, number, request)
   const signal = readSignal(call)
   const ask = (number: number): Promise<ViewReply> =>
-    reader.ask(shardId({ collection: id, number }), request, isStrong, signal, earlySequences.of(id, number))
+    reader.ask(
+      shardId({ collection: id, number }),
+      request,
+      isStrong,
+      signal,
+      sequenceToReach(call, id, number, isStrong),
+    )
   const replies = shards.length === 1 ? [await ask(shards[0] as number)] : await Promise.all(shards.map(ask))
   // Discard the prefetched sequence numbers: a later read in this call may go to another replica, and must not see an older state
   // than this read.
@@ -241,4 +271,8 @@ export function partitionIdsOf(collection: Collection, names: readonly string[])
 export function isStrongRead({ consistencyLevel }: Collection, asked: ConsistencyLevel | null): boolean {
   const wanted = asked ?? consistencyLevel
   return wanted !== ConsistencyLevel.bounded && wanted !== ConsistencyLevel.eventually
+}
+
+function isBoundedRead({ consistencyLevel }: Collection, asked: ConsistencyLevel | null): boolean {
+  return (asked ?? consistencyLevel) === ConsistencyLevel.bounded
 }

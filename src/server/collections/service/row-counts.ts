@@ -7,9 +7,10 @@ import { shardId } from '../../../collections/shard/shard-records.ts'
 import { shardsToRead } from '../statements/shard-routing.ts'
 import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import { type Call, readSignal } from './call.ts'
+import { sequenceToReach } from './read-rows.ts'
 
 type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
-  Partial<Pick<Call, 'earlySequences' | 'tracked'>>
+  Partial<Pick<Call, 'earlySequences' | 'isBounded' | 'recentReads' | 'tracked'>>
 
 const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
 
@@ -18,13 +19,14 @@ const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: nul
  * version 3, so is a strong count.
  */
 export async function countRows(
-  { reader, router, signal, clusterVersion, earlySequences, tracked }: Sources,
+  sources: Sources,
   collection: Collection,
   choice: RowChoice = collection.hasDroppedPartitions
     ? { ...ALL_ROWS, partitions: collection.partitions.map((one) => one.id) }
     : ALL_ROWS,
   isStrong = true,
 ): Promise<number> {
+  const { reader, router, signal, clusterVersion, tracked } = sources
   const { id, loaded } = collection
   const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
   const isEstimate = loaded === null && (!isStrong || clusterVersion() < FEATURE_VERSIONS.storedCounts)
@@ -33,7 +35,7 @@ export async function countRows(
       const shard = shardId({ collection: id, number })
       if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
       tracked?.onRequest(collection, number, request)
-      const early = earlySequences?.of(id, number)
+      const early = sequenceToReach(sources, id, number, isStrong)
       const reply = await reader.ask(shard, request, isStrong, readSignal({ tracked, signal }), early)
       tracked?.onReply(collection, reply)
       if (reply.kind === 'refused') throw new RequestError('parameterInvalid', reply.message)
