@@ -51,6 +51,7 @@ async function dumpAndRestore({ url }: MeasuredServer): Promise<void> {
     '"$0/pg_dump" "$1" | "$0/psql" -Xq -v ON_ERROR_STOP=1 "$2"',
     BIN,
     source.url,
+    '--allow-loss=decimal',
     url,
   ])
   for (const [column, value] of Object.entries(FIRST))

@@ -16,6 +16,10 @@ export const DECLARED_HEADER = 'holdfast-declared'
 export const COPY_HEADER = 'holdfast-copy'
 /** Restricts a Query to the shard with this number. */
 export const SHARD_HEADER = 'holdfast-shard'
+/** Makes a Query open, read or close a snapshot. */
+export const SNAPSHOT_HEADER = 'holdfast-snapshot'
+/** Makes an Upsert refuse a key that the collection already has. */
+export const NEW_KEYS_HEADER = 'holdfast-new-keys'
 
 export function shardByOf({
   properties = [],

@@ -47,6 +47,15 @@ export async function importTables<Name extends string>(
   return { ...(await openDeclared<Name>(db, out)), err, summary: err.split('These differences')[1] ?? '' }
 }
 
+/** The arguments after `import` of the command that a refused import has printed, without the data directory. */
+export function suggestedWords(err: string): string[] {
+  const command = /^ {4}holdfast import (.*)$/m.exec(err)?.[1] ?? assert.fail(err)
+  return command
+    .replace(/ --data-dir \S+/, '')
+    .replaceAll("'", '')
+    .split(' ')
+}
+
 export async function runCli(
   words: readonly string[],
   context?: Partial<CommandContext>,

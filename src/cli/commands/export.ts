@@ -17,8 +17,7 @@ export function addExportCommand(
   withFilterFlag(table, 'export only the rows that match')
     .summary('export a table as Parquet, JSON Lines, CSV or Arrow')
     .description(
-      'Exports a table in primary key order, with a manifest from which holdfast import recreates it. ' +
-        'Rows written during the export may or may not be included.',
+      'Exports a table in primary key order, from one snapshot of each group, with a manifest from which holdfast import recreates it.',
     )
     .requiredOption(
       '--to <PATH>',

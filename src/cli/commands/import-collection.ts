@@ -5,6 +5,7 @@ import type { CommandContext } from '../command-context.ts'
 import type { FileImportFlags } from '../import/files/file-source.ts'
 import type { MilvusImportFlags } from '../import/milvus-source.ts'
 import type { DatabaseImportFlags } from '../import/sql/import-database.ts'
+import { isLoss, LOSSES, type Loss } from '../import/sql/notes.ts'
 import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
 
 type Finish = (code: number) => void
@@ -81,7 +82,7 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
         repeatable('--ignore-schema <SCHEMA>', 'do not copy the tables of this schema; repeatable'),
         new Option(
           '--time-zone <ZONE>',
-          'time zone of the timestamp columns that have none, such as America/New_York (default: UTC)',
+          'time zone of the timestamp columns that have none, such as America/New_York; needed unless the server is in UTC',
         ),
       ],
       open: async (url: string, flags: DatabaseImportFlags) =>
@@ -101,7 +102,8 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       .summary(`copy the tables of ${name}`)
       .description(
         `Copies the tables of ${name} from one snapshot, with their IDs, defaults, unique constraints and indexes. ` +
-          'Prints their TypeScript declarations, and lists what has no equivalent on standard error.',
+          'Prints their TypeScript declarations, and lists what has no equivalent on standard error. ' +
+          'If the copy would change a value or lose a rule, it fails and prints a command that decides each difference.',
       )
       .addOption(repeatable('--table <TABLE>', 'copy this table; repeatable', 'all'))
       .addOption(repeatable('--ignore <TABLE[.COLUMN]>', 'do not copy a table or column; repeatable', 'none'))
@@ -112,12 +114,21 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
           'convert a column to date, date:ZONE, boolean, json, number, integer, scaled:DIGITS, string or trimmed; TYPE? reads empty strings as null; TABLE may be *; repeatable',
         ),
       )
+      .addOption(
+        new Option(
+          '--allow-loss <KINDS>',
+          `accept these kinds of changed values and lost rules: ${LOSSES.join(', ')}; repeatable`,
+        )
+          .argParser(addLosses)
+          .default([], 'none'),
+      )
       .option('--database <NAME>', 'database that receives the tables', 'default')
       .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
       .option('--dry-run', DRY_RUN_HELP)
       .option('--restart', 'start even if the process of an earlier import seems to be running')
       .option('--no-load', 'do not load the new tables')
-      .action(async (location: string, flags: DatabaseImportFlags) => {
+      .action(async (location: string, parsed: Omit<DatabaseImportFlags, 'words'>) => {
+        const flags = { ...parsed, words: [parent.name(), ...parent.args] }
         const { importDatabase } = await import('../import/sql/import-database.ts')
         finish(await importDatabase(() => open(location, flags), flags, context))
       })
@@ -130,6 +141,7 @@ function withTargetFlags(command: Command): Command {
     .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
     .option('--dry-run', DRY_RUN_HELP)
+    .option('--replace', 'let a row replace a stored or earlier row with its primary key, instead of failing')
     .option('--restart', 'start from the first row instead of resuming')
     .option('--no-load', 'do not load a new table')
 }
@@ -172,6 +184,10 @@ function withFileFlags(command: Command): Command {
       'read 03.02.2024 in date fields as dmy or mdy, and 45325 as excel or excel-1904; dmy,excel reads both',
       parseDateFormat,
     )
+    .option(
+      '--time-zone <ZONE>',
+      'time zone of the times in text that have no UTC offset, such as UTC or America/New_York',
+    )
     .addOption(pairs('--rename <COLUMN=FIELD>', 'store a column in a field of another name; repeatable'))
     .addOption(repeatable('--ignore <COLUMN>', 'do not import a column; repeatable', 'none'))
 }
@@ -188,6 +204,12 @@ function addPair(text: string, pairs: ReadonlyMap<string, string>): Map<string, 
   const at = text.lastIndexOf('=')
   if (at < 1 || at === text.length - 1) throw new InvalidArgumentError('Use the form NAME=VALUE.')
   return new Map(pairs).set(text.slice(0, at), text.slice(at + 1))
+}
+
+function addLosses(text: string, losses: readonly Loss[]): Loss[] {
+  const names = text.split(',')
+  if (names.every(isLoss)) return [...losses, ...names]
+  throw new InvalidArgumentError(`Use ${LOSSES.join(', ')}, separated by commas.`)
 }
 
 function parseCount(text: string): number {

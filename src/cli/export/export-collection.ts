@@ -32,13 +32,14 @@ import {
 import { type OpenedNode, type OpenNodeFlags, openNode } from '../import/open-node.ts'
 import { readDefinition } from '../import/read-definition.ts'
 import type { Definition } from '../import/source.ts'
-import { countRows, loadCollection } from '../import/staging.ts'
+import { countRows, isLoaded, loadCollection } from '../import/staging.ts'
 import { createReporter } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes } from '../status/render-status.ts'
 import { createEncoder, type ExportFormat, formatOf } from './encoders.ts'
 import { type ExportedFile, type ExportManifest, MANIFEST_SUFFIX } from './manifest.ts'
 import { type Page, RemoteCollection } from './remote-collection.ts'
+import { type SnapshotHeaders, withSnapshot } from './remote-snapshot.ts'
 import type { RowEncoder } from './row-encoder.ts'
 
 export type ExportFlags = OpenNodeFlags & {
@@ -49,7 +50,6 @@ export type ExportFlags = OpenNodeFlags & {
 }
 
 const FILE_BYTES = 64 * 1024 * 1024
-const NOT_LOADED = 1
 const NOT_LOADED_ERROR = 101
 
 /** `format`: null for a directory. */
@@ -81,15 +81,17 @@ export async function exportCollection(
     await loadIfRestored(connection, collection)
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
-    const pages = new RemoteCollection(connection, collection, flags.filter ?? '').pages(
-      schema,
-      shardByOf(definition),
-    )
     const total = context.isTerminal === true ? await countRows(connection, collection) : 0
-    const counted = withProgress(pages, (rows) =>
-      reporter.progress(`${rows} rows`, rows / Math.max(rows, total)),
-    )
-    const writing = writeExport({ collection, definition, schema }, counted, output, flags)
+    const source = { connection, collection, filter: flags.filter ?? '' }
+    const write = (snapshot?: SnapshotHeaders): Promise<ExportManifest> => {
+      const pages = new RemoteCollection({ ...source, snapshot }).pages(schema, shardByOf(definition))
+      const counted = withProgress(pages, (rows) =>
+        reporter.progress(`${rows} rows`, rows / Math.max(rows, total)),
+      )
+      return writeExport({ collection, definition, schema }, counted, output, flags)
+    }
+    // No other process can write to the directory of an offline export, so it needs no snapshot.
+    const writing = node.isOffline ? write() : withSnapshot(connection, collection, write)
     await Promise.allSettled([writing])
     await release?.()
     const { rowCount, files } = await writing
@@ -143,13 +145,13 @@ export async function loadOffline(
   connection: MilvusConnection,
   collection_name: string,
 ): Promise<(() => Promise<unknown>) | null> {
-  const { state } = await connection.retry<{ state: number }>('GetLoadState', { collection_name })
+  const wasLoaded = await isLoaded(connection, collection_name)
   const release = (): Promise<unknown> => connection.retry('ReleaseCollection', { collection_name })
   await loadCollection(connection, collection_name, () => {}).catch(async (error: unknown) => {
-    if (state === NOT_LOADED) await release()
+    if (!wasLoaded) await release()
     throw error
   })
-  return state === NOT_LOADED ? release : null
+  return wasLoaded ? null : release
 }
 
 async function* withProgress(

@@ -34,6 +34,7 @@ import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
 import { loadIfRestored, loadOffline } from './export-collection.ts'
 import { type Page, RemoteCollection, readPages } from './remote-collection.ts'
+import { type SnapshotHeaders, withSnapshot } from './remote-snapshot.ts'
 import { type ExportSource, SqliteTables } from './sqlite-tables.ts'
 
 export type SqliteExportFlags = OpenNodeFlags & {
@@ -41,11 +42,7 @@ export type SqliteExportFlags = OpenNodeFlags & {
   readonly table: readonly string[]
 }
 
-/** `pages` defaults to the current rows. */
-type Copy = (source: ExportSource, pages?: AsyncIterable<Page>) => Promise<void>
-
-/** The errors of a node or cluster that has no read snapshots, and of a collection whose shards are in several groups. */
-const NO_SNAPSHOT: readonly string[] = ['unimplemented', 'clusterVersionTooLow', 'crossGroup']
+type Copy = (source: ExportSource, pages: AsyncIterable<Page>) => Promise<void>
 
 export async function exportSqlite(
   given: string,
@@ -72,13 +69,13 @@ export async function exportSqlite(
     await writeDatabase(path, connection, reporter, async (copy) => {
       if (!node.isOffline) {
         const session = await openSession(await findNode(flags, context), flags)
-        return copyGroups(session.call, sources, copy, reporter).finally(() => session.close())
+        return copyGroups(session.call, connection, sources, copy, reporter).finally(() => session.close())
       }
       // No other process can write to the directory, so the export needs no snapshot.
       for (const source of sources) {
         const release = await loadOffline(connection, source.collection)
         try {
-          await copy(source)
+          await copy(source, remotePages(connection, source))
         } finally {
           await release?.()
         }
@@ -158,32 +155,22 @@ async function writeDatabase(
   const file = new (loadSqlite().DatabaseSync)(partial)
   try {
     const tables = new SqliteTables(file)
-    await fill(
-      async (
-        source,
-        pages = new RemoteCollection(connection, source.collection, '').pages(
-          source,
-          shardByOf(source.definition),
-        ),
-      ) => {
-        const { collection } = source
-        const [{ table, insert, notes }, total] = [
-          tables.add(source),
-          await countRows(connection, collection),
-        ]
-        for (const note of notes) reporter.warn(`${collection}: ${note}`)
-        let count = 0
-        for await (const { rows } of pages) {
-          insert(rows)
-          count += rows.count
-          reporter.progress(`${collection}: ${rowsText(count)}`, count / Math.max(count, total))
-        }
-        reporter.warn(
-          `${collection}: ${rowsText(count)}${table === collection ? '' : ` in the table ${table}`}`,
-        )
-      },
-    )
-    tables.finish((progress) => reporter.progress('building the indexes', progress))
+    await fill(async (source, pages) => {
+      const { collection } = source
+      const [{ table, insert, notes }, total] = [tables.add(source), await countRows(connection, collection)]
+      for (const note of notes) reporter.warn(`${collection}: ${note}`)
+      let count = 0
+      for await (const { rows } of pages) {
+        insert(rows)
+        count += rows.count
+        reporter.progress(`${collection}: ${rowsText(count)}`, count / Math.max(count, total))
+      }
+      reporter.warn(
+        `${collection}: ${rowsText(count)}${table === collection ? '' : ` in the table ${table}`}`,
+      )
+    })
+    for (const note of tables.finish((progress) => reporter.progress('building the indexes', progress)))
+      reporter.warn(note)
     file.close()
     await rename(partial, path)
     await syncFolder(dirname(path))
@@ -196,6 +183,7 @@ async function writeDatabase(
 /** Each round opens a snapshot of the first remaining table's group, and copies all tables that it covers. */
 async function copyGroups(
   call: CallOperation,
+  connection: MilvusConnection,
   sources: readonly ExportSource[],
   copy: Copy,
   { warn }: Reporter,
@@ -206,12 +194,12 @@ async function copyGroups(
   const remaining = new Set(local)
   for (const first of remaining) {
     if (first !== local[0]) warn('the following tables are read at a later moment')
-    const opened = await orNoSnapshot(call('openRead', first.collection))
+    const opened = await orOtherGroup(call('openRead', first.collection))
     const token = opened && ({ ...opened, expectsGroups: true } as const)
     for (const source of remaining) {
       if (
         token === null ||
-        (await orNoSnapshot(call('readAt', token, 'count', source.collection, [{}]))) === null
+        (await orOtherGroup(call('readAt', token, 'count', source.collection, [{}]))) === null
       )
         continue
       remaining.delete(source)
@@ -224,20 +212,39 @@ async function copyGroups(
     }
     if (token !== null) await call('closeRead', token)
     if (!remaining.delete(first)) continue
-    warn(
-      `${first.collection}: concurrent writes may be included, because it spans groups or the cluster is not upgraded`,
-    )
-    await copy(first)
+    warn(`${first.collection}: the table spans several groups, which are read from separate snapshots`)
+    await copyAcrossGroups(connection, [first], copy)
   }
-  for (const source of sharded) {
-    warn(`${source.collection}: concurrent writes may be included, because it is sharded`)
-    await copy(source)
-  }
+  if (local.length > 0 && sharded.length > 0) warn('the following tables are read at a later moment')
+  await copyAcrossGroups(connection, sharded, copy)
 }
 
-function orNoSnapshot<Result>(result: Promise<Result>): Promise<Result | null> {
+/** Reads tables whose shards are in the same groups, from one snapshot of each group. */
+async function copyAcrossGroups(
+  connection: MilvusConnection,
+  sources: readonly ExportSource[],
+  copy: Copy,
+): Promise<void> {
+  const [first] = sources
+  if (first === undefined) return
+  await withSnapshot(connection, first.collection, async (snapshot) => {
+    for (const source of sources) await copy(source, remotePages(connection, source, snapshot))
+  })
+}
+
+function remotePages(
+  connection: MilvusConnection,
+  source: ExportSource,
+  snapshot?: SnapshotHeaders,
+): AsyncIterable<Page> {
+  const { collection, definition } = source
+  return new RemoteCollection({ connection, collection, snapshot }).pages(source, shardByOf(definition))
+}
+
+/** Null if the read involves a group other than that of the snapshot. */
+function orOtherGroup<Result>(result: Promise<Result>): Promise<Result | null> {
   return result.catch((error: unknown) => {
-    if (error instanceof HoldfastError && NO_SNAPSHOT.includes(error.code)) return null
+    if (error instanceof HoldfastError && error.code === 'crossGroup') return null
     throw error
   })
 }

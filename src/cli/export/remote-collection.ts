@@ -1,6 +1,5 @@
 /**
- * Reads a collection from a running node through the Milvus API, page by page in key order. Concurrent writes
- * may or may not be included; unchanged rows are returned exactly once.
+ * Reads a collection from a running node through the Milvus API, page by page in key order.
  *
  * Failure model: an error from the node is thrown with the node's message.
  */
@@ -19,6 +18,7 @@ import { unpackLongs } from '../../milvus/packed.ts'
 import { decodeRows } from '../../milvus/rows-decoder.ts'
 import { SHARD_HEADER } from '../../milvus/sharded-tables.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
+import type { SnapshotHeaders } from './remote-snapshot.ts'
 
 const FIRST_PAGE_ROWS = 4
 const PAGE_GROWTH_MAX = 16
@@ -28,14 +28,24 @@ export type Key = string | bigint
 /** Rows in ascending key order. */
 export type Page = { readonly rows: Rows; readonly firstKey: Key; readonly lastKey: Key }
 
+type Source = {
+  readonly connection: MilvusConnection
+  readonly collection: string
+  readonly filter?: string
+  /** Without it, each page has the current rows. */
+  readonly snapshot?: SnapshotHeaders | undefined
+}
+
 export class RemoteCollection {
   readonly #connection: MilvusConnection
   readonly #name: string
   readonly #filter: string
+  readonly #snapshot: Source['snapshot']
 
-  constructor(connection: MilvusConnection, name: string, filter: string) {
+  constructor({ connection, collection, filter = '', snapshot }: Source) {
+    this.#snapshot = snapshot
     this.#connection = connection
-    this.#name = name
+    this.#name = collection
     this.#filter = filter.trim()
   }
 
@@ -76,7 +86,7 @@ export class RemoteCollection {
         query_params: [{ key: 'limit', value: String(limit) }],
       },
       'milvus',
-      headers,
+      { ...headers, ...(await this.#snapshot?.()) },
     )
     const count = rowCountOf(fields_data, name)
     const rules = { autoId: 'required', isPartial: false, allowsHiddenValues: true } as const

@@ -121,6 +121,8 @@ for (const name of ['rows.parquet', 'rows.jsonl', 'rows.csv', 'spreadsheet.csv',
       async (pages) => {
         const { batches, warnings } = await importFile(
           await exportPages(name, pages, name.startsWith('spread')),
+          // The generated rows repeat their keys.
+          { replace: true },
         )
         assert.deepEqual(batches.map(tableOf), pages.length === 0 ? [] : [tableOf(rowsOf(pages.flat()))])
         assert.deepEqual(warnings, [])

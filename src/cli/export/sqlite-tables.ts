@@ -22,6 +22,8 @@ export type ExportSource = {
   readonly fields: readonly Field[]
 }
 
+const SQLITE_CONSTRAINT_UNIQUE = 2_067
+
 const foldCase = (name: string): string => name.toLowerCase()
 
 export class SqliteTables {
@@ -34,6 +36,8 @@ export class SqliteTables {
     readonly isUnique: boolean
     /** The column list and the WHERE clause. */
     readonly sql: string
+    /** The same without COLLATE NOCASE. */
+    readonly exactSql: string
   }[] = []
 
   /** The file needs no journal, because it gets its name only when it is complete. The commit still syncs it. */
@@ -108,8 +112,14 @@ export class SqliteTables {
       const quoted = (id: number): string => quoteName(columns[id] as string)
       const keys = indexed.map(({ id }) => quoted(id) + (folded.includes(id) ? ' COLLATE NOCASE' : ''))
       const tests = where.map((test) => `${quoted(test.field)} ${testOf(fields[test.field] as Field, test)}`)
-      const sql = `(${keys.join(', ')})${tests.length === 0 ? '' : ` WHERE ${tests.join(' AND ')}`}`
-      this.#indexes.push({ table, columns: indexed.map(({ id }) => columns[id] as string), isUnique, sql })
+      const predicate = tests.length === 0 ? '' : ` WHERE ${tests.join(' AND ')}`
+      this.#indexes.push({
+        table,
+        columns: indexed.map(({ id }) => columns[id] as string),
+        isUnique,
+        sql: `(${keys.join(', ')})${predicate}`,
+        exactSql: `(${indexed.map(({ id }) => quoted(id)).join(', ')})${predicate}`,
+      })
       if (folded.length > 0)
         notes.push(
           `in SQLite, the unique index on (${names.join(', ')}) ignores the case of ASCII letters only`,
@@ -118,16 +128,26 @@ export class SqliteTables {
     return notes
   }
 
-  /** Builds the indexes and commits. */
-  finish(onProgress: (progress: number) => void): void {
-    for (const [at, { table, columns, isUnique, sql }] of this.#indexes.entries()) {
+  /** Builds the indexes and commits. Returns a note for each index that had to become weaker than its constraint. */
+  finish(onProgress: (progress: number) => void): string[] {
+    const notes: string[] = []
+    for (const [at, { table, columns, isUnique, sql, exactSql }] of this.#indexes.entries()) {
       onProgress(at / this.#indexes.length)
       const name = claimName(this.#names, ['index', table, ...columns].join('_'), foldCase)
-      this.#file.exec(
-        `CREATE ${isUnique ? 'UNIQUE ' : ''}INDEX ${quoteName(name)} ON ${quoteName(table)} ${sql}`,
-      )
+      const create = `CREATE ${isUnique ? 'UNIQUE ' : ''}INDEX ${quoteName(name)} ON ${quoteName(table)}`
+      try {
+        this.#file.exec(`${create} ${sql}`)
+      } catch (error) {
+        if (sql === exactSql || (error as { errcode?: number }).errcode !== SQLITE_CONSTRAINT_UNIQUE)
+          throw error
+        this.#file.exec(`${create} ${exactSql}`)
+        notes.push(
+          `${table}: in SQLite, the unique index ${name} does not ignore case, because COLLATE NOCASE cannot tell apart values that differ only after a NUL character`,
+        )
+      }
     }
     this.#file.exec('COMMIT')
+    return notes
   }
 }
 

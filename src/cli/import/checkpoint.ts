@@ -1,8 +1,8 @@
 /**
  * The progress of one import into one collection, kept in the user's state directory (docs/guide/import.md).
  *
- * Failure model: a save replaces the file atomically and durably. It lags behind the collection, which is safe because every write is
- * an upsert whose keys were saved before it was sent.
+ * Failure model: a save replaces the file atomically and durably. It lags behind the collection, which is safe because a resumed
+ * import replaces the rows that may have been sent since, and because generated keys are saved before they are sent.
  */
 import { createHash } from 'node:crypto'
 import { readFile, rm, writeFile } from 'node:fs/promises'
@@ -31,6 +31,8 @@ export type Checkpoint = {
    * size in block n / size.
    */
   readonly keyBlocks: readonly number[]
+  /** The keys of the source that an existing table had before the import. There are at most `--max-bad-rows` of them. */
+  readonly takenKeys?: readonly string[]
   /** The largest copied key that an autoID collection could generate again. */
   readonly keyMax: number
   /** The indexes to create once a new collection has its rows. */

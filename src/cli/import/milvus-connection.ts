@@ -24,8 +24,9 @@ const RETRY_TIMEOUT_MS = 60_000
 const RETRY_PAUSE_MS = 500
 /** The write may not have been applied, or not by every shard. */
 const UNCERTAIN_WRITE = /^\d+ (outcomeUnknown|partlyWritten):|: no row was written: /
+const PERMISSION_DENIED = 7
 /** gRPC's INVALID_ARGUMENT, PERMISSION_DENIED, UNIMPLEMENTED and UNAUTHENTICATED. */
-const PERMANENT_CODES: ReadonlySet<number | undefined> = new Set([3, 7, 12, 16])
+const PERMANENT_CODES: ReadonlySet<number | undefined> = new Set([3, PERMISSION_DENIED, 12, 16])
 
 export type ConnectionOptions = {
   readonly address: Address
@@ -114,6 +115,13 @@ export class MilvusConnection {
 export function connectMilvus({ address, tls, ...login }: NodeTarget, database: string): MilvusConnection {
   const headers = { [LIBRARY_WORDING_HEADER]: 'true' }
   return new MilvusConnection({ address, tls, token: milvusTokenOf(login), database, headers })
+}
+
+export function isPermissionDenied(error: unknown): boolean {
+  return (
+    error instanceof StorageError &&
+    (error.cause as { readonly code?: number } | undefined)?.code === PERMISSION_DENIED
+  )
 }
 
 export function isTemporary(error: unknown): boolean {

@@ -14,7 +14,7 @@ import { checkName } from '../../collections/request/schema-rules.ts'
 import { primaryKeyOf } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
-import { DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
+import { DECLARED_HEADER, shardByOf } from '../../milvus/sharded-tables.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { createReporter, type Reporter, rowsText } from '../progress-bar.ts'
 import { reportError } from '../report-error.ts'
@@ -31,7 +31,7 @@ import {
 } from './checkpoint.ts'
 import { withoutHiddenValues } from './hidden-values.ts'
 import { markMicroseconds } from './mark-microseconds.ts'
-import { connectMilvus, type MilvusConnection } from './milvus-connection.ts'
+import { connectMilvus, isPermissionDenied, type MilvusConnection } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
@@ -40,17 +40,21 @@ import {
   createStaging,
   finishStaging,
   hasCollection,
+  isLoaded,
   listStaging,
+  loadCollection,
   lostAlias,
   raiseKeyFloor,
 } from './staging.ts'
-import { type Destination, deleteGeneratedRows, writeBatches } from './write-batches.ts'
+import { findTakenKeys, keyFieldsOf } from './taken-keys.ts'
+import { type Destination, deleteGeneratedRows, UNSAVED_ROWS_MAX, writeBatches } from './write-batches.ts'
 
 export type ImportFlags = OpenNodeFlags & {
   readonly dryRun?: boolean
   readonly collection: string
   readonly database: string
   readonly restart?: boolean
+  readonly replace?: boolean
   readonly load: boolean
   readonly maxBadRows?: number
 }
@@ -148,10 +152,20 @@ async function openIfPresent(flags: OpenNodeFlags, context: CommandContext): Pro
 async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection | null): Promise<string> {
   const { source, flags, reporter } = run
   if (existing !== null && source.requiresNewCollection) throw collectionExists()
-  const target =
-    existing === null
-      ? { schema: { ...(await define(run)).schema, name: flags.collection }, exists: false }
-      : await open({ ...run, connection: existing }, flags.collection)
+  let target: Target
+  if (existing === null) {
+    const definition = await define(run)
+    target = {
+      schema: { ...definition.schema, name: flags.collection },
+      exists: false,
+      shardBy: shardByOf(definition),
+    }
+  } else {
+    const opened = await open({ ...run, connection: existing }, flags.collection)
+    const { checkpoint } = opened
+    const resumes = checkpoint?.version === source.version && flags.restart !== true
+    target = withTakenKeys(run, opened, resumes ? checkpoint.takenKeys : await checkKeys(run, opened))
+  }
   let [rows, badRows] = [0, 0]
   for await (const { count, next, progress } of source.batches(target, { part: 0, offset: null, badRows })) {
     rows += count
@@ -202,9 +216,16 @@ async function importIntoExisting(run: Run): Promise<string> {
     reporter.warn('starting the unfinished import again from the first row')
     await deleteGeneratedRows(opened, earlier)
   }
-  const before = isCurrent ? null : await countIfAllowed(opened)
+  const before = isCurrent || flags.replace !== true ? null : await countIfAllowed(opened)
+  const start = isCurrent
+    ? earlier
+    : { ...startCheckpoint(source.version, []), takenKeys: await checkKeys(run, opened) }
+  // The node can look up keys only in a loaded table. The first rows of a resumed import may replace those of the earlier run.
+  const refusesKeys =
+    flags.replace !== true && (await orIfDenied(isLoaded(opened.connection, opened.collection), true))
+  const guard = refusesKeys && { refusesKeysFrom: isCurrent ? start.rows + UNSAVED_ROWS_MAX : 0 }
   const order = { isAscending: true }
-  const done = await write(run, opened, isCurrent ? earlier : startCheckpoint(source.version, []), order)
+  const done = await write(run, { ...withTakenKeys(run, opened, start.takenKeys), ...guard }, start, order)
   await raiseKeyFloor(opened.connection, opened.collection, done.keyMax).catch((error: unknown) => {
     if (!(error instanceof StorageError)) throw error
     reporter.warn(`generated keys may be lower than the imported ones: ${error.message}`)
@@ -222,6 +243,52 @@ async function importIntoExisting(run: Run): Promise<string> {
       ? rowsText(added)
       : `${rowsText(rows)}: ${countText(added)} new, ${countText(replaced)} replaced`,
   )
+}
+
+/** Returns the keys of the source that the table already has. Throws if `--max-bad-rows` does not allow as many. */
+async function checkKeys(
+  { source, flags, reporter }: Omit<Run, 'connection'>,
+  opened: Opened,
+): Promise<string[]> {
+  const { connection, collection, schema, shardBy } = opened
+  if (flags.replace === true || (await countIfAllowed(opened)) === 0) return []
+  const start = { part: 0, offset: null, badRows: 0 }
+  async function* batches(): AsyncGenerator<Batch> {
+    let isReady = false
+    for await (const batch of source.batches({ ...opened, isQuiet: true }, start)) {
+      // Rows with generated keys need no lookup, so their table can stay unloaded.
+      if (batch.keys !== null && !isReady) await requireLoaded()
+      isReady ||= batch.keys !== null
+      yield batch
+    }
+  }
+  async function requireLoaded(): Promise<void> {
+    if (await isLoaded(connection, collection)) return
+    if (!flags.load || flags.dryRun === true)
+      throw storageError('invalidConfiguration', {
+        message: 'the table is not loaded, so its keys cannot be compared with those of the file',
+        hint: `Omit ${flags.load ? '--dry-run' : '--no-load'} to load it, or pass --replace to let rows replace stored ones with their keys.`,
+      })
+    reporter.warn('loading the table, to compare its keys with those of the file')
+    await loadCollection(connection, collection, (share) => reporter.progress('loading', share))
+  }
+  const table = { ...opened, keyFields: keyFieldsOf(writableFields(schema), shardBy) }
+  return orIfDenied(
+    findTakenKeys(table, batches(), (share) => reporter.progress('checking the keys', share)),
+    [],
+  )
+}
+
+/** Gives `fallback` if the user may write but not read. The node then still refuses each taken key when its row is written. */
+function orIfDenied<Result>(read: Promise<Result>, fallback: Result): Promise<Result> {
+  return read.catch((error: unknown) => {
+    if (isPermissionDenied(error)) return fallback
+    throw error
+  })
+}
+
+function withTakenKeys({ flags }: Pick<Run, 'flags'>, opened: Opened, keys: readonly string[] = []): Opened {
+  return flags.replace === true || keys.length === 0 ? opened : { ...opened, takenKeys: new Set(keys) }
 }
 
 /** Returns null if the user may write but not query. The summary then omits the number of replaced rows. */
@@ -248,11 +315,18 @@ async function importIntoNew(run: Run): Promise<string> {
   }
   await finishStaging(connection, { staging: opened.collection, load: flags.load }, done, reporter)
   const distinctRows = await countRows(connection, opened.collection)
-  await connection.call('RenameCollection', { oldName: opened.collection, newName: flags.collection })
-  await complete(opened, done)
   const replaced = done.rows - distinctRows
   const hasTtl = opened.properties.some(({ key }) => key === 'ttl_field' || key === LIFE_PROPERTY)
-  const detail = `; ${countText(replaced)} replaced by a later row with the same key${hasTtl ? ', or expired' : ''}`
+  // A file's rows are checked as they are read, but a Milvus collection can have one key in several partitions.
+  if (replaced > 0 && !hasTtl && flags.replace !== true)
+    throw invalidInput(
+      `the source repeats a primary key in ${rowsText(replaced)}`,
+      `To keep the last row with each key, run the same command with --replace. Otherwise drop ${opened.collection}.`,
+    )
+  await connection.call('RenameCollection', { oldName: opened.collection, newName: flags.collection })
+  await complete(opened, done)
+  const causes = [flags.replace === true && 'replaced by a later row with the same key', hasTtl && 'expired']
+  const detail = `; ${countText(replaced)} ${causes.filter(Boolean).join(', or ')}`
   return summarize(done, rowsText(distinctRows) + (replaced > 0 ? detail : ''))
 }
 
@@ -305,6 +379,7 @@ export async function open(
     checkpoint,
     checkpointPath: path,
     exists: collection === flags.collection,
+    shardBy: shardByOf({ properties }),
     unique:
       properties
         .find((property) => property.key === UNIQUE_PROPERTY)

@@ -29,6 +29,14 @@ export type Target = {
   readonly schema: CollectionSchemaMessage
   /** False if the schema comes from the source. */
   readonly exists: boolean
+  /** Those of a table that has been created. */
+  readonly properties?: readonly KeyValue[]
+  /** The shard key of a sharded table. */
+  readonly shardBy?: string | undefined
+  /** The keys of the source that the table had before the import, as `joinKey` gives them. Their rows are bad rows. */
+  readonly takenKeys?: ReadonlySet<string>
+  /** Suppresses the reports of bad rows, in a pass that a later one repeats. */
+  readonly isQuiet?: boolean
 }
 
 /** The position at which a source resumes: a file or partition, and the number of rows or the last key read from it. */

@@ -14,6 +14,8 @@ import type { Definition, IndexDefinition } from './source.ts'
 
 const NAME_CHARS_MAX = 200
 const LOAD_POLL_MS = 100
+/** The `LoadState` of a collection that is neither loaded nor loading. */
+const NOT_LOADED = 1
 
 export function isStagingName(name: string): boolean {
   return /^_import_.+_[0-9a-f]{8}$/.test(name)
@@ -128,6 +130,11 @@ async function createIndex(
     if (!(error instanceof MilvusRefusal)) throw error
     warn(`the index of field '${field_name}' was not created: ${error.message}`)
   }
+}
+
+/** A collection that is still loading counts as loaded, because calls wait for it. */
+export async function isLoaded(connection: MilvusConnection, collection_name: string): Promise<boolean> {
+  return (await connection.retry<{ state: number }>('GetLoadState', { collection_name })).state !== NOT_LOADED
 }
 
 export async function loadCollection(

@@ -1,25 +1,31 @@
 /**
  * Sends a source's batches to a collection, several at a time, and advances the checkpoint past the acknowledged ones.
  *
- * Failure model: every write is an upsert. Generated keys are reserved and saved before their rows are sent, so a repeat after any
- * interruption replaces the same rows.
+ * Failure model: a resumed import sends the rows after its checkpoint again, and they replace those of the interrupted run. Generated
+ * keys are reserved and saved before their rows are sent, so they are the same in both runs.
  */
 import { Buffer } from 'node:buffer'
+import { randomUUID } from 'node:crypto'
 import { AUTO_ID_MIN_LIMIT } from '../../collections/catalog/key-floor.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
 import { showValue } from '../../collections/values/bad-value.ts'
 import { columnMessage } from '../../milvus/json/column-builder.ts'
 import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
+import { NEW_KEYS_HEADER } from '../../milvus/sharded-tables.ts'
+import { REQUEST_ID_HEADER } from '../../server/collections/commits/request-tags.ts'
 import { RESERVED_KEYS_HEADER } from '../../server/collections/statements/auto-ids.ts'
-import { type Checkpoint, saveCheckpoint } from './checkpoint.ts'
+import { type Checkpoint, removeCheckpoint, saveCheckpoint } from './checkpoint.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import { BATCH_ROWS_MAX, type Batch, invalidInput } from './source.ts'
+import { TAKEN_KEY_HINT } from './taken-keys.ts'
 
 const KEY_BLOCK = 10 * BATCH_ROWS_MAX
 const UNIQUE_VIOLATION = 'unique constraint violated'
 const IN_FLIGHT_MAX = 4
 const SAVE_INTERVAL_MS = 1_000
 const SAVE_INTERVAL_ROWS = 50_000
+/** The most rows that an interrupted import can have sent beyond its saved checkpoint. */
+export const UNSAVED_ROWS_MAX: number = SAVE_INTERVAL_ROWS + (IN_FLIGHT_MAX + 1) * BATCH_ROWS_MAX
 
 export type Destination = {
   readonly connection: MilvusConnection
@@ -29,6 +35,8 @@ export type Destination = {
   /** The fields of each unique constraint. Empty for one with options, under which equal values do not identify a duplicate. */
   readonly unique: readonly (readonly string[])[]
   readonly maxBadRows: number
+  /** Once this many rows have been sent, the node refuses a row whose key it has stored. Absent if such a row replaces the other. */
+  readonly refusesKeysFrom?: number
   readonly warn: (message: string) => void
 }
 
@@ -39,13 +47,16 @@ type Write = {
   readonly outcome: Promise<unknown>
 }
 
+/** The node has refused a row because another client has taken its key. */
+class TakenMeanwhile extends Error {}
+
 export async function writeBatches(
   destination: Destination,
   start: Checkpoint,
   batches: AsyncIterable<Batch>,
   onProgress: (rows: number, progress: number) => void,
 ): Promise<Checkpoint> {
-  const { key, checkpointPath } = destination
+  const { key, checkpointPath, refusesKeysFrom = Number.POSITIVE_INFINITY } = destination
   const inFlight: Write[] = []
   let checkpoint = start
   let sentRows = start.rows
@@ -83,16 +94,14 @@ export async function writeBatches(
       while (inFlight.length >= inFlightMax || isBlocked()) await settle()
       if (batch.keys === null) checkpoint = await reserveKeys(destination, checkpoint, sentRows + batch.count)
       const generated = batch.keys === null ? generatedKeys(checkpoint, sentRows, batch.count) : null
+      const needsNewKeys = generated === null && sentRows >= refusesKeysFrom
       sentRows += batch.count
-      const skip = (message: string): void => {
-        if (batch.next.badRows + ++duplicates > destination.maxBadRows) throw invalidInput(message)
-        destination.warn(`skipped ${message}`)
-      }
+      const maySkip = (): boolean => batch.next.badRows + ++duplicates <= destination.maxBadRows
       const outcome = upsert(
         destination,
-        { ...batch, columns, ...(destination.unique.length > 0 && slice && { slice }) },
-        generated,
-        skip,
+        { ...batch, columns, ...((needsNewKeys || destination.unique.length > 0) && slice && { slice }) },
+        { generated, needsNewKeys },
+        maySkip,
       ).then(
         () => null,
         (error: unknown) => error,
@@ -103,7 +112,10 @@ export async function writeBatches(
   } catch (error) {
     // A bad row stops the import only after the writes before it have ended.
     await Promise.all(inFlight.map(({ outcome }) => outcome))
-    throw error
+    if (!(error instanceof TakenMeanwhile)) throw error
+    // A resumed import would take the other client's row for its own, and replace it.
+    await removeCheckpoint(checkpointPath)
+    throw invalidInput(error.message, `The rows before it have been written. ${TAKEN_KEY_HINT}`)
   }
   await saveCheckpoint(checkpointPath, checkpoint)
   return checkpoint
@@ -122,13 +134,27 @@ export async function deleteGeneratedRows(destination: Destination, checkpoint: 
   }
 }
 
-/** A unique violation writes nothing and names no row, so the batch is bisected until each duplicate is alone. */
+/**
+ * A unique violation writes nothing and names no row, so the batch is bisected until each duplicate is alone. `maySkip` counts a
+ * duplicate, and tells whether `--max-bad-rows` allows it.
+ */
 function upsert(
-  { connection, collection, key, unique, maxBadRows }: Destination,
+  { connection, collection, key, unique, maxBadRows, warn }: Destination,
   { columns, slice, count, partition, locate }: Batch,
-  generated: readonly bigint[] | null,
-  skip: (message: string) => void,
+  {
+    generated,
+    needsNewKeys,
+  }: { readonly generated: readonly bigint[] | null; readonly needsNewKeys: boolean },
+  maySkip: () => boolean,
 ): Promise<void> {
+  const skip = async (row: number, { message }: Error): Promise<void> => {
+    if (maySkip()) return warn(`skipped ${locate(row)}: ${message}`)
+    const isTakenKey =
+      needsNewKeys && [': ', ', '].some((before) => message.includes(`${before}${key.name} = `))
+    throw isTakenKey
+      ? new TakenMeanwhile(`${locate(row)}: ${message}`)
+      : invalidInput(`${locate(row)}: ${message}`)
+  }
   const keys = key.type === DataType.int64 ? generated : generated?.map((one) => Buffer.from(String(one)))
   const send = async (start: number, end: number, some: Batch['columns']): Promise<void> => {
     if (start === end) return
@@ -139,8 +165,13 @@ function upsert(
       fields_data,
       num_rows: end - start,
     }
+    const headers = {
+      ...(keys && { [RESERVED_KEYS_HEADER]: 'true' }),
+      // Without the request ID, a retry would find the keys taken by its own first attempt.
+      ...(needsNewKeys && { [NEW_KEYS_HEADER]: 'true', [REQUEST_ID_HEADER]: randomUUID() }),
+    }
     try {
-      await connection.retry('Upsert', request, 'milvus', keys ? { [RESERVED_KEYS_HEADER]: 'true' } : {})
+      await connection.retry('Upsert', request, 'milvus', headers)
     } catch (error) {
       if (
         slice === undefined ||
@@ -151,7 +182,7 @@ function upsert(
       // Bisection writes the rows before the duplicate, so an import that is about to fail avoids it if it can.
       const row =
         end - start === 1 ? 0 : maxBadRows === 0 ? findDuplicate(some, unique, error.message) : undefined
-      if (row !== undefined) return skip(`${locate(start + row)}: ${error.message}`)
+      if (row !== undefined) return skip(start + row, error)
       const middle = (start + end) >> 1
       await send(start, middle, slice(start, middle))
       await send(middle, end, slice(middle, end))

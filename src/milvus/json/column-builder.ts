@@ -41,9 +41,13 @@ export class ColumnBuilder {
     return this.#bytes
   }
 
-  /** Adds a row with one value per field. If a value is invalid, throws a `BadValue` that names the field, and adds nothing. */
-  add(values: readonly unknown[]): void {
+  /**
+   * Adds a row with one value per field. If a value is invalid, throws a `BadValue` that names the field, and adds nothing.
+   * `check` receives the converted values, and can throw to refuse the row too.
+   */
+  add(values: readonly unknown[], check?: (row: readonly (Scalar | null)[]) => void): void {
     const row = this.#fields.map((field, at) => convert(field, values[at]))
+    check?.(row)
     this.#bytes += sizeOfValues(row)
     this.#rows.push(row)
   }

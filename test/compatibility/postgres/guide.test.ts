@@ -38,8 +38,12 @@ test('the commands of the guide give the output that it shows', async (t) => {
     return promisify(execFile)(process.execPath, [MAIN, ...words], { cwd })
   }
 
-  const { stderr } = await run(/^holdfast (.* --dry-run)$/m)
-  for (const line of shown(/```text\n(.*?)\n```/s).split('\n')) assert(stderr.includes(line), stderr)
+  const { stderr } = await run(/^holdfast (.* --dry-run)$/m).then(
+    () => assert.fail('the dry run passed'),
+    (error: unknown) => error as { stderr: string },
+  )
+  for (const line of shown(/```text\n(.*?)\n```/s).split('\n'))
+    assert(stderr.includes(line.replace(/postgres:\S+/, server.url)), stderr)
   const { stdout } = await run(/^holdfast (.*) > tables\.ts$/m)
   assert.equal(stdout, shown(/```typescript\n(.*?)```/s))
   await run(/^holdfast (export sqlite .*)$/m)

@@ -21,6 +21,8 @@ const PASSWORD = 's3cr3t/p@ss'
 /** The same at every size. A command that held the million rows would exceed both. */
 const [HEAP_MIB, PEAK_MIB] = [128, 448]
 
+const DECISIONS = ['--time-zone=UTC', '--allow-loss=decimal,unique,rule']
+
 const SCHEMA = `
   CREATE EXTENSION vector; CREATE EXTENSION citext; CREATE EXTENSION hstore;
   CREATE TYPE mood AS ENUM ('calm'); CREATE TYPE pair AS (a int, b text); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
@@ -46,7 +48,7 @@ type Tables = Record<'docs' | 'log' | 'orders' | 'shop_Order_Lines' | 'types' | 
 test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
   const { sql, url } = await startSource(t)
   const [first, second] = [await startCliNode(t), await startCliNode(t)]
-  const [words, file] = [['import', 'postgres', url], join(first.directory, 'all.db')]
+  const [words, file] = [['import', 'postgres', url, ...DECISIONS], join(first.directory, 'all.db')]
   await t.test('a dry run lists what has no equivalent, shows progress and writes nothing', () =>
     checkDryRun(first, url),
   )
@@ -135,7 +137,9 @@ async function untilStaged(
 }
 
 async function checkDryRun({ db, run }: CliNode, url: string): Promise<void> {
-  const { code, err } = await run(['import', 'postgres', url, '--dry-run'], { isTerminal: true })
+  const { code, err } = await run(['import', 'postgres', url, ...DECISIONS, '--dry-run'], {
+    isTerminal: true,
+  })
   assert.equal(code, 0, err)
   for (const note of [
     /not copied: constraint .* CHECK/,

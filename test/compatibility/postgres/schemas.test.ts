@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'pg'
 import { postgresServer } from '../../../bench/application/servers.ts'
 import { checkRelations, checkRules, FOREIGN_KEYS, RULES } from '../../integration/cli/foreign-keys.ts'
-import { type CliNode, importTables, startCliNode } from '../../integration/cli-node.ts'
+import { type CliNode, importTables, startCliNode, suggestedWords } from '../../integration/cli-node.ts'
 
 type Setup = { readonly node: CliNode; readonly sql: Client; readonly url: string }
 
@@ -59,6 +59,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       node,
       'postgres',
       url,
+      '--allow-loss=default',
     )
     for (const table of [events, copy])
       assert.deepEqual(await table.get([1, 2], { fields: ['n'] }), [{ id: 2, n: 2 }])
@@ -75,8 +76,16 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     const { code, err } = await node.run(['import', ...words])
     assert.equal(code, 1)
     assert.match(err, /inherit from it: grandchild\n/)
-    assert.equal((await node.run(['import', ...words, '--ignore=grandchild', '--dry-run'])).code, 0)
-    const { grandchild, summary } = await importTables<'grandchild'>(node, ...words, '--table=grandchild')
+    assert.equal(
+      (await node.run(['import', ...words, '--ignore=grandchild', '--allow-loss=rows', '--dry-run'])).code,
+      0,
+    )
+    const { grandchild, summary } = await importTables<'grandchild'>(
+      node,
+      ...words,
+      '--table=grandchild',
+      '--allow-loss=rows',
+    )
     assert.equal(await grandchild.count(), 1)
     assert.match(summary, /in other tables: parent/)
   },
@@ -86,9 +95,19 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       CREATE TABLE t (price numeric(10,2) DEFAULT 9.99, cash money, ratio numeric, name char(20) DEFAULT 'x', code char(2));
       INSERT INTO t VALUES (0.1, 1234.56, 9.5, 'English', 'en'), (0.2, -0.01, 100, NULL, 'de'), (NULL, NULL, 20 / 3.0, ' a', 'fr')`)
     const { err } = await node.run(['import', 'postgres', url, '--dry-run'])
-    const types = err.split('These differences')[1]?.match(/(?<=--type )[\w.=:]+/g) ?? []
+    const types =
+      err
+        .split('These differences')[1]
+        ?.split('holdfast:')[0]
+        ?.match(/(?<=--type )[\w.=:]+/g) ?? []
     assert.deepEqual(types, ['t.price=scaled:2', 't.cash=scaled:2', 't.ratio=number', 't.name=trimmed'])
-    const { t } = await importTables<'t'>(node, 'postgres', url, ...types.map((type) => `--type=${type}`))
+    const { t } = await importTables<'t'>(
+      node,
+      'postgres',
+      url,
+      '--allow-loss=rounded',
+      ...types.map((type) => `--type=${type}`),
+    )
     const { sum, max } = await t.aggregate({ sum: ['price', 'cash'], max: 'ratio' })
     assert.deepEqual({ ...sum, ...max }, { price: 30, cash: 123_455, ratio: 100 })
     assert.equal((await t.getBy({ name: 'English' }))?.['code'], 'en')
@@ -108,7 +127,7 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
         day date DEFAULT now(), later timestamptz DEFAULT now() + interval '1 month', mood mood DEFAULT 'calm', moods mood[], size size,
         "Kind" varchar(9) CHECK ("Kind" IN ('a', 'b\\')), other text CHECK (other NOT IN ('a', 'b')), phone text, code text, v7 uuid DEFAULT uuidv7());
       CREATE UNIQUE INDEX ON t (phone) WHERE phone IS NOT NULL; CREATE UNIQUE INDEX ON t (code) WHERE code IS NOT NULL AND size IS NOT NULL`)
-    const { t, err, summary } = await importTables<'t'>(node, 'postgres', url)
+    const { t, err, summary } = await importTables<'t'>(node, 'postgres', url, '--allow-loss=default,rule')
     assert.match(summary, /source computed: t.later\n/)
     assert.deepEqual(err.match(/(?<=constraint )\w+/g), ['t_other_check'])
     const start = Date.now()
@@ -144,19 +163,25 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
 
   async 'local timestamps are named in the summary, and --time-zone converts them'({ node, sql, url }) {
     await sql.query(`
-      SET timezone = 'America/New_York';
+      SET timezone = 'America/New_York'; ALTER DATABASE ${new URL(url).pathname.slice(1)} SET timezone = 'America/New_York';
       CREATE TABLE t (id int PRIMARY KEY, at timestamp DEFAULT now(), utc timestamp DEFAULT timezone('utc', now()), zoned timestamptz,
         paris timestamp, typed timestamp, day date DEFAULT CURRENT_DATE, fixed timestamp DEFAULT '2026-01-01', midnight timestamp DEFAULT CURRENT_DATE);
       INSERT INTO t SELECT id, x, timezone('utc', x), x, timezone('Europe/Paris', x), x, x
         FROM (VALUES (1, timestamptz '2026-01-15 12:00Z'), (7, '2026-07-15 12:00Z')) AS times (id, x)`)
-    const words = ['postgres', url, '--type=t.paris=date:Europe/Paris', '--type=t.typed=date']
+    const words = [
+      'postgres',
+      url,
+      '--type=t.paris=date:Europe/Paris',
+      '--type=t.typed=date',
+      '--allow-loss=default',
+    ]
     const dryRun = async (...flags: string[]) =>
       (await node.run(['import', ...words, '--dry-run', ...flags])).err
-    assert.match(await dryRun(), /--time-zone: t.at, t.typed, t.fixed, t.midnight\n/)
+    assert.match(await dryRun(), /another zone: t.at, t.typed, t.fixed, t.midnight\n/)
     for (const zone of ['CET', '+05', 'America/Nowhere'])
       assert.match(await dryRun(`--time-zone=${zone}`), /not the name of a time zone/)
     const { t, summary } = await importTables<'t'>(node, ...words, '--time-zone=America/New_York')
-    assert.doesNotMatch(summary, /--time-zone/)
+    assert.doesNotMatch(summary, /another zone/)
     assert.match(summary, /source computed: t.midnight\n/)
     for (const month of [1, 7]) {
       const [row = {}] = await t.get([month])
@@ -178,11 +203,72 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     await sql.query(
       `CREATE TABLE t (${numbers.map((at) => `c${at} numeric(9,2)`).join()}); INSERT INTO t VALUES (${numbers.join()})`,
     )
-    const { t, summary } = await importTables<'t'>(node, 'postgres', url)
+    const { t, summary } = await importTables<'t'>(node, 'postgres', url, '--allow-loss=decimal')
     assert.deepEqual(await t.get([1]), [
       { id: 1, ...Object.fromEntries(numbers.map((at) => [`c${at}`, at])) },
     ])
     assert.match(summary, /^.*\n.* and 97 more\n.*the default collation en-US\n$/)
+  },
+
+  async 'a loss fails the import before it writes, and the printed command decides each one'({
+    node,
+    sql,
+    url,
+  }) {
+    await sql.query(`
+      SET timezone = 'America/New_York'; ALTER DATABASE ${new URL(url).pathname.slice(1)} SET timezone = 'America/New_York';
+      CREATE TABLE t (id int PRIMARY KEY, a timestamp, b timestamp, price numeric(10,2), tax numeric(10,2), code text);
+      CREATE UNIQUE INDEX ON t (left(code, 2));
+      INSERT INTO t SELECT id, x, x, id / 10.0, 0, id FROM generate_series(1, 2) id, CAST('2026-01-15 12:00Z' AS timestamptz) x`)
+    const secret = `${url.replace('bench@', 'bench:s3cr3t@')}?password=s3cr3t`
+    assert.equal((await node.run(['import', 'postgres', secret, '--dry-run'])).code, 1)
+    const { code, out, err } = await node.run(['import', 'postgres', secret])
+    assert.deepEqual([code, out, await node.db.tables.list()], [1, '', []])
+    assert.deepEqual(err.match(/(?<=^ {2})\w+(?=: [A-Z])/gm)?.sort(), ['decimal', 'unique', 'zone'])
+    assert.match(err, /\n {2}zone: .*: t.a, t.b\n/)
+    assert.doesNotMatch(err, /s3cr3t/)
+    const { t } = await importTables<'t'>(node, ...suggestedWords(err))
+    assert.deepEqual((await t.get([1]))[0]?.['a'], new Date('2026-01-15T12:00Z'))
+    assert.deepEqual((await t.aggregate({ sum: 'price' })).sum, { price: 30 })
+  },
+
+  async 'a server in UTC needs no flag, and a citext key keeps ignoring case'({ node, sql, url }) {
+    await sql.query(`
+      CREATE EXTENSION citext; CREATE TABLE t (mail citext PRIMARY KEY, name varchar(9), at timestamp DEFAULT now());
+      CREATE TABLE pairs (team int, mail citext, PRIMARY KEY (team, mail));
+      INSERT INTO t VALUES ('Ada@x', 'a', '2026-01-15 12:00'); INSERT INTO pairs VALUES (1, 'Ada@x')`)
+    const { t, pairs } = await importTables<'t' | 'pairs'>(node, 'postgres', url)
+    assert.deepEqual((await t.get(['Ada@x']))[0]?.['at'], new Date('2026-01-15T12:00Z'))
+    await assert.rejects(t.insert([{ id: 'ADA@x' }]), { code: 'uniqueViolation' })
+    await assert.rejects(pairs.insert([{ team: 1, mail: 'ADA@x' }]), { code: 'uniqueViolation' })
+    await t.insert([{ id: 'Bo@x' }])
+  },
+
+  async "a dry run finds where the locale's case rules differ from Unicode's"({ node, sql, url }) {
+    const conflict = /cannot ignore case, because several rows have/
+    for (const [at, [locale, names, note]] of (
+      [
+        ["ENCODING UTF8 LOCALE 'C.UTF-8'", ['İbrahim'], /takes "İbrahim" and "ibrahim" as equal/],
+        ["ENCODING LATIN1 LOCALE 'C'", ['Émile', 'émile'], conflict],
+        ["ENCODING SQL_ASCII LOCALE 'C'", ['Émile', 'émile'], conflict],
+        ["ENCODING UTF8 LOCALE_PROVIDER icu ICU_LOCALE 'tr'", ['ILIK', 'ilik'], conflict],
+        ["ENCODING UTF8 LOCALE_PROVIDER icu ICU_LOCALE 'tr'", ['ada'], /takes "I" and "ı" as equal/],
+        ["ENCODING UTF8 LOCALE_PROVIDER icu ICU_LOCALE 'en'", ['Émile', 'ΟΔΟΣ', 'Ada'], null],
+      ] as const
+    ).entries()) {
+      await sql.query(`CREATE DATABASE locale${at} TEMPLATE template0 ${locale}`)
+      const source = url.replace(/\w+$/, `locale${at}`)
+      const client = new Client(source)
+      await client.connect()
+      await client.query('CREATE TABLE t (name text); CREATE UNIQUE INDEX ON t (lower(name))')
+      await client.query('INSERT INTO t SELECT unnest($1::text[])', [names]).finally(() => client.end())
+      const { code, err } = await node.run(['import', 'postgres', source, '--dry-run'])
+      assert.equal(code, note === null ? 0 : 1, err)
+      assert.match(err, note ?? /ignores case by Unicode's case folding/)
+      const { t } = await importTables<'t'>(node, 'postgres', source, '--allow-loss=unique')
+      assert.equal(await t.count(), names.length)
+      await node.db.tables.drop('t')
+    }
   },
 
   async 'a schema is chosen or ignored as a whole'({ node, sql, url }) {
@@ -247,6 +333,7 @@ test('PostgreSQL schemas and settings', async (t) => {
     await admin.query(
       `CREATE DATABASE postgres${at} TEMPLATE template0 ENCODING UTF8 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'`,
     )
+    await admin.query(`ALTER DATABASE postgres${at} SET timezone = 'Etc/UTC'`)
     const url = server.url + at
     const sql = new Client(url)
     await sql.connect()

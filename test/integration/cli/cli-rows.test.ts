@@ -22,16 +22,16 @@ test('every --filter applies, and other repeated flags warn of a lost value', as
     ['', /not empty/],
     ['n == 1) or (n == 0', /cannot parse --filter number 2/],
   ] as const) {
-    const { code, err } = await cli('collections delete t --yes', filter)
+    const { code, err } = await cli('tables delete t --yes', filter)
     assert.equal(code, 1)
     assert.match(err, message)
   }
-  assert.deepEqual(await cli('collections update t --set n=5 --set n=7 --yes'), {
+  assert.deepEqual(await cli('tables update t --set n=5 --set n=7 --yes'), {
     code: 0,
     out: 'updated 1 row\n',
     err: "warning: field 'n' is given several values; only --null or the last --set applies\n",
   })
-  assert.deepEqual(await cli('collections delete t --database=x --database=default --yes --yes'), {
+  assert.deepEqual(await cli('tables delete t --database=x --database=default --yes --yes'), {
     code: 0,
     out: 'deleted 1 row\n',
     err: 'warning: --database is repeated; only its last value applies\n',

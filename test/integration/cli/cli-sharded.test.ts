@@ -53,7 +53,7 @@ test('an export of a sharded table imports as the same table', async (t) => {
     const [name = ''] = file.split('.')
     await cli(`export table ${name} --to DIR/${file}`)
     for (const target of ['new', 'existing']) {
-      await cli(`import DIR/${file} --table copy`)
+      await cli(`import DIR/${file} --table copy${target === 'new' ? '' : ' --replace'}`)
       assert.deepEqual(await stateOf('copy'), before[names.indexOf(name)], `${file}, ${target}`)
     }
     await db.tables.drop('copy')
@@ -106,11 +106,11 @@ test('the commands and the browser name a row by its tenant and ID', async (t) =
   )
 
   assert.match(await cli('tables describe notes'), /id +integer +primary key.*tenant +string.* shard key/s)
-  await assert.rejects(cli('collections delete notes 3 --yes'), /name a row as TENANT\/ID/)
-  assert.equal(await cli(`collections update notes ${nearest.id} --set n=99 --yes`), 'updated 1 row\n')
+  await assert.rejects(cli('tables delete notes 3 --yes'), /name a row as TENANT\/ID/)
+  assert.equal(await cli(`tables update notes ${nearest.id} --set n=99 --yes`), 'updated 1 row\n')
   assert.deepEqual(await notes.query({ where: { n: 99 }, fields: ['id'], limit: 9 }), [
     { id: 3, tenant: 'a/b%2F' },
   ])
-  assert.equal(await cli('collections delete notes acme/3 /4 --yes'), 'deleted 2 rows\n')
+  assert.equal(await cli('tables delete notes acme/3 /4 --yes'), 'deleted 2 rows\n')
   assert.equal(await notes.count(), ROWS.length - 2)
 })

@@ -28,6 +28,7 @@ export const FOREIGN_KEYS = `
   INSERT INTO items VALUES (5, 1, 'south', 7)`
 
 const FLAGS = [
+  '--allow-loss=rule,unique',
   '--ignore=omitted',
   '--ignore=blog posts.hidden_id',
   '--type=blog posts.text_id=string',
@@ -116,7 +117,7 @@ export const RULES = `
 
 /** Imports `RULES` from `source`, and writes through the printed declarations. Returns their file. */
 export async function checkRules({ db, run, directory }: CliNode, ...source: string[]): Promise<string> {
-  const { code, out, err } = await run(['import', ...source])
+  const { code, out, err } = await run(['import', ...source, '--allow-loss=rule,unique'])
   assert.equal(code, 0, err)
   assert.match(err, /copied as a plain index on all rows: .*either/)
   assert.match(err, /index one_word cannot ignore case/)

@@ -100,7 +100,10 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     const lines = [...spellings, '01/02/2024', '31 Feb 2024'].map((day, id) =>
       JSON.stringify({ id, day, done: id % 2 }),
     )
-    assert.match((await load('days.jsonl', lines.join('\n'), '--max-bad-rows=2')).out, /skipped 2 bad/)
+    assert.match(
+      (await load('days.jsonl', lines.join('\n'), '--max-bad-rows=2', '--time-zone=UTC')).out,
+      /skipped 2 bad/,
+    )
     assert.deepEqual(
       await days.query({ limit: 9 }),
       spellings.map((_, id) => ({ id, day: new Date('2024-01-31'), done: id % 2 === 1 })),
@@ -124,7 +127,13 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
         (await load('sheet.csv', content)).err,
         /line 2, field 'day': .* ambiguous.* --date-format/,
       )
-      const { code, err } = await load('sheet.csv', content, `--date-format=${format}`)
+      const { code, err } = await load(
+        'sheet.csv',
+        content,
+        `--date-format=${format}`,
+        '--time-zone=UTC',
+        '--replace',
+      )
       assert.equal(code, 0, err)
       assert.deepEqual(await sheet.get([1]), [{ id: 1, day: new Date(day) }], cell)
     }

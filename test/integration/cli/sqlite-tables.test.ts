@@ -5,7 +5,7 @@ import { join, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { test } from 'node:test'
 import { increment, open } from '../../../src/index.ts'
-import { type CliNode, importTables, startCliNode } from '../cli-node.ts'
+import { type CliNode, importTables, startCliNode, suggestedWords } from '../cli-node.ts'
 import { runHoldfast, temporaryDirectory } from '../holdfast-process.ts'
 import { checkRelations, checkRules, checkTypes, FOREIGN_KEYS, RULES } from './foreign-keys.ts'
 
@@ -56,7 +56,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       CREATE TABLE players (id integer PRIMARY KEY, team text REFERENCES teams (name) ON DELETE CASCADE);
       INSERT INTO teams VALUES (1, NULL, 'Red', 1, 'open '); INSERT INTO players VALUES (1, 'RED')`,
     )
-    const { teams, err } = await importTables<'teams'>(node, 'sqlite', path)
+    const { teams, err } = await importTables<'teams'>(node, 'sqlite', path, '--allow-loss=rule,unique')
     assert.deepEqual((await teams.listIndexes()).sort(), [
       'lead',
       'lead {"where":{"a_b":"x","state":null}}',
@@ -94,7 +94,11 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       CREATE TABLE pairs (a INT REFERENCES "order", b TEXT, PRIMARY KEY (b, a)) WITHOUT ROWID; INSERT INTO pairs VALUES (2, 'x');
       CREATE VIRTUAL TABLE words USING fts5(body)`,
     )
-    const output = await succeed(node, 'import', 'sqlite', path)
+    const refused = await node.run(['import', 'sqlite', path])
+    assert.deepEqual([refused.code, await node.db.tables.list()], [1, []])
+    const words = suggestedWords(refused.err)
+    assert.deepEqual(words, ['sqlite', path, '--allow-loss', 'rows,rule'])
+    const output = await succeed(node, 'import', ...words)
     for (const note of [
       'CHECK',
       'collation',
@@ -134,7 +138,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     assert.deepEqual([Number(added?.['id']) > 900_000, added?.['done']], [true, false])
     assert.equal(await tables.get('tags').count(), 2)
     await assert.rejects(tables.get('pairs').insert([{ a: 2, b: 'x' }]), { code: 'uniqueViolation' })
-    assert.match((await node.run(['import', 'sqlite', path])).err, /already exist: order, pairs, tags/)
+    assert.match((await node.run(['import', ...words])).err, /already exist: order, pairs, tags/)
   },
 
   async 'the Unix times of a column have one unit'(node) {
@@ -167,7 +171,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       INSERT INTO high (id) VALUES (${Number.MAX_SAFE_INTEGER})`,
     )
     assert.match(
-      await succeed(node, 'import', 'sqlite', path),
+      await succeed(node, 'import', 'sqlite', path, '--allow-loss=default'),
       /id: 'integer'.*\['__proto__'\]: 1.*new rows need an explicit ID/s,
     )
   },
@@ -256,6 +260,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       node,
       'sqlite',
       path,
+      '--allow-loss=rounded',
       '--type=*.n=scaled:2',
       '--type=t.at=date:milliseconds',
     )
@@ -313,7 +318,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       CREATE UNIQUE INDEX "where" ON t (phone) WHERE "t"."PHONE" is not null; CREATE UNIQUE INDEX codes ON t (code) WHERE phone IS NOT NULL;
       INSERT INTO t (id, phone, code) VALUES ('old', '1', 'c')`,
     )
-    const { t, summary } = await importTables<'t'>(node, 'sqlite', path)
+    const { t, summary } = await importTables<'t'>(node, 'sqlite', path, '--allow-loss=default,rule')
     assert.match(summary, /source computed: t.later\n.*not enforced: t\n/)
     const [added = {}] = await t.insert([{ state: "it's", loose: 'y', code: 'c' }, { state: 'a), (b' }], {
       returning: true,
@@ -336,7 +341,10 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     file.exec(
       "PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES ('table', 'v', 'v', 0, 'CREATE VIRTUAL TABLE v USING vec0(e float[2])')",
     )
-    assert.match(await succeed(node, 'import', 'sqlite', path, '--ignore=v_info'), /Rows are missing.*: v\n/)
+    assert.match(
+      await succeed(node, 'import', 'sqlite', path, '--ignore=v_info', '--allow-loss=rows'),
+      /Rows are missing.*: v\n/,
+    )
     await succeed(node, 'import', 'sqlite', path, '--table=v_rowids')
     assert.deepEqual((await node.db.tables.list()).sort(), ['v_notes', 'v_rowids'])
   },

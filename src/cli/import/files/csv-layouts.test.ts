@@ -284,7 +284,7 @@ test('a number with grouped digits and a fraction needs no option', async () => 
     '1,"42.599,00"\n2,1.250',
     `${'0,7\n'.repeat(300)}1,"42,599.00"\n2,1250`,
   ])
-    assert.deepEqual((await cellsOf('a.csv', `id,n\n${rows}\n`)).slice(-2), [
+    assert.deepEqual((await cellsOf('a.csv', `id,n\n${rows}\n`, { replace: true })).slice(-2), [
       [1, 42_599],
       [2, 1_250],
     ])

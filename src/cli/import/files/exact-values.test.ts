@@ -320,3 +320,17 @@ test('a file with text but no vectors gets a BM25 field, and a missing vector is
     null,
   ])
 })
+
+test('a time without an offset needs --time-zone, and a day is midnight UTC in every zone', async () => {
+  const options = { type: new Map([['at', 'Timestamptz']]), dateFormat: ['dmy', 'excel'] }
+  const at = async (cell: string, timeZone?: string): Promise<unknown> =>
+    (await read('a.csv', `id,at\n1,${cell}\n`, { ...options, ...(timeZone && { timeZone }) })).rows[0]?.['at']
+  for (const cell of ['2024-01-31 12:00', '31.01.2024 12:00', '45322.5']) {
+    await assert.rejects(at(cell), /has no UTC offset; pass --time-zone/)
+    assert.equal(await at(cell, 'America/New_York'), '2024-01-31T17:00:00Z')
+  }
+  for (const cell of ['2024-01-31', '31.01.2024', '45322', '2024-01-31 01:00+01'])
+    for (const zone of [undefined, 'America/New_York'])
+      assert.equal(await at(cell, zone), '2024-01-31T00:00:00Z')
+  await assert.rejects(at('2024-01-31', 'BST'), /not the name of a time zone/)
+})

@@ -5,8 +5,9 @@
 import { isTypedArray } from 'node:util/types'
 import { DataType, type Field, isVector } from '../../../collections/schema.ts'
 import { typeName } from '../../../collections/type-names.ts'
-import { BadValue } from '../../../collections/values/bad-value.ts'
+import { BadValue, showValue } from '../../../collections/values/bad-value.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
+import { formatTimestamp, lacksOffset, parseTimestamp } from '../../../collections/values/timestamps.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { EMPTY_TEXT, type FileReader } from '../readers/reader.ts'
@@ -30,6 +31,8 @@ export type Conversion = {
   /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
   readonly escapesFormulas: boolean
   readonly dateFormat?: readonly string[] | undefined
+  /** The zone of times without an offset. Null if the table has its own, which the node applies. */
+  readonly timeZone?: string | null | undefined
   /** Reports a change once for each subject and message. */
   readonly notify: (subject: string, message: string) => void
 }
@@ -101,13 +104,23 @@ function interpret(field: Field, text: string, conversion: Conversion, notify: N
   return value
 }
 
-function toTimestamp(value: unknown, { dateFormat = [] }: Conversion, notify: Notify): unknown {
-  if (typeof value === 'number' || typeof value === 'bigint' || value instanceof Decimal)
-    return fromSpreadsheetDate(String(value), dateFormat, notify) ?? value
-  if (typeof value !== 'string') return value
-  const text = fromSpreadsheetDate(value.trim(), dateFormat, notify) ?? value
+function toTimestamp(value: unknown, { dateFormat = [], timeZone }: Conversion, notify: Notify): unknown {
+  const isNumber = typeof value === 'number' || typeof value === 'bigint' || value instanceof Decimal
+  if (!isNumber && typeof value !== 'string') return value
+  const given = String(value)
+  const converted = fromSpreadsheetDate(given.trim(), dateFormat, notify)
+  if (converted === null && isNumber) return value
+  const text = converted ?? given
   if (/\.\d{6}0*[1-9]/.test(text)) notify('timestamps are truncated to microseconds')
-  return toIsoDate(text)
+  const iso = toIsoDate(text)
+  // A day without a time is midnight UTC in every zone. A spreadsheet's day number has its time as a fraction.
+  if (timeZone === null || !lacksOffset(iso) || !/:|^\s*\d+[.,]\d*[1-9]\d*\s*$/.test(given)) return iso
+  if (timeZone === undefined)
+    throw new BadValue(
+      `${showValue(given)} has no UTC offset; pass --time-zone UTC, or a name such as America/New_York`,
+    )
+  const instant = parseTimestamp(iso, timeZone)
+  return instant === null ? iso : formatTimestamp(instant)
 }
 
 function isText(type: DataType): boolean {

@@ -1,8 +1,9 @@
 /** `holdfast import FILE...`: turns the rows of files into batches for a collection. */
-import type { Buffer } from 'node:buffer'
+import { Buffer } from 'node:buffer'
 import { resolve } from 'node:path'
-import { DataType, primaryKeyOf } from '../../../collections/schema.ts'
+import { DataType, type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { BadValue } from '../../../collections/values/bad-value.ts'
+import type { Scalar } from '../../../collections/values/scalar-values.ts'
 import { ColumnBuilder, columnMessage, writableFields } from '../../../milvus/json/column-builder.ts'
 import { withExplicitRevisions } from '../../../milvus/text-schema.ts'
 import { expandHome } from '../../../runtime/options/expand-home.ts'
@@ -22,17 +23,25 @@ import {
   type Source,
   type Target,
 } from '../source.ts'
+import { joinKey, keyFieldsOf, showKey, TAKEN_KEY_HINT } from '../taken-keys.ts'
+import { checkZoneName } from '../zone-names.ts'
 import { findNamed, foldName, type NamingOptions, renameColumn } from './column-names.ts'
 import type { Conversion } from './field-values.ts'
 import { inferDefinition, type SchemaOptions } from './infer-schema.ts'
 import { type InputFile, listFiles, verifyChecksum } from './list-files.ts'
 import { columnUses, createRowMapper, type MappingRules } from './row-mapper.ts'
+import { SeenKeys } from './seen-keys.ts'
 
 const NOTICES_MAX = 1_000
 
 export type FileOptions = ReadOptions &
   NamingOptions &
-  SchemaOptions & { readonly partition?: string; readonly dateFormat?: readonly string[] }
+  SchemaOptions & {
+    readonly partition?: string
+    readonly dateFormat?: readonly string[]
+    readonly timeZone?: string
+    readonly replace?: boolean
+  }
 export type FileImportFlags = ImportFlags & FileOptions & { readonly showSchema?: boolean }
 
 export async function importFiles(
@@ -63,6 +72,7 @@ export async function openFiles(
   options: FileOptions,
   warn: (message: string) => void,
 ): Promise<Source> {
+  checkZoneName(options.timeZone)
   const { files, manifest } = await listFiles(paths)
   const { format, encoding, delimiter, decimalMark, rename, ignore, type } = options
   const { primaryKey, autoId, metric, bm25, partition, analyzer, header, headerLine, quotes } = options
@@ -74,6 +84,7 @@ export async function openFiles(
     headerLine,
     quotes,
     dateFormat: options.dateFormat,
+    timeZone: options.timeZone,
   }).filter(([, value]) => value !== undefined)
   const settings = [
     ...reading,
@@ -115,7 +126,8 @@ export async function openFiles(
         partitions,
       }
     },
-    batches: (target, from) => readFiles({ files, options, target, warn, notify }, from),
+    batches: (target, from) =>
+      readFiles({ files, options, target, notify, warn: target.isQuiet === true ? () => {} : warn }, from),
   }
 }
 
@@ -137,14 +149,64 @@ type Reading = {
   readonly notify: MappingRules['notify']
 }
 
+/** A row whose primary key belongs to an earlier row, or to a stored one. */
+class TakenKey extends BadValue {}
+
 async function* readFiles(reading: Reading, from: Position): AsyncGenerator<Batch> {
+  const seen = reading.options.replace === true ? null : new SeenKeys()
+  if (seen !== null) await recallKeys(reading, from, seen)
   let { badRows } = from
   for (let part = from.part; part < reading.files.length; part++) {
     const start = { part, offset: part === from.part ? from.offset : null, badRows }
-    for await (const batch of readOneFile(reading, start)) {
+    for await (const batch of readOneFile(reading, start, seen)) {
       badRows = batch.next.badRows
       yield batch
     }
+  }
+}
+
+/** Reads the rows before `end` again, so that a resumed import still notices a later row that repeats one of their keys. */
+async function recallKeys(reading: Reading, end: Position, seen: SeenKeys): Promise<void> {
+  for (const [part, file] of reading.files.slice(0, end.part + 1).entries()) {
+    let remaining = part === end.part ? Number(end.offset) : Number.POSITIVE_INFINITY
+    if (remaining === 0) return
+    const { reader, rules } = await openInput(file, reading)
+    const checkKey = createKeyCheck(rules.fields, reading.target, seen)
+    if (checkKey === undefined) continue
+    const mapRow = createRowMapper(rules, reader)
+    for await (const { rows } of reader.blocks(0, columnUses(rules, reader))) {
+      const builder = new ColumnBuilder(rules.fields)
+      for (const row of rows) {
+        if (remaining-- === 0) return
+        try {
+          builder.add(mapRow(row), checkKey)
+        } catch (error) {
+          // The interrupted run has reported the bad rows.
+          if (!(error instanceof BadValue)) throw error
+        }
+      }
+    }
+  }
+}
+
+/** Returns a function that records a row's key, and throws if it is taken. Undefined if the importer generates the keys. */
+function createKeyCheck(
+  fields: readonly Field[],
+  { shardBy, takenKeys }: Target,
+  seen: SeenKeys,
+): ((row: readonly (Scalar | null)[]) => void) | undefined {
+  if (!fields.some(({ isPrimaryKey }) => isPrimaryKey)) return undefined
+  const keyFields = keyFieldsOf(fields, shardBy)
+  const positions = keyFields.map((field) => fields.indexOf(field))
+  return (row) => {
+    const values = positions.map((at) => {
+      const value = row[at]
+      return value instanceof Uint8Array ? Buffer.from(value).toString() : (value as bigint)
+    })
+    if (!seen.add(values.length === 1 ? (values[0] as bigint | string) : joinKey(values)))
+      throw new TakenKey(`an earlier row also has ${showKey(keyFields, values)}`)
+    if (takenKeys?.has(joinKey(values)) === true)
+      throw new TakenKey(`the table already has a row with ${showKey(keyFields, values)}`)
   }
 }
 
@@ -172,18 +234,21 @@ async function openInput(
     exportedFields,
     escapesFormulas,
     dateFormat: options.dateFormat,
+    timeZone:
+      options.timeZone ?? (target.properties?.some(({ key }) => key === 'timezone') ? null : undefined),
     notify,
   }
   return { reader, rules }
 }
 
-async function* readOneFile(reading: Reading, from: Position): AsyncGenerator<Batch> {
+async function* readOneFile(reading: Reading, from: Position, seen: SeenKeys | null): AsyncGenerator<Batch> {
   const { files, options, warn, notify } = reading
   const file = files[from.part] as InputFile
   const { reader, rules } = await openInput(file, reading)
   const keyAt = rules.fields.findIndex(({ isPrimaryKey }) => isPrimaryKey)
   const mapRow = createRowMapper(rules, reader)
   const builder = new ColumnBuilder(rules.fields)
+  const checkKey = seen === null ? undefined : createKeyCheck(rules.fields, reading.target, seen)
   const sizeOf = (some: readonly InputFile[]): number =>
     some.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
   let [offset, badRows] = [Number(from.offset), from.badRows]
@@ -213,13 +278,14 @@ async function* readOneFile(reading: Reading, from: Position): AsyncGenerator<Ba
     for (const row of rows) {
       offset++
       try {
-        builder.add(mapRow(row))
+        builder.add(mapRow(row), checkKey)
         lines.push(row.line)
       } catch (error) {
         if (!(error instanceof BadValue)) throw error
         const separator = /^((field|column) '.*':|the dynamic field)/.test(error.message) ? ',' : ':'
         const message = `${placeOf(file.path, reader, row.line)}${separator} ${error.message}`
-        if (++badRows > options.maxBadRows) throw invalidInput(message)
+        if (++badRows > options.maxBadRows)
+          throw invalidInput(message, error instanceof TakenKey ? TAKEN_KEY_HINT : undefined)
         warn(`skipped ${message}`)
       }
       if (builder.bytes >= BATCH_BYTES || builder.count >= BATCH_ROWS_MAX) yield take(progress)

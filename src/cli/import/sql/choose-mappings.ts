@@ -88,6 +88,7 @@ function noteOn(table: SqlTable, { name, note, effect }: Mapped, suggestion: Sug
       text: `column ${name}: ${remarks.join('; ')}`,
       effect: suggestion?.effect ?? effect,
       subject: option ?? path,
+      remedy: option,
     },
   ]
 }

@@ -14,11 +14,11 @@ import { parseBoolean } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
 import { survivesDouble } from '../readers/numbers.ts'
 import { invalidInput } from '../source.ts'
+import { isZoneName } from '../zone-names.ts'
 import { findDuplicate } from './duplicate-keys.ts'
 import { typeOption } from './notes.ts'
 import {
   type ColumnRead,
-  isZoneName,
   type Mapping,
   type SqlColumn,
   type SqlDatabase,

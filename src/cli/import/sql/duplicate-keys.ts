@@ -27,12 +27,15 @@ export async function findDuplicate(
     // Examine each repeated hash once, at its second occurrence.
     if (hash !== hashes[at - 1] || hash === hashes[at - 2]) continue
     const seen = new Set<string>()
+    let duplicate: string | null = null
+    // Read to the end, because an abandoned query would block the caller's connection.
     for await (const keys of readKeys())
       for (const key of keys) {
-        if (hashOf(key) !== hash) continue
-        if (seen.has(key)) return key
+        if (duplicate !== null || hashOf(key) !== hash) continue
+        if (seen.has(key)) duplicate = key
         seen.add(key)
       }
+    if (duplicate !== null) return duplicate
   }
   return null
 }

@@ -20,8 +20,10 @@ import { discard, type ImportFlags, type Opened, open, type Run, runCommand, wri
 import { invalidInput, type Source } from '../source.ts'
 import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } from '../staging.ts'
 import { locateRefusal } from '../write-batches.ts'
+import { isZoneName } from '../zone-names.ts'
 import { showDeclarations } from './declarations.ts'
-import { type Note, summarize } from './notes.ts'
+import { refuseLosses } from './losses.ts'
+import { type Loss, type Note, summarize } from './notes.ts'
 import { planRelations } from './plan-relations.ts'
 import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
 import {
@@ -35,7 +37,12 @@ import { tableSource } from './table-source.ts'
 
 export type DatabaseImportFlags = Omit<ImportFlags, 'collection'> &
   PlanOptions &
-  PostgresFlags & { readonly table: readonly string[] }
+  PostgresFlags & {
+    readonly table: readonly string[]
+    readonly allowLoss: readonly Loss[]
+    /** The arguments of the command, for a message that repeats it. */
+    readonly words: readonly string[]
+  }
 
 const TAG_DIGITS = 4
 
@@ -68,6 +75,9 @@ async function copyDatabase({ openDatabase, flags, context, reporter, connect }:
     for (const { text } of related.notes) reporter.warn(showText(text))
     const notes = databaseNotes(database, flags)
     for (const { text } of notes) reporter.warn(showText(text))
+    const differences = [...related.notes, ...notes, ...plans.flatMap((plan) => notesOf(plan, database))]
+    // A dry run checks the rows first, so that it reports all that it can.
+    if (flags.dryRun !== true) refuseLosses(differences, flags)
     const [connection, snapshot] = [await connect(), randomUUID()]
     const tables = plans.map((plan) => ({
       plan,
@@ -84,18 +94,24 @@ async function copyDatabase({ openDatabase, flags, context, reporter, connect }:
     if (flags.dryRun === true)
       for (const table of tables) await checkRows(table.plan, table.source, table.reporter)
     else await publish(interrupted ?? (await stage(runs, database)))
-    const summary = summarize([
-      ...related.notes,
-      ...notes,
-      ...plans.flatMap((plan) =>
-        plan.notes.map((note) => ({ ...note, subject: note.subject ?? plan.table.name })),
-      ),
-    ])
+    const summary = summarize(differences)
     if (summary !== null) reporter.warn(summary)
+    if (flags.dryRun === true) refuseLosses(differences, flags)
     return showDeclarations(plans, related.relations)
   } finally {
     await database.close()
   }
+}
+
+/** Gives each note of a table its subject, and offers the server's zone for timestamps that have none. */
+function notesOf({ notes, table }: TablePlan, { localZone = '' }: SqlDatabase): Note[] {
+  // The user must replace the placeholder, because PostgreSQL also accepts abbreviations and offsets.
+  const zoneOption = `--time-zone ${isZoneName(localZone) ? localZone : 'AREA/CITY'}`
+  return notes.map((note) => ({
+    ...note,
+    subject: note.subject ?? table.name,
+    ...(note.effect === 'zone' && { remedy: zoneOption }),
+  }))
 }
 
 function databaseNotes({ notes, collation }: SqlDatabase, { table }: DatabaseImportFlags): readonly Note[] {

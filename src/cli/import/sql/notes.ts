@@ -4,10 +4,11 @@ import { showText } from '../../../base/display/show-bytes.ts'
 /** In the order of the summary. */
 const EFFECTS = {
   rows: 'Rows are missing, or are in other tables',
-  zone: 'Timestamps without a zone are read as UTC, so local times are hours off unless you pass --time-zone',
+  zone: 'Timestamps without a zone are read as UTC, but the server is in another zone',
   rounded: '--type rounded values',
   id: 'IDs differ from the primary key of the source',
   decimal: 'Decimals became floating-point numbers, so sums can round',
+  float: 'Decimals are floating-point numbers, as in SQLite, so sums can round',
   text: 'Values became text, so they sort and compare as text',
   encoded: 'Dates, booleans or JSON seem to be stored as numbers or text',
   padding: 'Strings keep their padding, so a lookup without it finds nothing',
@@ -17,15 +18,24 @@ const EFFECTS = {
   order: 'Enums sort by their text instead of their position',
   rule: 'Foreign keys, checks, triggers and row security are not enforced',
 } as const
+/** The effects that change a value or lose a rule. Each fails the import, unless `--allow-loss` names it. */
+export const LOSSES = ['rows', 'zone', 'rounded', 'decimal', 'unique', 'default', 'rule'] as const
 const SUBJECTS_SHOWN_MAX = 4
 
 export type Effect = keyof typeof EFFECTS
+export type Loss = (typeof LOSSES)[number]
 export type Note = {
   readonly text: string
   /** Absent or null if the difference changes no result. */
   readonly effect?: Effect | null | undefined
   /** The name or option that the summary lists. Default: the table's name. */
   readonly subject?: string | undefined
+  /** The option that avoids the difference, as a POSIX shell accepts it. */
+  readonly remedy?: string | undefined
+}
+
+export function isLoss(name: unknown): name is Loss {
+  return LOSSES.includes(name as Loss)
 }
 
 /** The option as a POSIX shell accepts it. */
@@ -36,12 +46,17 @@ export function typeOption(path: string, type: string): string {
 
 /** One entry for each effect, however large the schema. Null if no note has an effect. */
 export function summarize(notes: readonly Note[]): string | null {
-  const entries = Object.entries(EFFECTS).flatMap(([effect, title]) => {
-    const subjects = [...new Set(notes.filter((note) => note.effect === effect).map((note) => note.subject))]
-    if (subjects.length === 0) return []
-    const more = subjects.splice(SUBJECTS_SHOWN_MAX).length
-    return showText(`${title}: ${subjects.join(', ')}${more > 0 ? ` and ${more} more` : ''}`)
+  const entries = (Object.keys(EFFECTS) as Effect[]).flatMap((effect) => {
+    const ofKind = notes.filter((note) => note.effect === effect)
+    return ofKind.length === 0 ? [] : summaryLine(effect, ofKind)
   })
   if (entries.length === 0) return null
   return ['These differences change results; the notes above have the details:', ...entries].join('\n  ')
+}
+
+/** Describes an effect, and lists the first subjects of its notes. */
+export function summaryLine(effect: Effect, notes: readonly Note[]): string {
+  const subjects = [...new Set(notes.map((note) => note.subject))]
+  const more = subjects.splice(SUBJECTS_SHOWN_MAX).length
+  return showText(`${EFFECTS[effect]}: ${subjects.join(', ')}${more > 0 ? ` and ${more} more` : ''}`)
 }

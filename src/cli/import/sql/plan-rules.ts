@@ -6,18 +6,16 @@ import { Buffer } from 'node:buffer'
 import { parseRule } from '../../../collections/catalog/unique-declarations.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Field } from '../../../collections/schema.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
 import { foldCase } from '../../../collections/values/case-folding.ts'
 import { TEXT_FIELD } from './convert-columns.ts'
+import { findDuplicate } from './duplicate-keys.ts'
 import type { Note } from './notes.ts'
 import { findProblem, type KeptRule } from './plan-indexes.ts'
-import type { Mapped, SqlDatabase, SqlRule, SqlTable, SqlTest } from './sql-database.ts'
+import type { Mapped, SqlDatabase, SqlRow, SqlRule, SqlTable, SqlTest } from './sql-database.ts'
 
 /** An imported column and its field. */
 type Imported = Mapped & { readonly stored: Field }
-
-/** The rows with letters beyond ASCII that the import compares in memory. With more, it does not keep the constraint. */
-const COMPARED_ROWS_MAX = 4_000_000
-const NOT_ASCII = /[\u0080-\uffff]/
 
 /** Replaces the note of each index that it keeps. */
 export async function planRules(
@@ -30,13 +28,19 @@ export async function planRules(
   for (const rule of table.rules) {
     const translated = translate(rule, columns)
     if (translated === null) continue
-    if (await mayCollide(database, table, rule, columns)) {
+    const { duplicate, unmatched } = await compareFolding(database, table, rule, columns)
+    if (duplicate !== null) {
       notes.push({
-        text: `index ${rule.name} cannot ignore case, because some of its values may be equal under Unicode's case folding`,
+        text: `index ${rule.name} cannot ignore case, because several rows have ${duplicate} under Unicode's case folding`,
         effect: 'unique',
       })
       continue
     }
+    if (unmatched !== null)
+      notes.push({
+        text: `index ${rule.name}: the source takes ${unmatched} as equal, but Unicode's case folding does not`,
+        effect: 'unique',
+      })
     if (rule.loss !== undefined) notes.splice(notes.indexOf(rule.loss), 1)
     if (rule.difference !== undefined) notes.push({ text: rule.difference })
     kept.push(translated)
@@ -88,34 +92,41 @@ function operandOf({ value, isNegated }: SqlTest, column: Imported | undefined):
 }
 
 /**
- * The source folds ASCII letters as Holdfast does, but may tell other letters apart. This compares the rows that have such
- * letters. A value that folds to ASCII, as with the Kelvin sign, could equal one of the other rows.
+ * The source folds case by its locale: a Turkish one tells I from i, and most others take İ for i. This reads every row of the index,
+ * and returns an example of each disagreement with Holdfast: `duplicate` is a value that only Holdfast finds in several rows, and
+ * `unmatched` a pair of strings that only the source takes as equal.
  */
-async function mayCollide(
+async function compareFolding(
   database: SqlDatabase,
   table: SqlTable,
   rule: SqlRule,
   columns: readonly Imported[],
-): Promise<boolean> {
-  if (rule.folded.length === 0) return false
+): Promise<{ readonly duplicate: string | null; readonly unmatched: string | null }> {
+  if (rule.folded.length === 0) return { duplicate: null, unmatched: null }
   const keys = rule.columns.map((name) => columns.find((one) => one.name === name) as Imported)
-  const isFolded = keys.map(({ name }) => rule.folded.includes(name))
-  const hasLetters = keys
-    .filter((_, at) => isFolded[at])
-    .map(({ asText }) => `octet_length(${asText}) <> length(${asText})`)
-  const from = `${table.from} WHERE (${hasLetters.join(' OR ')}) AND (${rule.predicate ?? 'true'})`
-  const seen = new Set<string>()
-  const reads = keys.map(({ asText }) => ({ select: `CAST(${asText} AS TEXT)`, field: TEXT_FIELD }))
-  for await (const rows of database.rows(from, reads))
-    for (const row of rows) {
-      if (row.includes(null)) continue
-      const texts = row.map((value) => Buffer.from(value as Uint8Array).toString())
-      const values = texts.map((text, at) => (isFolded[at] ? foldCase(text) : text))
-      const tuple = JSON.stringify(values)
-      const becomesAscii = values.some(
-        (value, at) => !NOT_ASCII.test(value) && NOT_ASCII.test(texts[at] as string),
-      )
-      if (becomesAscii || seen.has(tuple) || seen.add(tuple).size > COMPARED_ROWS_MAX) return true
+  const texts = keys.map(({ asText }) => `CAST(${asText} AS TEXT)`)
+  const folded = [...keys.keys()].filter((at) => rule.folded.includes(rule.columns[at] as string))
+  // The appended letter reveals a Turkish locale even if no row has an I yet.
+  const selects = [...texts, ...folded.map((at) => `lower(${texts[at]} || ' I')`)]
+  const reads = selects.map((select) => ({ select, field: TEXT_FIELD }))
+  let unmatched: string | null = null
+  const keyOf = (row: SqlRow): string => {
+    const values = row.map((value) => Buffer.from(value as Uint8Array).toString())
+    for (const [position, at] of folded.entries()) {
+      const [text, lower] = [values[at] as string, values[keys.length + position] as string]
+      values[at] = foldCase(text)
+      if (!lower.endsWith('i')) unmatched ??= '"I" and "ı"'
+      else if (foldCase(lower.slice(0, -2)) !== values[at])
+        unmatched ??= `${showValue(text)} and ${showValue(lower.slice(0, -2))}`
     }
-  return false
+    return JSON.stringify(values.slice(0, keys.length))
+  }
+  const duplicate = await findDuplicate(async function* () {
+    for await (const rows of database.rows(`${table.from} WHERE ${rule.predicate ?? 'true'}`, reads))
+      yield rows.filter((row) => !row.includes(null)).map(keyOf)
+  })
+  return {
+    duplicate: duplicate && (JSON.parse(duplicate) as string[]).map((value) => showValue(value)).join(', '),
+    unmatched,
+  }
 }

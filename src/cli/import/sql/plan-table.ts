@@ -204,16 +204,19 @@ function nameFields(
     if (!names.has(column)) names.set(column, claimName(taken, wanted(column)))
   return columns.map((column) => {
     const field = names.get(column) as string
+    const losesValues = column.allowed !== undefined && !isValidated({ ...column, field })
     const remarks = [
       field !== column.name && `becomes the field ${field}`,
-      column.allowed !== undefined &&
-        !isValidated({ ...column, field }) &&
-        'its allowed values are not enforced',
+      losesValues && 'its allowed values are not enforced',
       isVectorColumn(column) &&
         column !== vector &&
         'a declaration has one dense vector, so use this one through a handle without a schema',
     ].filter(Boolean)
-    if (remarks.length > 0) notes.push({ text: `column ${column.name}: ${remarks.join('; ')}` })
+    if (remarks.length > 0)
+      notes.push({
+        text: `column ${column.name}: ${remarks.join('; ')}`,
+        effect: losesValues ? 'rule' : null,
+      })
     return { ...column, field }
   })
 }

@@ -175,6 +175,8 @@ export async function describeTable(
     if (!isCopied) note(`not copied: ${sql}`)
     else if (isPartial) note(`copied as a plain index on all rows: ${sql}`)
     else if (sql.includes('NULLS NOT DISTINCT')) note(`index ${index.name}: nulls become distinct`)
+    else if (isUnique && columnRows.some((row) => row.hasLooseEquality && index.columns.includes(row.name)))
+      note(`index ${index.name}: its strings are compared by their bytes`)
     rules.push(...ruleOf(index, isPartial, columnRows, notes[noteCount]))
     return isCopied ? { ...index, isUnique: isUnique && !isPartial, metric } : []
   })
@@ -198,24 +200,25 @@ function ruleOf(
   columns: readonly ColumnRow[],
   loss: Note | undefined,
 ): SqlRule[] {
-  const { name, isUnique, isPrimary, predicate, sql } = index
+  const { name, isUnique, predicate, sql } = index
   const keys = index.keys.map(parseIndexKey)
   const tests = isPartial ? parseTests(predicate ?? '') : []
-  if (
-    !isUnique ||
-    isPrimary ||
-    tests === null ||
-    sql.includes('NULLS NOT DISTINCT') ||
-    !keys.every((key) => key !== null)
-  )
+  if (!isUnique || tests === null || sql.includes('NULLS NOT DISTINCT') || !keys.every((key) => key !== null))
     return []
   const isCaseless = (column: string): boolean =>
     columns.some((one) => one.name === column && one.base === 'citext')
   const folded = keys
     .filter(({ column, isLower }) => isLower || isCaseless(column))
     .map(({ column }) => column)
-  if (folded.length + tests.length === 0) return []
-  return [{ name, columns: keys.map(({ column }) => column), folded, tests, predicate, loss }]
+  // A nondeterministic collation can ignore more than case.
+  const hasOwnEquality = (column: string): boolean =>
+    !isCaseless(column) && columns.some((one) => one.name === column && one.hasLooseEquality)
+  if (folded.length + tests.length === 0 || keys.some(({ column }) => hasOwnEquality(column))) return []
+  const difference =
+    folded.length > 0
+      ? `index ${name} ignores case by Unicode's case folding, instead of the rules of the server's locale`
+      : undefined
+  return [{ name, columns: keys.map(({ column }) => column), folded, tests, predicate, loss, difference }]
 }
 
 async function describeColumn(query: Query, from: string, row: ColumnRow, notes: Note[]): Promise<SqlColumn> {

@@ -6,9 +6,10 @@
 
 import { showText } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
+import { checkZoneName } from '../zone-names.ts'
 import { COLLATION, describeTable, type Query, RELATIONS, type Relation } from './postgres-catalog.ts'
 import { decodeCopy } from './postgres-rows.ts'
-import { isZoneName, type PostgresFlags, type SqlDatabase } from './sql-database.ts'
+import type { PostgresFlags, SqlDatabase } from './sql-database.ts'
 
 const CONNECT_TIMEOUT_MS = 30_000
 /** With `row_security` off, a policy that would hide rows causes an error. SET LOCAL leaves a pooled session unchanged. */
@@ -27,6 +28,13 @@ const SETTINGS = [
 /** The setting exists since PostgreSQL 17. */
 const NO_TRANSACTION_TIMEOUT =
   "SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) IS NOT NULL"
+
+/** The zone of this session, and those that the database or a role sets for the sessions of an application. */
+const ZONES = `
+  SELECT current_setting('TimeZone') AS name
+  UNION ALL SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting
+  WHERE setting ILIKE 'timezone=%' AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))`
+const UTC_NAME = /^(Etc\/)?((UTC|UCT|GMT)([+-]?0)?|Universal|Zulu|Greenwich)$/i
 
 /** The hints for failed connections, by the error's code and message. */
 const TLS_HINTS: readonly (readonly [RegExp, string])[] = [
@@ -53,11 +61,7 @@ function checkArguments(url: string, { timeZone }: PostgresFlags): void {
       message: 'the URL is not valid',
       hint: 'Use postgres://USER@HOST:PORT/DATABASE, with the password in PGPASSWORD or percent-encoded in the URL.',
     })
-  if (timeZone !== undefined && !isZoneName(timeZone))
-    throw storageError('invalidConfiguration', {
-      message: `--time-zone: '${showText(timeZone)}' is not the name of a time zone`,
-      hint: 'Use UTC, or a name such as America/New_York.',
-    })
+  checkZoneName(timeZone)
 }
 
 export async function openPostgres(url: string, flags: PostgresFlags): Promise<SqlDatabase> {
@@ -80,6 +84,9 @@ export async function openPostgres(url: string, flags: PostgresFlags): Promise<S
     (await client.query(sql, values).catch(fail)).rows as Row[]
   try {
     await client.connect().catch(fail)
+    // Read the zones before the transaction sets its own.
+    const localZone = (await query<{ name: string }>(ZONES)).find(({ name }) => !UTC_NAME.test(name))?.name
+    const timeZone = flags.timeZone ?? (localZone === undefined ? 'UTC' : undefined)
     await query(['BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY', ...SETTINGS].join('; SET LOCAL '))
     await query(NO_TRANSACTION_TIMEOUT)
     const { tables = [], others = [] } = Object.groupBy(await listRelations(query, flags), ({ kind }) =>
@@ -94,8 +101,9 @@ export async function openPostgres(url: string, flags: PostgresFlags): Promise<S
         ...largeObjects.map(() => ({ text: 'not copied: large objects' })),
       ],
       collation: (await query<{ name: string }>(COLLATION))[0]?.name,
+      localZone,
       describe: (table) =>
-        describeTable(query, tables.find(({ name }) => name === table) as Relation, flags.timeZone),
+        describeTable(query, tables.find(({ name }) => name === table) as Relation, timeZone),
       aggregate: async (text) =>
         (await client.query<unknown[]>({ text, rowMode: 'array' }).catch(fail)).rows.flat().map(Number),
       async *rows(from, reads) {

@@ -186,7 +186,7 @@ function decimalMappings(value: string, declared: string): Mapping[] {
       fits,
       note: `${declared} becomes a floating-point number; every value keeps its digits, but arithmetic can round`,
       effect: 'decimal',
-      suggestions: suggestScale(value, declared),
+      suggestions: suggestScale(value, declared, 'decimal'),
     },
   ]
 }
@@ -229,5 +229,14 @@ function arrayMappings(column: string, type: PostgresType): Mapping[] {
   const fits = `CASE WHEN NOT (${json.fits}) OR array_ndims(${column}) > 1 OR cardinality(${column}) > ${MAX_CAPACITY_MAX} THEN false
     WHEN array_position(${column}, NULL) > 0 THEN false WHEN ${allFit} THEN true
     ELSE NOT EXISTS (SELECT FROM unnest(${column}) _item WHERE NOT (${itemFits})) END`
-  return [{ type: array[0], select: `${column}::${array[1]}`, fits, note: item.note }, json]
+  return [
+    {
+      type: array[0],
+      select: `${column}::${array[1]}`,
+      fits,
+      note: item.note,
+      effect: item.effect === 'decimal' ? item.effect : undefined,
+    },
+    json,
+  ]
 }

@@ -1,6 +1,5 @@
 /** The interface through which the importer reads a SQL database. All calls see one snapshot. */
 import type { FieldType } from '../../../api/schema-types.ts'
-import { isTimeZone } from '../../../collections/filter/time/time-zone.ts'
 import type { Field } from '../../../collections/schema.ts'
 import type { Scalar } from '../../../collections/values/scalar-values.ts'
 import type { Definition } from '../source.ts'
@@ -142,6 +141,8 @@ export type SqlDatabase = {
   readonly notes: readonly Note[]
   /** The default collation, unless it compares bytes. */
   readonly collation?: string | undefined
+  /** The zone in which the server has probably written local times, unless that is UTC. */
+  readonly localZone?: string | undefined
   describe(table: string): Promise<SqlTable>
   /** Runs a query that returns one row of numbers. Null becomes 0. */
   aggregate(sql: string): Promise<number[]>
@@ -163,20 +164,15 @@ export const HEX_NOTE = 'stored as hexadecimal text, because bytes cannot be ind
 export const BAD_ROW_HINT =
   'Correct the row, or omit its column with --ignore TABLE.COLUMN. No table was created.'
 
-/** Refuses abbreviations and offsets: PostgreSQL reads CET without summer time, and +05 as west of Greenwich. */
-export function isZoneName(name: string): boolean {
-  return /^(UTC|\w+(\/[\w+-]+)+)$/.test(name) && isTimeZone(name)
-}
-
 export function quoteName(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
 }
 
 /** Suggests scaled integers for a decimal. Without a declared scale, it tries that of most currencies. */
-export function suggestScale(value: string, declared: string): Suggestion[] {
+export function suggestScale(value: string, declared: string, effect: Effect): Suggestion[] {
   const digits = Number(/,\s*(\d+)\s*\)/.exec(declared)?.[1] ?? 2)
   const fits = `abs(${value}) < 9e${18 - digits} AND abs(${value} - round(${value}, ${digits})) < 1e-9`
-  return digits > 0 && digits <= 18 ? [{ type: `scaled:${digits}`, effect: 'decimal', fits }] : []
+  return digits > 0 && digits <= 18 ? [{ type: `scaled:${digits}`, effect, fits }] : []
 }
 
 /** Adds `name`, with a numeric suffix if it is taken. `fold` maps the names that collide to one key. */

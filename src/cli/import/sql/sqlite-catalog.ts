@@ -138,7 +138,7 @@ function foreignKeysOf(query: Query, name: string, mayBeDeferred: boolean): Fore
 
 function describeIndex(
   query: Query,
-  { name, unique, partial, origin, sql }: IndexRow,
+  { name, unique, partial, sql }: IndexRow,
   table: { readonly notes: Note[]; readonly rules: SqlRule[]; readonly columns: readonly ColumnRow[] },
 ): SqlIndex[] {
   const { notes } = table
@@ -168,13 +168,7 @@ function describeIndex(
       : null
   })
   const tests = isPartial ? parseTests(predicate) : []
-  if (
-    unique === 1 &&
-    origin !== 'pk' &&
-    loss !== undefined &&
-    tests !== null &&
-    parsed.every((key) => key !== null)
-  ) {
+  if (unique === 1 && loss !== undefined && tests !== null && parsed.every((key) => key !== null)) {
     const folded = parsed.filter(({ isFolded }) => isFolded).map(({ column }) => column)
     table.rules.push({
       name,

@@ -60,7 +60,7 @@ export function sqliteMappings(name: string, declared: string, defaultText: stri
     [/CHAR|CLOB|TEXT/i, [string]],
     [/BLOB/i, bytes],
     [/REAL|FLOA|DOUB/i, [number]],
-    [/DEC|NUM/i, [{ ...number, suggestions: suggestScale(column, declared) }]],
+    [/DEC|NUM/i, [{ ...number, suggestions: suggestScale(column, declared, 'float') }]],
   ]
   const preferred = byName.find(([form]) => form.test(declared))?.[1] ?? []
   const others = [string, ...integers, number, ...bytes].map((mapping) => ({

@@ -18,7 +18,7 @@ import {
   type SearchRequestMessage,
 } from '../../../milvus/search-request.ts'
 import { encodeSearchResults, type ResultOptions } from '../../../milvus/search-results.ts'
-import { parseShard, SHARD_HEADER } from '../../../milvus/sharded-tables.ts'
+import { parseShard, SHARD_HEADER, SNAPSHOT_HEADER } from '../../../milvus/sharded-tables.ts'
 import { searchCollection } from '../search/prepared-searches.ts'
 import { runHybridSearch } from '../search/run-search.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
@@ -26,6 +26,7 @@ import { queryRows } from '../service/query-rows.ts'
 import { collectionToRead } from '../service/read-rows.ts'
 import type { Hits } from '../view-messages.ts'
 import { type Method, OK } from './method.ts'
+import { followSnapshotHeader } from './snapshot-queries.ts'
 
 type SearchMessage = OfCollection & SearchRequestMessage
 
@@ -35,8 +36,10 @@ export const query: Method<OfCollection & QueryRequestMessage> = async (call, re
   const plan = decodeQuery(schema, request, timeZoneOf(properties))
   const { output } = plan
   const session_ts = now(call)
-  const shard = call.metadata(SHARD_HEADER)
-  const scoped = shard ? { ...call, shards: [parseShard(collection, shard)] } : call
+  const [shard, snapshot] = [call.metadata(SHARD_HEADER), call.metadata(SNAPSHOT_HEADER)]
+  const reading = snapshot ? await followSnapshotHeader(call, request, collection, snapshot) : call
+  if (reading === null) return { status: OK, fields_data: [] }
+  const scoped = shard ? { ...reading, shards: [parseShard(collection, shard)] } : reading
   const rows = await queryRows(scoped, collection, plan)
   return {
     status: OK,
@@ -76,7 +79,9 @@ async function iteratedCollection(
   const id = parameters.find(({ key }) => key === 'collection_id')?.value || '0'
   const known = await collectionToRead(call, request, decodeConsistency(request))
   if (id === '0' || id === String(known.id)) return known
-  const current = await describedCollection(call, request)
+  // Bring the local copy of the catalog up to date, and resolve the name again.
+  await describedCollection(call, request)
+  const current = await collectionToRead(call, request, decodeConsistency(request))
   if (id === String(current.id)) return current
   throw new RequestError(
     'parameterInvalid',

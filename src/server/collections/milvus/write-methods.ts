@@ -13,6 +13,7 @@ import { decodeFilter } from '../../../milvus/filter.ts'
 import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
+import { NEW_KEYS_HEADER } from '../../../milvus/sharded-tables.ts'
 import { writeOnce } from '../commits/write-once.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
 import { deleteRows } from '../statements/delete-rows.ts'
@@ -55,6 +56,7 @@ export const upsert: Method<
     request,
     upsertRows(rowsOf(request), {
       partitionName: request.partition_name,
+      onConflict: call.metadata(NEW_KEYS_HEADER) === undefined ? undefined : 'error',
       isPartial: request.partial_update || request.field_ops.some(({ op }) => op !== REPLACE),
       operationsOn: (schema, rows) => decodeOperations(schema, request.field_ops, rows),
     }),

@@ -68,6 +68,8 @@ export type InsertOptions = PutOptions & {
 }
 
 export type UpsertOptions = PutOptions & {
+  /** Refuses a taken key in a write of whole rows. Unlike an insert, it accepts the keys of a table that generates them. */
+  readonly onConflict?: 'error' | undefined
   /** Omitted fields keep their stored values. */
   readonly isPartial?: boolean
   readonly operationsOn?: (schema: Schema, rows: Rows) => ArrayOperations
