@@ -264,7 +264,8 @@ if (!flags['sums-only']) {
   const rebuild = await compare(
     'Rebuild with another type',
     1,
-    () => tables.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) })),
+    () =>
+      tables.rebuild('large', REBUILT, (row: Order) => ({ ...row, code: Number(row.code) }), { key: 'code' }),
     () => first.query('ALTER TABLE large ALTER code TYPE bigint USING code::bigint'),
   )
   const waitMs = await backfill()

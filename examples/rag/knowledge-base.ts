@@ -45,7 +45,7 @@ export class KnowledgeBase {
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
-    await db.migrate(migrationsOf(db), { requireNames: true })
+    await db.migrate(migrationsOf(db))
     return new KnowledgeBase(db, models)
   }
 

@@ -72,7 +72,7 @@ export function migrationsOf(db: Database): Migration[] {
     },
     {
       name: 'rag: shard by owner',
-      async run({ once }) {
+      async run({ transaction }) {
         const documents = await db.tables.rebuild('rag_documents', DOCUMENTS, undefined, {
           key: 'by owner',
           allowLoss: ['hashTag'],
@@ -82,14 +82,16 @@ export function migrationsOf(db: Database): Migration[] {
           allowLoss: ['hashTag'],
         })
         const originals = await db.tables.create('rag_originals', ORIGINALS)
-        await once('move originals', async () => {
-          for await (const { owner, id } of documents.scan()) {
-            const text = await db.keys.get(originalKey(id))
-            // An interrupted run of this step may have moved the text.
-            if (text !== null) await originals.upsert([{ owner, id, text }])
-            await db.keys.delete(originalKey(id))
-          }
-        })
+        // A transaction covers one owner or one hash tag, so each text takes two. A repeated step skips them by their names.
+        for await (const { owner, id } of documents.scan()) {
+          const [key, text] = [originalKey(id), await db.keys.get(originalKey(id))]
+          if (text === null) continue
+          await transaction((tx) => tx.table(originals).upsert([{ owner, id, text }]), {
+            name: `copy ${id}`,
+            tenant: owner,
+          })
+          await transaction((tx) => tx.keys.delete(key), { name: `delete ${id}`, hashTag: 'rag' })
+        }
       },
     },
   ]

@@ -87,7 +87,7 @@ export class Migrations implements LibraryWorkload {
       [{ id: 0, steps: this.#steps }],
       "a step's transaction did not commit once",
     )
-    await assert.rejects(tables.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED)))
+    await assert.rejects(tables.rebuild(NAME, OPTIONS, () => Promise.reject(INTERRUPTED), { key: 'aborted' }))
     await assert.doesNotReject(table.delete([0]), 'an aborted rebuild left the collection frozen')
     await this.#dieInRebuild()
     await this.#user.retry(() => table.delete([1]))
@@ -101,7 +101,7 @@ export class Migrations implements LibraryWorkload {
     const { tables } = await application.db
     await new Promise((resolve, reject) => {
       const stall = (): Promise<never> => new Promise(resolve)
-      application.retry(() => tables.rebuild(NAME, OPTIONS, stall)).catch(reject)
+      application.retry(() => tables.rebuild(NAME, OPTIONS, stall, { key: 'stalled' })).catch(reject)
     })
     application.kill()
   }
@@ -169,8 +169,9 @@ function stepOf({ tables }: Database, number: number): Migration {
     ...OPTIONS,
     schema: { ...OPTIONS.schema, views: number % 2 === 0 ? 'integer?' : 'number?' },
   } as const
-  // Every other step names all of its changes.
-  const name = number % 2 === 0 ? undefined : `change ${number}`
+  // The steps take turns in which of their changes has no name.
+  const nameOf = (at: number): string | undefined =>
+    number % 4 === at ? undefined : `change ${at} of ${number}`
   return {
     name: `step ${number}`,
     async run({ backfill, transaction }) {
@@ -180,11 +181,14 @@ function stepOf({ tables }: Database, number: number): Migration {
           await tx.table(tally).insert([{ id: 0, steps: 0 }], { onConflict: 'ignore' })
           await tx.table(tally).update([0], { steps: increment(1) })
         },
-        { name, hashTag: TALLY_OPTIONS.hashTag },
+        { name: nameOf(1), hashTag: TALLY_OPTIONS.hashTag },
       )
       const transform = (row: { rebuilds: number }) => ({ ...row, rebuilds: row.rebuilds + 1 })
-      const table = await tables.rebuild(NAME, options, transform, { key: name })
-      await backfill(table, ({ backfills }) => ({ backfills: (backfills ?? 0) + 1 }), { ...SEEDED, name })
+      const table = await tables.rebuild(NAME, options, transform, { key: nameOf(3) })
+      await backfill(table, ({ backfills }) => ({ backfills: (backfills ?? 0) + 1 }), {
+        ...SEEDED,
+        name: nameOf(2),
+      })
     },
   }
 }

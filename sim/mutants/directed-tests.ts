@@ -9,6 +9,7 @@ import { FILTER_TESTS } from './filters.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
 import { QUORUM_LOSS_TESTS } from './quorum-loss.ts'
+import { REBUILD_TESTS } from './rebuilds.ts'
 import { RECOVERY_TESTS } from './recoveries.ts'
 import { REPLACEMENT_TESTS } from './replacements.ts'
 
@@ -68,6 +69,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   ...BACKUP_TESTS,
   ...FILTER_TESTS,
   ...OUTBOX_TESTS,
+  ...REBUILD_TESTS,
   ...RECOVERY_TESTS,
   ...QUORUM_LOSS_TESTS,
   ...REPLACEMENT_TESTS,

@@ -1,4 +1,5 @@
 /** Bugs in rebuilds and migrations. */
+import type { DirectedTest } from './directed-tests.ts'
 import { edit, type Mutant } from './mutant.ts'
 
 const GUARDS = 'src/collections/shard/guarded-write.ts'
@@ -35,7 +36,7 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
   ]),
   bug('rebuild-repeated', 'a step that runs again skips the rebuild that has switched', [
     OPERATIONS,
-    'one === key || one === formerKey',
+    'one === key || properties[NEW_KEY_PREFIX + one] === key',
     "one === ''",
   ]),
   bug('receipts-forgotten', 'a retried write finds its receipt in the replaced collection', [
@@ -45,17 +46,52 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
   ]),
   bug('backfill-restarts', 'a step that runs again resumes its backfill', [
     'src/library/migrations/backfill.ts',
-    'keyOf(entry.number ?? label)',
-    'keyOf(entry.number ? transport.env.uniqueId() : label)',
+    'JSON.stringify(entry.number ?? entry.digest)',
+    'JSON.stringify(entry.number ? transport.env.uniqueId() : entry.digest)',
   ]),
   bug('named-backfill-restarts', 'a step that runs again finds the position of a backfill by its name', [
     'src/library/migrations/backfill.ts',
-    'keyOf(entry.number ?? label)',
-    'keyOf(entry.number ?? transport.env.uniqueId())',
+    'JSON.stringify(entry.number ?? entry.digest)',
+    'JSON.stringify(entry.number ?? transport.env.uniqueId())',
   ]),
   bug('transaction-repeated', 'a step that runs again skips the transaction that has committed', [
     'src/library/migrations/journal.ts',
     '.getBy(key)) !== null',
     '.getBy(key)) === undefined',
   ]),
+  bug('schema-call-repeated', 'a step that runs again skips its schema calls', [
+    'src/library/migrations/schema-calls.ts',
+    'if (earlier?.isDone) return earlier.result',
+    '',
+  ]),
+  bug(
+    'catch-up-after-later-change',
+    'a resumed backfill leaves the rows that a later change has selected again',
+    [
+      'src/library/migrations/backfill.ts',
+      'entry.isSealed === true || record.after(entry).some(mayHaveChangedRows)',
+      'false',
+    ],
+  ),
+  bug('drop-unchecked', 'a drop waits until the earlier backfills select no row', [
+    'src/library/migrations/backfill-checks.ts',
+    'rows > 0',
+    'rows < 0',
+  ]),
 ]
+
+const STEPS = 'test/integration/tables/migration-steps.test.ts'
+
+export const REBUILD_TESTS: Readonly<Record<string, DirectedTest>> = {
+  'migrations-rebuild-repeated': {
+    file: 'sim/regressions/library/rebuilds.test.ts',
+    title: 'a repeated key is skipped',
+  },
+  'migrations-transaction-repeated': {
+    file: STEPS,
+    title: 'was committed but not marked as done',
+  },
+  'migrations-schema-call-repeated': { file: STEPS, title: 'does not empty the new table again' },
+  'migrations-catch-up-after-later-change': { file: STEPS, title: 'has selected again' },
+  'migrations-drop-unchecked': { file: STEPS, title: 'waits until where selects no row' },
+}

@@ -42,7 +42,7 @@ async function startTable(seed: string): Promise<Table> {
     rebuild: () =>
       world.settle(
         'a rebuild',
-        db.tables.rebuild('notes', OPTIONS, (row) => row),
+        db.tables.rebuild('notes', OPTIONS, (row) => row, { key: 'copy' }),
       ),
     replace: () => world.settle('a restore', db.snapshots.restore(snapshot, 'notes', { replace: true })),
     drop: () => world.settle('a drop', db.tables.drop('notes')),

@@ -32,12 +32,21 @@ export function once<Options, Result>(
 const DEFAULTS_REFUSED: readonly unknown[] = ['parameterInvalid', 'permissionDenied']
 
 /** An adapter writes its defaults into new rows itself, so it also works without stored ones. */
-export async function create({ tables }: Database, name: string, options: TypedOptions): Promise<unknown> {
+export async function create(db: Database, name: string, options: TypedOptions): Promise<unknown> {
+  const { tables } = db
   const { defaults = {}, ...plain } = options
   try {
     if (Object.keys(defaults).length > 0) return await tables.create(name, options)
   } catch (error) {
-    if (!DEFAULTS_REFUSED.includes((error as { code?: unknown }).code)) throw error
+    const { code } = error as { code?: unknown }
+    if (code === 'collectionExists') {
+      // `create` does not change the default of an existing field, so it gets only those of the new fields.
+      const { fields } = await tables.describe(name)
+      const added = Object.entries(defaults).filter(([field]) => !Object.hasOwn(fields, field))
+      if (added.length < Object.keys(defaults).length)
+        return create(db, name, { ...plain, defaults: Object.fromEntries(added) })
+    }
+    if (!DEFAULTS_REFUSED.includes(code)) throw error
   }
   return tables.create(name, plain)
 }

@@ -236,7 +236,7 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
    * Reads continue meanwhile, and writes reject with `collectionRebuilding`.
    *
    * @example
-   * await db.tables.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }))
+   * await db.tables.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }), { key: 'cents', allowLoss: ['field euros'] })
    * @throws `parameterInvalid` or `uniqueViolation` for a row that does not fit; `rebuildAborted`; the error of `transform`. The
    * collection is then unchanged.
    */

@@ -9,13 +9,10 @@ export type RowProgress = { readonly collection: string; readonly rows: number; 
 export type RebuildOptions = {
   /**
    * Names the rebuild, so that a repetition has no effect. In a migration, the default comes from the step's name. Elsewhere,
-   * a call without a key is skipped if the collection's latest rebuild had the same options and the same code in `transform`.
+   * a call with a transform needs a key, and one without either is skipped if the table's latest rebuild had the same options.
    */
   readonly key?: string | undefined
-  /**
-   * What the rebuild may lose, such as `['field fax', 'unique email', 'shardBy']`. It refuses any other loss, and names it. Without
-   * this option, a loss is a warning.
-   */
+  /** What the rebuild may lose, such as `['field fax', 'unique email', 'shardBy']`. It refuses any other loss. Default: `[]`. */
   readonly allowLoss?: readonly string[] | undefined
   /** Called after each batch. */
   readonly onProgress?: ((progress: RowProgress) => void) | undefined
@@ -29,7 +26,10 @@ export type RowTransform<Old, New> = (row: Old) => Partial<New> | Promise<Partia
 export type Migration = {
   /** The database records the step under this name, so never change it. */
   readonly name: string
-  /** Makes one change, or several that have names. It runs again from its start if it is interrupted. */
+  /**
+   * Changes rows, keys and jobs only through `transaction`, `backfill` and `db.tables.rebuild()`. All but one of those calls
+   * need a name. An interrupted step runs again from its start, and skips the changes and schema calls that it has made.
+   */
   readonly run: (step: MigrationStep) => unknown
 }
 
@@ -51,10 +51,11 @@ export type MigrationStep = {
     options?: {
       /** Identifies the backfill in a step that makes several changes. */
       readonly name?: string | undefined
+      /** Selects the rows that lack the new value. A later drop or rebuild in the step requires that it selects none. */
       readonly where?: Where<RowOfHandle<C>>
     },
   ) => Promise<void>
-  /** Calls `run`, unless it has finished in an earlier run of this step. If it is interrupted, it runs again. */
+  /** For an effect outside the database: calls `run`, unless it has finished in an earlier run of this step. If it is interrupted, it runs again. */
   readonly once: (name: string, run: () => unknown) => Promise<void>
   /**
    * Runs a transaction that commits together with its record in the journal, so its writes apply exactly once. As in
@@ -83,11 +84,8 @@ export type MigrationProgress = {
 
 export type MigrateOptions = {
   readonly onProgress?: ((progress: MigrationProgress) => void) | undefined
-  /**
-   * Refuses a step's second unnamed change, which by default causes a warning. It also refuses a plain write that an
-   * interrupted step could apply twice.
-   */
-  readonly requireNames?: boolean | undefined
+  /** Has no effect: a step's second unnamed change is always refused. */
+  readonly requireNames?: true | undefined
   /** For development: the name of a completed step to run again, on all rows. Nothing is undone first. */
   readonly redo?: string | undefined
   /** Stops the wait, or the running rebuild or backfill. */

@@ -138,28 +138,6 @@ test('setExpiry() refuses a lifetime', () =>
     assert.equal(await rows.count(), 0)
   }))
 
-test('create() warns of the nulls that a new default replaces, and addField() of what it ignores', () =>
-  runConnected(SCENARIO, async ({ connect }) => {
-    const warnings: string[] = []
-    const { tables } = await connect(undefined, { onLog: ({ message }) => warnings.push(message) })
-    const logged = (): string => warnings.splice(0).join('\n')
-    const schema = { seats: 'integer?', full: 'integer?', late: 'integer?' } as const
-    const rows = await tables.create('rows', { schema })
-    await rows.insert([1, 2, 3].map((id) => ({ id, full: 1, seats: id === 1 ? 9 : null })))
-    await tables.create('rows', { schema, defaults: { seats: 5, full: 5 } })
-    assert.match(logged(), /^.*'seats'.* in 2 of the rows.*keepNulls: true.*$/)
-    await rows.release()
-    await tables.create('rows', { schema, defaults: { seats: 5, late: 5 } })
-    assert.match(logged(), /^.*'late'.* in any existing row.*$/)
-
-    await tables.addField('rows', 'seats', 'integer?', { default: 5 })
-    assert.equal(logged(), '')
-    await tables.addField('rows', 'seats', 'integer?', { default: 6 })
-    assert.match(logged(), /'seats'.*alterField.*default: value/)
-    await tables.addField('rows', 'seats', 'integer', { default: 5 })
-    assert.match(logged(), /'seats'.*alterField.*optional: false/)
-  }))
-
 test('a default with keepNulls applies only to new rows', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const { tables } = await connect()

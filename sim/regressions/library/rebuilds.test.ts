@@ -16,6 +16,7 @@ import { intercept } from './intercept.ts'
 
 const OPTIONS = { schema: { value: 'integer' } } as const
 const REFUSED = { code: 'collectionRebuilding' }
+const KEYED = { key: 'double' }
 const double = ({ value }: { value: number }): { value: number } => ({ value: 2 * value })
 
 type Scenario = ConnectScenario & {
@@ -38,7 +39,7 @@ function withTable(script: (scenario: Scenario) => Promise<void>): Promise<void>
 test('a delete that was planned before a rebuild is refused after the switch', (t) =>
   withTable(async ({ other, table, values }) => {
     intercept(t, [ShardRouter.prototype, 'ask', /guardedWrite/], (proceed) =>
-      other.tables.rebuild('rows', OPTIONS, double).then(proceed),
+      other.tables.rebuild('rows', OPTIONS, double, KEYED).then(proceed),
     )
     await assert.rejects(table.delete([1]), REFUSED)
     assert.deepEqual(await values(), [2, 4])
@@ -49,7 +50,7 @@ test('a write whose reply is lost before a rebuild applies once', () =>
     delayNext('reply', 'answered', 1_000_000)
     const updated = table.update([1], { value: increment(10) })
     await wait(300)
-    await other.tables.rebuild('rows', OPTIONS, double)
+    await other.tables.rebuild('rows', OPTIONS, double, KEYED)
     await wait(3_000)
     for (const { host } of cluster.nodes) cluster.network.reset('application', host)
     assert.deepEqual([await updated, await values()], [1, [22, 4]])
@@ -58,7 +59,7 @@ test('a write whose reply is lost before a rebuild applies once', () =>
 test('a transaction does not commit on the reads of a replaced collection', (t) =>
   withTable(async ({ db, other, table }) => {
     intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
-      proceed().then((verdict) => other.tables.rebuild('rows', OPTIONS, double).then(() => verdict)),
+      proceed().then((verdict) => other.tables.rebuild('rows', OPTIONS, double, KEYED).then(() => verdict)),
     )
     await db.transaction(async (tx) => tx.keys.set('copy', (await tx.table(table).get([2]))[0]?.value ?? 0))
     assert.equal(await db.keys.get('copy'), '4')
@@ -71,7 +72,7 @@ test('the lease of a dead caller expires, and its delayed switch is refused', (t
       late.resolve(proceed)
       return new Promise(() => {})
     })
-    const rebuilt = assert.rejects(other.tables.rebuild('rows', OPTIONS, double))
+    const rebuilt = assert.rejects(other.tables.rebuild('rows', OPTIONS, double, KEYED))
     const proceed = await late.promise
     const closed = other.close()
     await assert.rejects(table.delete([1]), REFUSED)
@@ -89,7 +90,7 @@ test('a slow rebuild keeps its lease, refuses a new constraint, and ignores the 
       late.resolve(proceed)
       return proceed()
     })
-    await assert.rejects(other.tables.rebuild('rows', OPTIONS, () => ({ value: 0.5 })))
+    await assert.rejects(other.tables.rebuild('rows', OPTIONS, () => ({ value: 0.5 }), KEYED))
     const slowly = async (row: { value: number }): Promise<{ value: number }> => {
       await (await late.promise)()
       await wait(10_000)
@@ -97,7 +98,7 @@ test('a slow rebuild keeps its lease, refuses a new constraint, and ignores the 
       await assert.rejects(table.insert([{ id: 3, value: 3 }]), REFUSED)
       return double(row)
     }
-    await other.tables.rebuild('rows', OPTIONS, slowly)
+    await other.tables.rebuild('rows', OPTIONS, slowly, KEYED)
     assert.deepEqual(await values(), [2, 4])
   }))
 
@@ -133,11 +134,16 @@ test('a job uses no attempt on a write that a rebuild refuses', () =>
     const queue = db.queues.get<number>('deletes')
     const errors: unknown[] = []
     queue.work((job) => table.delete([job.data]), { onError: (error) => errors.push(error) })
-    await db.tables.rebuild('rows', OPTIONS, async (row: { id: number }) => {
-      await queue.add(row.id, { maxAttempts: 1 })
-      await wait(1_000)
-      return row
-    })
+    await db.tables.rebuild(
+      'rows',
+      OPTIONS,
+      async (row: { id: number }) => {
+        await queue.add(row.id, { maxAttempts: 1 })
+        await wait(1_000)
+        return row
+      },
+      KEYED,
+    )
     await wait(10_000)
     assert(errors.length > 2)
     assert.deepEqual(await values(), [])
@@ -151,10 +157,15 @@ test('a rebuild refuses a truncation, and its old copy does not keep a database 
     await call('CreateDatabase')
     const { tables } = await connect(`${host}/shop`)
     await (await tables.create('rows', {})).insert([{ id: 1 }])
-    await tables.rebuild('rows', {}, async (row) => {
-      await assert.rejects(call('TruncateCollection'), { name: 'collectionRebuilding' })
-      return row
-    })
+    await tables.rebuild(
+      'rows',
+      {},
+      async (row) => {
+        await assert.rejects(call('TruncateCollection'), { name: 'collectionRebuilding' })
+        return row
+      },
+      KEYED,
+    )
     await tables.drop('rows')
     await call('DropDatabase')
     await assert.rejects(tables.list(), { code: 'databaseNotFound' })

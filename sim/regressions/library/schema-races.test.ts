@@ -119,10 +119,10 @@ test('a step that replaces a field keeps its values wherever it is interrupted',
         async run({ backfill }) {
           const calls = [
             () => tables.create(name, { schema: { price: 'string', copy: 'integer?' } }),
-            () => backfill(name, ({ price }) => ({ copy: Number(price) })),
+            () => backfill(name, ({ price }) => ({ copy: Number(price) }), { where: { copy: null } }),
             () => tables.dropField(name, 'price'),
             () => tables.addField(name, 'price', 'integer?'),
-            () => backfill(name, ({ copy }) => ({ price: copy })),
+            () => backfill(name, ({ copy }) => ({ price: copy }), { name: 'back', where: { price: null } }),
             () => tables.dropField(name, 'copy'),
             () => tables.renameField(name, 'price', 'cost'),
           ]
@@ -132,6 +132,7 @@ test('a step that replaces a field keeps its values wherever it is interrupted',
           }
         },
       })
+      await tables.drop('holdfast_migrations')
       await assert.rejects(db.migrate([step(failsAfter)]), /interrupted/)
       await db.migrate([step(-1)])
       assert.deepEqual(await tables.get(name).get([1]), [{ id: 1, cost: 4 }], name)
@@ -141,9 +142,10 @@ test('a step that replaces a field keeps its values wherever it is interrupted',
 test('a step that recreates its collection changes and backfills the new one too', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const db = await connect()
-    const run: Migration['run'] = async ({ backfill }) => {
+    const run: Migration['run'] = async ({ backfill, transaction }) => {
       await db.tables.drop('rows')
-      await (await db.tables.create('rows', { schema: { a: 'integer' } })).insert([{ id: 1, a: 1 }])
+      const rows = await db.tables.create('rows', { schema: { a: 'integer' } })
+      await transaction((tx) => tx.table(rows).insert([{ id: 1, a: 1 }]), { name: 'seed' })
       await db.tables.addField('rows', 'b', 'integer?')
       await backfill('rows', () => ({ b: 2 }))
       throw new Error('interrupted')
@@ -191,7 +193,7 @@ test('a backfill accepts the former name of a field, and a rebuild refuses it', 
     await db.tables.renameField('rows', 'mail', 'email')
     await db.migrate([{ name: 'lower', run: ({ backfill }) => backfill(old, () => ({ mail: 'a' })) }])
     await assert.rejects(
-      db.tables.rebuild('rows', options, () => ({})),
+      db.tables.rebuild('rows', options, () => ({}), { key: 'former' }),
       /declare it as 'email'/,
     )
     assert.deepEqual(await old.get([1]), [{ id: 1, mail: 'a' }])

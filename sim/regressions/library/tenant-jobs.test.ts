@@ -180,12 +180,13 @@ for (const [verb, from, to] of [
     `a retried commit applies once if a rebuild ${verb} its table`,
     async ({ db, connect, loseNextReply }, t) => {
       const { tables } = await connect(undefined, { onLog: () => {} })
-      await tables.rebuild('rows', from)
+      const settings = { allowLoss: ['shardBy', 'hashTag'] }
+      await tables.rebuild('rows', from, undefined, settings)
       intercept(
         t,
         ServiceClient.prototype,
         'commit',
-        beforeReturn(() => tables.rebuild('rows', to).then(loseNextReply)),
+        beforeReturn(() => tables.rebuild('rows', to, undefined, settings).then(loseNextReply)),
       )
       for (const data of [1, 2]) {
         const result = await bump(db).enqueue('q', data).commit()

@@ -1,6 +1,6 @@
 /**
  * The journal is the table in which a database records its migrations: the completed steps, the calls of unfinished ones,
- * the position of each backfill and the rows that it has passed, and a lock.
+ * the position of each backfill, and a lock.
  *
  * Several processes may start at once, and the lock lets one of them run the steps. It needs no synchronized clocks: its
  * holder increments a counter, and another process takes the lock once the counter has stalled. A stalled holder may wake
@@ -10,6 +10,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database, Id, Transaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
 import { increment } from '../../api/increment.ts'
 import type { StepTransactionOptions } from '../../api/migration-types.ts'
 import type { TypedCollection } from '../../api/schema-types.ts'
@@ -17,7 +18,6 @@ import { MIGRATION_JOURNAL } from '../../base/ids.ts'
 import { fromWideJson, toWideJson } from '../../base/json/wide-json.ts'
 import type { ClientEnv } from '../../client/client-env.ts'
 import { BUCKET_JOURNAL, bucketOf } from '../../collections/sharding.ts'
-import { outsideStep } from './running-step.ts'
 import { digestOf, type Entry, StepRecord } from './step-record.ts'
 
 export type MigratedDatabase = Pick<Database, 'tables' | 'transaction'>
@@ -40,6 +40,8 @@ const BY_TENANT = {
 const LOCK = 'lock'
 export const START: Position = { after: null, rows: 0, isDone: false }
 const LOCK_TIMEOUT_MS = 15_000
+/** Bounds the transaction that records a step. Any further entries are deleted after it, or else by `reopen`. */
+const DELETED_ENTRIES_MAX = 512
 
 export class LockLost extends Error {}
 
@@ -71,6 +73,29 @@ export class Journal {
   async pending<Step extends { readonly name: string }>(steps: readonly Step[]): Promise<Step[]> {
     const done = new Set((await this.#rows.get(steps.map(({ name }) => `step ${name}`))).map(({ id }) => id))
     return steps.filter(({ name }) => !done.has(`step ${name}`))
+  }
+
+  /**
+   * Refuses to run steps while the journal has one that `steps` lacks. A pending step may be that one under a new name, and
+   * would then change the rows a second time.
+   */
+  async requireListed(steps: readonly { readonly name: string }[], pending: string): Promise<void> {
+    const listed = new Set(steps.flatMap(({ name }) => [`step ${name}`, `call ${digestOf(name)}`]))
+    const unlisted = new Set<string>()
+    for await (const { id } of this.#rows.scan(startingWith('step')))
+      if (!listed.has(id)) unlisted.add(`the completed step '${id.slice('step '.length)}'`)
+    for await (const { id, value } of this.#rows.scan(startingWith('call'))) {
+      // Releases up to 0.11 store only the digest of the step's name.
+      const entry = fromWideJson(value) as Entry & { readonly step?: string }
+      if (!listed.has(id.slice(0, id.lastIndexOf(' '))))
+        unlisted.add(entry.step === undefined ? 'an unfinished step' : `the unfinished step '${entry.step}'`)
+    }
+    if (unlisted.size > 0)
+      throw new HoldfastError({
+        code: 'parameterInvalid',
+        message: `migrate() cannot run the step '${pending}', because its list lacks ${[...unlisted].join(' and ')}, which the database has recorded`,
+        hint: 'If you have renamed a step, restore its name. Keep a step that you have removed as { name, run() {} }, and pass all steps of a database in one list.',
+      })
   }
 
   /** Takes the lock if it is free, or if its holder has died or stalled. */
@@ -106,17 +131,20 @@ export class Journal {
   async complete(name: string, { entries }: StepRecord): Promise<boolean> {
     const row = { id: `step ${name}`, value: new Date(this.#env.clock.wallMs()).toISOString(), count: 0 }
     const ids = entries.map((entry) => rowOf(name, entry).id)
-    if (!(await this.#writeLocked([row], ids))) return false
-    // These rows may be too many for one transaction. They go last, because a step that is not recorded needs them to run again.
-    if (entries.some(({ call }) => call === 'backfill'))
-      await this.#rows.deleteMany(startingWith(passedPrefix(name)))
+    if (!(await this.#writeLocked([row], ids.slice(0, DELETED_ENTRIES_MAX)))) return false
+    if (ids.length > DELETED_ENTRIES_MAX) await this.#rows.deleteMany(entriesOf(name))
+    // Releases 0.10 and 0.11 store the keys that a backfill has passed. Those rows may be too many for one transaction.
+    if (entries.some(({ sample }) => sample !== undefined))
+      await this.#rows.deleteMany(startingWith(`passed ${digestOf(name)}`))
     return true
   }
 
   /** Makes a completed step pending again, for `redo`. The step gets a new scope, so it finds none of its old progress. */
   async reopen(name: string): Promise<void> {
     const row = { id: `scope ${name}`, value: `${name} ${this.#env.uniqueId()}`, count: 0 }
-    if ((await this.pending([{ name }])).length === 0) await this.#writeLocked([row], [`step ${name}`])
+    if ((await this.pending([{ name }])).length > 0) return
+    await this.#rows.deleteMany(entriesOf(name))
+    await this.#writeLocked([row], [`step ${name}`])
   }
 
   async scopeOf(name: string): Promise<string> {
@@ -124,13 +152,12 @@ export class Journal {
   }
 
   /**
-   * Loads the entries of a step's earlier runs. `source` is the code of its `run`. Once `hasEnded` returns true, the record
+   * Loads the entries of a step's earlier runs. Once `hasEnded` returns true, the record
    * ignores writes, which would leave orphans.
    */
-  async recordOf(name: string, source: string, hasEnded: () => boolean): Promise<StepRecord> {
+  async recordOf(name: string, hasEnded: () => boolean): Promise<StepRecord> {
     const entries: Entry[] = []
-    for await (const { value } of this.#rows.scan(startingWith(`call ${digestOf(name)}`)))
-      entries.push(fromWideJson(value) as Entry)
+    for await (const { value } of this.#rows.scan(entriesOf(name))) entries.push(fromWideJson(value) as Entry)
     const toRow = (entry: Entry): JournalRow => rowOf(name, entry)
     const write = async (saved: readonly Entry[], erased: readonly Entry[]): Promise<void> => {
       if (
@@ -146,31 +173,12 @@ export class Journal {
     // transaction's callback.
     const store = {
       write: AsyncLocalStorage.bind(write),
-      overwrite: AsyncLocalStorage.bind((entry: Entry) => this.#rows.upsert([toRow(entry)])),
       has: AsyncLocalStorage.bind(async (id: string) => (await this.#rows.get([id])).length > 0),
       add: AsyncLocalStorage.bind(
         async (id: string) => void (await this.#rows.upsert([{ id, value: '', count: 0 }])),
       ),
-      addPassed: AsyncLocalStorage.bind(async (backfill: string, value: string, count: number) => {
-        await this.#rows.upsert([
-          { id: `${passedPrefix(name)} ${digestOf(backfill)} ${digestOf(value)}`, value, count },
-        ])
-      }),
-      erasePassed: AsyncLocalStorage.bind(async (backfill: string) => {
-        await this.#rows.deleteMany(startingWith(`${passedPrefix(name)} ${digestOf(backfill)}`))
-      }),
-      passed: AsyncLocalStorage.bind(async (backfill: string) => {
-        const passed = { batches: [] as string[], count: 0 }
-        for await (const { value, count } of this.#rows.scan(
-          startingWith(`${passedPrefix(name)} ${digestOf(backfill)}`),
-        )) {
-          passed.batches.push(value)
-          passed.count += count
-        }
-        return passed
-      }),
     }
-    return new StepRecord(store, entries, source)
+    return new StepRecord(store, entries)
   }
 
   #writeLocked(saved: readonly JournalRow[], deleted: readonly string[]): Promise<boolean> {
@@ -185,38 +193,33 @@ export class Journal {
 
   /**
    * Runs `callback` in a transaction that also writes the row `id`, unless that row exists. A transaction cannot span groups,
-   * so with a tenant or a hash tag, the row goes to a journal table that is stored with that data. The callback
-   * can ask whether that table has the row of another transaction. Returns false if it has skipped the callback.
+   * so with a tenant or a hash tag, the row goes to a journal table that is stored with that data.
    */
   async commitOnce(
     id: string,
-    callback: (tx: Transaction, hasCommitted: (id: string) => Promise<boolean>) => unknown,
+    callback: (tx: Transaction) => unknown,
     { tenant, hashTag }: StepTransactionOptions,
     signal: AbortSignal,
-  ): Promise<boolean> {
+  ): Promise<void> {
     const key = { id, ...(tenant !== undefined && { tenant: String(tenant) }) }
-    const { name } = await outsideStep(async () => {
-      if (tenant !== undefined) return this.#db.tables.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
-      return hashTag === undefined ? this.#rows : this.#createTagged(hashTag)
-    })
-    const commit = async (tx: Transaction): Promise<boolean> => {
-      if ((await tx.table(name).getBy(key)) !== null) return false
+    const { name } = await this.#journalFor(tenant, hashTag)
+    const commit = async (tx: Transaction): Promise<void> => {
+      if ((await tx.table(name).getBy(key)) !== null) return
       await tx.table(name).upsert([{ ...key, value: '', count: 0 }])
-      await callback(tx, async (other) => (await tx.table(name).count({ where: { ...key, id: other } })) > 0)
-      return true
+      await callback(tx)
     }
     return this.#db.transaction(commit, { signal })
+  }
+
+  async #journalFor(tenant: unknown, hashTag: string | undefined): Promise<{ readonly name: string }> {
+    if (tenant !== undefined) return this.#db.tables.create(`${BUCKET_JOURNAL}_by_tenant`, BY_TENANT)
+    return hashTag === undefined ? this.#rows : this.#createTagged(hashTag)
   }
 
   #createTagged(hashTag: string): Promise<{ readonly name: string }> {
     // A hash tag may have characters that the name of a table cannot have.
     const suffix = /^\w{1,200}$/.test(hashTag) ? hashTag : digestOf(hashTag)
     return this.#db.tables.create(`${MIGRATION_JOURNAL}_${suffix}`, { ...OPTIONS, hashTag })
-  }
-
-  /** Whether a backfill has started: it has stored a position or, on a sharded table, the name of the shard key. */
-  async hasStarted(key: string): Promise<boolean> {
-    return (await this.#rows.get([key, `${key} shardBy`])).length > 0
   }
 
   /** Returns the latest position of a backfill, also if it was relocated. */
@@ -251,7 +254,7 @@ export class Journal {
       await this.#rows.insert([{ id, value: shardBy, count: 0 }], { onConflict: 'ignore' })
     if ((await this.#rows.get([id]))[0]?.value !== shardBy)
       throw invalidArgument(
-        'shardBy has changed since the backfill was interrupted; rebuild the table with its previous shardBy, or rename the step to update all rows again',
+        'shardBy has changed since the backfill was interrupted; rebuild the table with its previous shardBy, or give the backfill a where that excludes the updated rows and move it to a new step',
       )
   }
 
@@ -282,12 +285,12 @@ function startingWith(prefix: string): { readonly where: { readonly id: { gt: st
   return { where: { id: { gt: prefix, lt: `${prefix}!` } } }
 }
 
-function passedPrefix(step: string): string {
-  return `passed ${digestOf(step)}`
+function entriesOf(step: string): ReturnType<typeof startingWith> {
+  return startingWith(`call ${digestOf(step)}`)
 }
 
 function rowOf(step: string, entry: Entry): JournalRow {
-  return { id: `call ${digestOf(step)} ${entry.index}`, value: toWideJson(entry), count: 0 }
+  return { id: `call ${digestOf(step)} ${entry.index}`, value: toWideJson({ ...entry, step }), count: 0 }
 }
 
 /** The ID of the row that holds a backfill's position in one bucket, and is itself stored in that bucket. */

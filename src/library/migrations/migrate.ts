@@ -15,15 +15,13 @@ import type {
 import { delay } from '../../client/client-env.ts'
 import { signalOf } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
-import { createBackfill } from './backfill.ts'
+import { createBackfill, settleBackfill } from './backfill.ts'
 import { Journal, LockLost, type MigratedDatabase } from './journal.ts'
-import { runOnce, runTransaction } from './named-changes.ts'
-import { OwnWrites } from './own-writes.ts'
+import { requireResumable, runOnce, runTransaction } from './named-changes.ts'
 import { PendingCalls } from './pending-calls.ts'
-import { afterOtherRebuilds } from './rebuild.ts'
-import { resolveInterrupted } from './replay/recorded-calls.ts'
-import { StepRows } from './replay/row-calls.ts'
+import { afterOtherRebuilds, settleRebuild } from './rebuild.ts'
 import { currentStep, POLL_MS, type RunningStep, runningStep, whileRenewing } from './running-step.ts'
+import { refuseUndoneCalls, settleSchemaCall } from './schema-calls.ts'
 import type { StepRecord } from './step-record.ts'
 
 type Run = {
@@ -32,7 +30,6 @@ type Run = {
   readonly journal: Journal
   readonly signal: AbortSignal
   readonly onProgress: (progress: MigrationProgress) => void
-  readonly requireNames: boolean
 }
 
 const NAME_CHARS_MAX = 255
@@ -47,8 +44,11 @@ export function createMigrate(
   return async (steps, options: MigrateOptions = {}) => {
     checkSteps(steps)
     checkOptions('migrate()', options, ['onProgress', 'signal', 'redo', 'requireNames'])
-    const { onProgress = () => {}, requireNames = false } = options
-    if (typeof requireNames !== 'boolean') throw invalidArgument('requireNames must be a boolean')
+    const { onProgress = () => {}, requireNames = true } = options
+    if ((requireNames as unknown) !== true)
+      throw invalidArgument(
+        'requireNames cannot be turned off; remove the option, and name each further change of a step',
+      )
     if (typeof onProgress !== 'function') throw invalidArgument('onProgress must be a function')
     let { redo } = options
     if (redo !== undefined && !steps.some(({ name }) => name === redo))
@@ -58,7 +58,7 @@ export function createMigrate(
     const signal = signalOf(options) ?? new AbortController().signal
     const journal = new Journal(db, transport.env, nodeId)
     await journal.create()
-    const run = { transport, db, journal, signal, onProgress, requireNames }
+    const run = { transport, db, journal, signal, onProgress }
     const applied: string[] = []
     for (let awaited: Migration | undefined; ; ) {
       signal.throwIfAborted()
@@ -90,11 +90,13 @@ async function runLocked(run: Run, steps: readonly Migration[], redo?: string): 
   const applied: string[] = []
   try {
     await whileRenewing(transport.env, renew, async () => {
+      // The previous holder may have recorded steps since the caller's read.
+      const next = (await journal.pending(steps))[0]?.name ?? redo
+      if (next !== undefined) await journal.requireListed(steps, next)
       if (redo !== undefined) {
         transport.policy.warnOnce(`the step '${redo}' runs at every start until the option redo is removed`)
         await journal.reopen(redo)
       }
-      // The previous holder may have recorded steps since the caller's read.
       for (const step of await journal.pending(steps)) {
         onProgress({ step: step.name, state: 'running' })
         // A rebuild whose caller has died lasts until its lease expires, and refuses the calls of the step.
@@ -121,30 +123,30 @@ async function runLocked(run: Run, steps: readonly Migration[], redo?: string): 
 }
 
 async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
-  const { transport, db, journal, signal, onProgress } = run
+  const { transport, db, journal, onProgress } = run
   const { name } = migration
-  const calls = new PendingCalls()
-  const source = String(migration.run)
-  const record = await journal.recordOf(name, source, () => calls.hasEnded)
-  await resolveInterrupted(transport, record)
-  const warn: RunningStep['warn'] = (message, hint) =>
-    transport.policy.warnOnce(`the step '${name}' ${message}`, hint === undefined ? {} : { hint })
+  const [calls, stopping] = [new PendingCalls(), new AbortController()]
+  const signal = AbortSignal.any([run.signal, stopping.signal])
+  const record = await journal.recordOf(name, () => calls.hasEnded)
   const step: RunningStep = {
     name,
     scope: await journal.scopeOf(name),
-    source,
     block: '',
-    names: new Set(),
-    unnamed: [],
-    requiresNames: run.requireNames,
-    warn,
+    blocks: new Set(),
+    backfills: new Map(),
     record,
-    rows: new StepRows(record, warn),
-    ownWrites: new OwnWrites(db.tables, record),
     calls,
+    stopping,
     signal,
     report: (progress) => onProgress({ step: name, state: 'running', ...progress }),
   }
+  // Find out what became of the calls during which the previous run ended.
+  for (const entry of record.entries) {
+    if (entry.call === 'rebuild') await settleRebuild(transport, record, entry)
+    else if (entry.call === 'backfill') await settleBackfill(record, entry)
+    else await settleSchemaCall(transport, record, entry)
+  }
+  requireResumable(step)
   const backfill = createBackfill({ transport, db, journal, step })
   // Inside a `once` block, the current step is a copy that has the block's name.
   const inBlock = (call: (outer: RunningStep) => Promise<void>): Promise<void> => {
@@ -155,12 +157,9 @@ async function runStep(run: Run, migration: Migration): Promise<StepRecord> {
   const transaction: MigrationStep['transaction'] = (...args) =>
     inBlock((outer) => runTransaction(outer, journal, ...args))
   await calls.run(() => runningStep.run(step, () => migration.run({ signal, backfill, once, transaction })))
-  const { awaited } = step.rows
-  if (awaited.length === 0) return record
-  // This run skipped writes because they seemed to precede these calls, but it never made the calls, as a conditional step
-  // may not. The skipped writes were therefore later ones: run the step again without skipping them.
-  for (const entry of awaited) await record.store.overwrite({ ...entry, supersedes: undefined })
-  return runStep(run, migration)
+  stopping.signal.throwIfAborted()
+  refuseUndoneCalls(step)
+  return record
 }
 
 function checkSteps(steps: unknown): void {

@@ -1,90 +1,149 @@
 /**
- * An interrupted step runs again from its start, so it must recognize the changes that it has already made. A name settles
- * that: the step's name identifies one change, and every further change needs a name of its own. This file implements a
- * step's `once` and `transaction`, and counts the changes that have no name.
+ * An interrupted step runs again from its start, so it must recognize the changes that it has already made. A change is a
+ * transaction, a backfill or a rebuild, and its name identifies it. The step's own name identifies one change without a name.
+ * This file matches changes with their entries, and implements a step's `transaction` and `once`.
  */
 import type { Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import type { StepTransactionOptions } from '../../api/migration-types.ts'
 import type { Journal } from './journal.ts'
 import { PendingCalls } from './pending-calls.ts'
-import { type RunningStep, runningStep, stepError } from './running-step.ts'
+import { outsideStep, type RunningStep, runningStep, stopStep } from './running-step.ts'
 import { type Entry, isInDoubt } from './step-record.ts'
 
-/** The name by which an edited step refers to the unnamed transaction of an earlier run. */
-const UNNAMED_TRANSACTION = 'unnamed 1'
-/** Ends the `block` of an unnamed transaction's entry. */
-const UNNAMED_BLOCK = JSON.stringify([''])
+type Kind = 'transaction' | 'backfill' | 'rebuild'
+/** `table` is empty for a transaction, and `label` for a change without a name. */
+type Change = { readonly kind: Kind; readonly table: string; readonly label: string }
 
-/** The hint must single out the first change: under a new name, the journal would not know that it is applied. */
-function namingHint([first]: RunningStep['unnamed']): string {
-  return `The step has already made its first unnamed change, ${first}, so leave that one as it is. Name each further change: pass a name to backfill() or transaction(), a key to rebuild(), and put other calls in once(name, run). If no database has run them yet, you can move them to steps of their own instead.`
+/** A name of this form refers to the unnamed change of an earlier run. */
+const UNNAMED = /^unnamed (\d+)$/
+const TRANSACTION_NAME = /\[("(?:[^"\\]|\\.)*")\]$/
+const PLAIN_WRITE = /^(Insert|Upsert|Update|Delete|keys$)/
+const FINISH_WITH_OLD_RELEASE =
+  'Finish the step with release 0.11.0 and its previous code. Only then adapt the code, which a completed step no longer runs.'
+
+/** Returns null for the entry of a schema call or a `once` block. */
+export function changeOf({ call, name: table, block, digest, number }: Entry): Change | null {
+  if (call === 'backfill' || call === 'rebuild')
+    return { kind: call, table, label: number === undefined || UNNAMED.test(digest) ? digest : '' }
+  if (call !== 'once' || !block.endsWith(']')) return null
+  // Releases up to 0.11 store a transaction's name only in `block`.
+  return {
+    kind: 'transaction',
+    table,
+    label: digest || (JSON.parse(TRANSACTION_NAME.exec(block)?.[1] ?? '""') as string),
+  }
+}
+
+function isSameChange(entry: Entry, { kind, table, label }: Change): boolean {
+  const recorded = changeOf(entry)
+  if (recorded?.kind !== kind || recorded.table !== table) return false
+  const isUnnamed = entry.number !== undefined || entry.block.endsWith('[""]')
+  return recorded.label === label || (isUnnamed && (label === '' || label === `unnamed ${entry.number ?? 1}`))
+}
+
+function describe({ kind, table, label }: Change): string {
+  return `${label === '' ? `an unnamed ${kind}` : `the ${kind} '${label}'`}${table && ` of '${table}'`}`
+}
+
+function optionOf(kind: Kind, label: string): string {
+  return `{ ${kind === 'rebuild' ? 'key' : 'name'}: '${label}' }`
 }
 
 /**
- * Counts a change that has no name, unless a `once` block names it. The second one causes a warning, or an error with
- * `requireNames`. Call it before the change is sent. Returns a function that takes a failed change out of the count.
+ * Returns the entry of a change: that of an earlier run, or a new one that is not stored yet. It finds the entry before its
+ * first `await`, so that concurrent changes keep their order.
  */
-export function countUnnamed(step: RunningStep, call: string): () => void {
-  if (step.block !== '') return () => {}
-  const { unnamed } = step
-  if (unnamed.length > 0) {
-    if (step.requiresNames)
-      throw stepError(step, `makes a second unnamed change, ${call}`, namingHint(unnamed))
-    step.warn(
-      'makes several unnamed changes, so it may be unable to resume if it is interrupted',
-      namingHint(unnamed),
+export async function entryOf(
+  step: RunningStep,
+  kind: Kind,
+  table: string,
+  label: unknown = '',
+): Promise<Entry> {
+  if (typeof label !== 'string') throw invalidArgument(`the name of ${kind}() must be a string`)
+  step.signal.throwIfAborted()
+  const [{ record, block }, change] = [step, { kind, table, label }]
+  refuseSharedName(step, change)
+  const earlier = record.claim((entry) => isSameChange(entry, change))
+  if (earlier !== undefined) {
+    if (label !== '' && changeOf(earlier)?.label === '') await record.save(earlier, { digest: label })
+    return earlier
+  }
+  const number = label === '' ? 1 : Number(UNNAMED.exec(label)?.[1])
+  const entry = record.append({
+    ...(kind === 'transaction'
+      ? { call: 'once', block: block + JSON.stringify([label]) }
+      : { call: kind, block, ...(number > 0 && { number }) }),
+    name: table,
+    digest: label,
+    target: null,
+  })
+  // The changes that start together with this one, as in `Promise.all`, claim their entries first.
+  await Promise.resolve()
+  for (const unreached of record.unclaimed) refuseReplacement(step, change, unreached)
+  return entry
+}
+
+/** Refuses a change that the journal could not tell from one that this run has already made. */
+function refuseSharedName(step: RunningStep, change: Change): void {
+  for (const entry of step.record.reached) {
+    const made = changeOf(entry)
+    if (made === null || !(isSameChange(entry, change) || made.label + change.label === '')) continue
+    throw stopStep(
+      step,
+      change.label === ''
+        ? `makes a second change without a name: ${describe(change)}, after ${describe(made)}`
+        : `makes ${describe(change)} twice`,
+      `Leave the first call as it is, because it may be applied. Give the second a name of its own: pass ${optionOf(change.kind, 'NAME')} as the last argument of ${change.kind}().`,
     )
   }
-  unnamed.push(call)
-  return () => void unnamed.splice(unnamed.lastIndexOf(call), 1)
 }
 
-/** With `requireNames`, refuses a write that a repeated step could apply twice, even if it is the step's only change. */
-export function refuseRepetition(step: RunningStep, call: string): void {
-  if (step.requiresNames && step.block === '')
-    throw stepError(
+/** Refuses a new change that may be the recorded one of `unreached` in an edited form, and so would apply it twice. */
+function refuseReplacement(step: RunningStep, change: Change, unreached: Entry): void {
+  const recorded = changeOf(unreached)
+  // Up to release 0.11, a `once` block could write rows. The new change may be those writes, moved out of the block.
+  if (recorded === null && unreached.call === 'once' && unreached.tables === undefined)
+    throw stopStep(
       step,
-      `makes a change that could apply twice if the step is interrupted: ${call}`,
-      "Make it in the step's transaction() or backfill(). If it is safe to repeat, put it in once(name, run).",
+      `starts ${describe(change)} before once(${unreached.block}), whose writes an earlier release has applied`,
+      FINISH_WITH_OLD_RELEASE,
     )
+  if (recorded === null) return
+  const { kind, label } = recorded
+  const hasOtherKind = label === change.label && kind !== change.kind
+  if (label !== '' && change.label !== '' && !hasOtherKind) return
+  throw stopStep(
+    step,
+    `starts ${describe(change)} before it has reached ${describe(recorded)}, which an earlier run has made`,
+    `If they are the same change, make it with ${kind}() and ${optionOf(kind, label || `unnamed ${unreached.number ?? 1}`)}. Otherwise keep the earlier call, without a condition, and put the new one after it.`,
+  )
 }
 
-/** Refuses a second use of a name in one run, which the journal would mistake for a repetition of the first. */
-export function reserveName(step: RunningStep, call: string, name: unknown, scope: string): void {
-  if (typeof name !== 'string') throw invalidArgument(`the name of ${call}() must be a string`)
-  const key = JSON.stringify([call, name, scope])
-  if (step.names.has(key))
-    throw stepError(
+/** Stops a step whose entries show that an earlier release made changes that this one cannot recognize. */
+export function requireResumable(step: RunningStep): void {
+  const { entries } = step.record
+  const hasPlainWrites = entries.some(({ supersedes = {} }) =>
+    Object.keys(supersedes).some((key) => PLAIN_WRITE.test(key)),
+  )
+  if (hasPlainWrites || entries.filter((entry) => changeOf(entry)?.label === '').length > 1)
+    throw stopStep(
       step,
-      `calls ${call}('${name}') twice`,
-      'The step has already made the first call, so leave that one as it is. Give each further call its own name.',
+      `was left unfinished by an earlier release, after ${hasPlainWrites ? 'plain writes' : 'several unnamed changes'}`,
+      FINISH_WITH_OLD_RELEASE,
     )
-  step.names.add(key)
-}
-
-/**
- * Whether a condition has left out the call of an unclaimed entry, so that the change `name` is another one, and not that call
- * under a new name. A step whose source is unchanged has renamed nothing. But the source may only call a helper, which its
- * author may have edited. It must therefore contain the name, or the run must have read something that a condition can test.
- */
-export function isLeftOut({ record, source }: RunningStep, entry: Entry, name: string): boolean {
-  const nameAt = Math.max(...['"', "'", '`'].map((quote) => source.lastIndexOf(quote + name + quote)))
-  const hasName = name !== '' && nameAt >= 0
-  if (entry.stepDigest !== undefined)
-    return entry.stepDigest === record.stepDigest && (hasName || record.conditions.hasRead)
-  // Release 0.10 and earlier did not record the source. If the named call is the first of its kind there, none was left out before it.
-  const call = entry.call === 'once' ? 'transaction(' : `${entry.call}(`
-  const isFirstCall = hasName && source.slice(0, nameAt).split(call).length === 2
-  return record.conditions.hasRead && !isFirstCall
 }
 
 /** Runs `work` unless an earlier run of the step has finished it. The record follows the work, so interrupted work repeats. */
 export async function runOnce(step: RunningStep, name: string, work: () => unknown): Promise<void> {
-  if (typeof work !== 'function') throw invalidArgument('once() takes a name and a function')
-  reserveName(step, 'once', name, step.block)
-  const { record } = step
+  if (typeof name !== 'string' || typeof work !== 'function')
+    throw invalidArgument('once() takes a name and a function')
+  const { record, blocks, signal } = step
+  signal.throwIfAborted()
   const block = step.block + JSON.stringify(name)
+  if (blocks.has(block))
+    throw stopStep(step, `calls once('${name}') twice`, 'Give the second call a name of its own.')
+  blocks.add(block)
   if (record.claim((entry) => entry.call === 'once' && entry.block === block) !== undefined) {
     // The calls inside the block do not run, so the block claims their entries.
     for (const entry of record.unclaimed) if (entry.block.startsWith(block)) record.unclaimed.delete(entry)
@@ -92,7 +151,10 @@ export async function runOnce(step: RunningStep, name: string, work: () => unkno
   }
   const calls = new PendingCalls()
   await calls.run(() => runningStep.run({ ...step, block, calls }, work))
-  await record.save(record.append({ call: 'once', name: '', digest: '', target: null, block, isDone: true }))
+  step.stopping.signal.throwIfAborted()
+  await record.save(
+    record.append({ call: 'once', name: '', digest: '', target: null, block, tables: [], isDone: true }),
+  )
 }
 
 /** Commits the callback's writes together with their record in the journal, so they apply exactly once. */
@@ -104,83 +166,29 @@ export async function runTransaction(
 ): Promise<void> {
   if (typeof callback !== 'function') throw invalidArgument('transaction() takes a function')
   checkOptions('transaction()', options, ['name', 'tenant', 'hashTag'])
-  const [{ record, signal }, { name = '' }] = [step, options]
-  if (name === '') countUnnamed(step, 'transaction()')
-  reserveName(step, 'transaction', name, step.block)
-  const own = step.block + JSON.stringify([name])
-  // The entry tells a repeated step that these writes may not run again, so it must not drop and recreate their tables.
-  const earlier =
-    record.claim((one) => one.call === 'once' && one.block === own) ??
-    (name === UNNAMED_TRANSACTION ? claimUnnamed(step) : undefined)
-  const entry = earlier ?? record.append({ call: 'once', name: '', digest: '', target: null, block: own })
-  await record.save(entry)
-  const { block } = entry
-  const idOf = (one: Entry): string => `transaction ${one.block} ${step.scope}`
-  const checked: Parameters<Journal['commitOnce']>[1] = async (tx, hasCommitted) => {
-    const tables = await tablesUsedBy(callback, tx)
-    for (const other of record.unclaimed)
-      if (
-        other.index < entry.index &&
-        mayBeSame(step, other, tables) &&
-        !isLeftOut(step, other, name) &&
-        (await hasCommitted(idOf(other)))
-      )
-        throw stepError(
-          step,
-          'has already applied a transaction without a name, and now has another transaction in its place',
-          `If it is the same transaction, pass { name: '${UNNAMED_TRANSACTION}' }, and the step skips it. Put a different one after the applied one, or move it to a step of its own.`,
-        )
-    if (block.endsWith(UNNAMED_BLOCK)) await record.save(entry, { tables })
+  const { record, signal } = step
+  const entry = await entryOf(step, 'transaction', '', options.name)
+  if (entry.isDone) return
+  const tables = new Set<string>()
+  let hasRun = false
+  const recorded = async (tx: Transaction): Promise<void> => {
+    hasRun = true
+    const table = (handle: string): unknown => {
+      const opened = tx.table(handle)
+      tables.add(opened.name)
+      return opened
+    }
+    await runningStep.run(step, callback, { ...tx, table } as Transaction)
+    if (entry.tables?.length !== tables.size) await record.save(entry, { tables: [...tables] })
   }
   try {
-    const hasRun = await runningStep.run({ ...step, block, isInTransaction: true }, () =>
-      journal.commitOnce(idOf(entry), checked, options, signal),
+    await outsideStep(() =>
+      journal.commitOnce(`transaction ${entry.block} ${step.scope}`, recorded, options, signal),
     )
-    if (!hasRun && name === '')
-      step.warn(
-        'skips its unnamed transaction, which it has already applied',
-        'If you have corrected that transaction, make the correction in a new step.',
-      )
   } catch (error) {
-    if (earlier === undefined && !isInDoubt(error)) await Promise.allSettled([record.erase([entry])])
+    // The callback runs only if no earlier run has committed, so the author may now replace this transaction with any change.
+    if (hasRun && !isInDoubt(error)) await Promise.allSettled([record.erase(entry)])
     throw error
   }
-}
-
-/** Whether the entry is that of an unnamed transaction in the current `once` block, or in one around it. */
-function isUnnamedTransaction(step: RunningStep, { call, block }: Entry): boolean {
-  return (
-    call === 'once' &&
-    block.endsWith(UNNAMED_BLOCK) &&
-    step.block.startsWith(block.slice(0, -UNNAMED_BLOCK.length))
-  )
-}
-
-/** Claims the unnamed transaction of an earlier run. Another one without a name would find the same record, so it is refused. */
-function claimUnnamed(step: RunningStep): Entry | undefined {
-  const entry = step.record.claim((one) => isUnnamedTransaction(step, one))
-  if (entry !== undefined) reserveName(step, 'transaction', '', entry.block.slice(0, -UNNAMED_BLOCK.length))
-  return entry
-}
-
-/**
- * Whether a new transaction that uses `tables` may be the unnamed one of `entry` under a new name. The code cannot show that,
- * because its author may have edited it too. Two transactions differ if they use different tables.
- */
-function mayBeSame(step: RunningStep, entry: Entry, tables: readonly string[]): boolean {
-  const { tables: earlier = tables } = entry
-  const usesOnlyKeys = earlier.length + tables.length === 0
-  return isUnnamedTransaction(step, entry) && (usesOnlyKeys || earlier.some((name) => tables.includes(name)))
-}
-
-/** Runs the callback, and returns the names of the tables that it has opened. */
-async function tablesUsedBy(callback: (tx: Transaction) => unknown, tx: Transaction): Promise<string[]> {
-  const names = new Set<string>()
-  const table = (handle: string): unknown => {
-    const opened = tx.table(handle)
-    names.add(opened.name)
-    return opened
-  }
-  await callback({ ...tx, table } as Transaction)
-  return [...names]
+  await record.save(entry, { isDone: true })
 }

@@ -6,6 +6,7 @@
  * Failure model: any error aborts the rebuild, which makes the original writable again. If this process dies, its lease expires.
  */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Collection, Collections, Id, Row } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -23,18 +24,19 @@ import type { FieldRules } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { splitOptions } from '../tables/declaration.ts'
-import { entryOf } from './replay/function-calls.ts'
+import { requireBackfilled } from './backfill-checks.ts'
+import { entryOf } from './named-changes.ts'
 import {
   currentStep,
-  isStoredAs,
   keepPrecision,
   mapRows,
   outsideStep,
   POLL_MS,
   type RunningStep,
+  stopStep,
   whileRenewing,
 } from './running-step.ts'
-import { digestOf, hasProgress, withFormerNames } from './step-record.ts'
+import { digestOf, type Entry, type StepRecord } from './step-record.ts'
 
 type Transform = (row: Row) => unknown
 type Request = {
@@ -46,16 +48,15 @@ type Request = {
   readonly rules: FieldRules | null
   readonly settings: RebuildOptions
   readonly token: string
-  /** Receives the fields that the copy lacks, and those of `Copy.changed`. */
-  readonly beforeSwitch?: (changed: Iterable<string>) => Promise<void>
+  /** The keys under which a release up to 0.11 may have applied this call without a name. */
+  readonly formerKeys: readonly string[]
+  /** Runs once the table refuses writes. */
+  readonly beforeCopy?: () => Promise<void>
 }
 type Copy = {
-  /** Reports something that the copy lacks. Throws if `allowLoss` does not list it. */
-  readonly lose: (...losses: string[]) => void
+  readonly allowLoss: readonly string[]
   /** The fields that the new definition lacks and `allowLoss` lists. */
   readonly omitted: readonly string[]
-  /** Collects the fields that the transform changes. Null unless the running step has read or backfilled the table. */
-  readonly changed: Set<string> | null
   readonly transport: HandleTransport
   readonly plan: RebuildPlan
   readonly target: Collection
@@ -67,8 +68,7 @@ type Copy = {
 }
 
 const TOKEN_CHARS = 16
-/** Bounds the losses in a warning, because rows without a schema can have any number of different keys. */
-const LOSSES_MAX = 1_024
+const SWITCHED = { isDone: true, token: undefined }
 /** Bounds the time for which a batch occupies the event loops of the application and the node. */
 const BATCH_ROWS_MAX = 2_048
 const BATCH_BYTES = 2 * 1024 * 1024
@@ -94,7 +94,26 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
       currentStep(),
     ]
     const { stored, rules } = splitOptions(options)
-    const request = { transport, get, name, options: stored, rules, transform, settings, token }
+    const formerKeys = transform === undefined ? [] : formerKeysOf(stored, transform, key)
+    if (step === undefined && transform !== undefined && key === undefined)
+      throw new HoldfastError({
+        code: 'parameterInvalid',
+        message: `the rebuild of '${name}' has a transform, so it needs a key that keeps it from applying twice`,
+        hint: `Call db.tables.rebuild('${name}', options, transform, { key: 'NAME' }), or make the call in a step of db.migrate(). If a release up to 0.11 has applied this call, pass { key: '${formerKeys[0]}' }.`,
+      })
+    // The transform keeps the caller's async context, so that a step refuses its writes.
+    const bound = transform && AsyncLocalStorage.bind(transform)
+    const request = {
+      transport,
+      get,
+      name,
+      options: stored,
+      rules,
+      transform: bound,
+      settings,
+      token,
+      formerKeys,
+    }
     await (step === undefined ? rebuild(request, key) : outsideStep(() => rebuildInStep(request, key, step)))
     return handle
   }
@@ -102,60 +121,90 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
     currentStep()?.calls.require(call(...args)) ?? call(...args)) as Collections['rebuild']
 }
 
+/**
+ * Releases up to 0.11 stored a call without a key under the digest of its options and its transform's source. When its author
+ * adds a key, the table must not be converted again. This returns that digest for each way in which the call may have been
+ * written then. A key that is itself such a digest needs no source.
+ */
+function formerKeysOf(options: CreateOptions, transform: Transform, key = ''): string[] {
+  const code = String(transform)
+  const formerCode = code
+    .replaceAll(/\.tables\b/g, '.collections')
+    .replaceAll(/\.table(?=\s*\()/g, '.collection')
+  const digests = [code, formerCode].map((one) => digestOf(toWideJson([options, one])))
+  return [...new Set([...digests, ...(/^[0-9a-f]{16}$/.test(key) ? [key] : [])])]
+}
+
 /** Records the rebuild in its step. Without a key, it gets one from the step's name, so a repeated step skips it. */
 async function rebuildInStep(request: Request, key: string | undefined, step: RunningStep): Promise<void> {
-  const [{ name, options, transform, token }, { record }, call] = [request, step, 'rebuild' as const]
-  const code = String(transform ?? 'no transform')
-  const [entry] = await entryOf(step, { call, name, label: key, code, options: toWideJson([options]) })
-  if (entry.isDone && key === undefined)
-    step.warn(`skips rebuild ${entry.number} of '${name}', which it has already applied`)
-  if (entry.isDone && record.isDisplaced(entry)) return
-  const isResumed = hasProgress(entry)
-  await record.save(entry, { token, supersedes: entry.supersedes ?? step.rows.supersededBy(name) })
-  const beforeSwitch = async (changed: Iterable<string>): Promise<void> => {
-    await step.ownWrites.markTable(name, call, [...changed])
-    await record.save(entry, { lostSources: step.rows.lostSources(entry, changed) })
+  const [{ transport, name, token }, { record }] = [request, step]
+  const entry = await entryOf(step, 'rebuild', name, key)
+  if (entry.isDone) return
+  const named = entry.number === undefined ? entry.digest : `rebuild ${name} ${entry.number} ${step.scope}`
+  const [used, usedByStep] = [`key ${name} ${digestOf(named)}`, `key ${name} ${digestOf(named)} ${step.name}`]
+  let checked: (() => void) | undefined
+  const beforeCopy = async (): Promise<void> => void (checked = await requireBackfilled(step, entry))
+  await record.save(entry, { token })
+  try {
+    const hasRun = await rebuild({ ...request, beforeCopy }, named, step)
+    if (!hasRun && (await record.store.has(used)) && !(await record.store.has(usedByStep)))
+      throw stopStep(
+        step,
+        `rebuilds '${name}' with the key '${key}', which another step has used`,
+        "Pass a key of its own: rebuild(name, options, transform, { key: 'NAME' }).",
+      )
+  } catch (error) {
+    await Promise.allSettled([settleRebuild(transport, record, entry)])
+    throw error
   }
-  const hasRun = await rebuild(
-    { ...request, beforeSwitch },
-    entry.number ? `rebuild ${name} ${entry.number} ${step.scope}` : key,
-    step,
-  )
-  if (!hasRun && !isResumed && key !== undefined)
-    step.warn(
-      `skips the rebuild of '${name}', because an earlier one had the key '${key}'`,
-      'Pass a new key to run it.',
-    )
-  await record.save(entry, { isDone: true })
+  checked?.()
+  if (entry.number === undefined) for (const marker of [usedByStep, used]) await record.store.add(marker)
+  await record.save(entry, SWITCHED)
+}
+
+/** Ends the rebuild of an unfinished entry. The entry becomes done if the rebuild had switched, and is erased otherwise. */
+export async function settleRebuild(
+  transport: HandleTransport,
+  record: StepRecord,
+  entry: Entry,
+): Promise<void> {
+  const { name, token, isDone } = entry
+  if (isDone) return
+  if (token === undefined) return record.erase(entry)
+  // If the abort fails, the lease expires, and the rebuild's key still prevents a repetition.
+  const [aborted] = await Promise.allSettled([transport.call('rebuild.abort', name, token)])
+  if (aborted.status === 'fulfilled')
+    await (aborted.value ? record.erase(entry) : record.save(entry, SWITCHED))
+  else if (hasCode(aborted.reason, 'collectionNotFound') && record.after(entry).length === 0)
+    await record.erase(entry)
+}
+
+/** Starts the rebuild. Returns null if the table has had it, under `key` or one of the former keys. */
+async function begin(request: Request, key: string, isNamed: boolean): Promise<RebuildPlan | null> {
+  const { transport, name, options, token, formerKeys } = request
+  const [formerKey, ...others] = formerKeys
+  // A node takes one former key at a time, so each further one needs a rebuild that is aborted at once.
+  for (const other of others) {
+    const probe = transport.env.uniqueId().slice(0, TOKEN_CHARS)
+    if ((await transport.call('rebuild.begin', name, probe, options, key, isNamed, other)) === null)
+      return null
+    await transport.call('rebuild.abort', name, probe)
+  }
+  return transport.call('rebuild.begin', name, token, options, key, isNamed, formerKey ?? key)
 }
 
 /** Returns false if it has skipped the rebuild, because the table has already had it. */
 async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<boolean> {
-  const { transport, get, name, options, transform, rules, settings, token } = request
-  const { onProgress, allowLoss } = settings
-  const keyOf = (code: string): string => digestOf(named ?? toWideJson([options, code]))
-  const [key, formerKey] = [keyOf(String(transform)), keyOf(withFormerNames(String(transform)))]
+  const { transport, get, options, transform, rules, settings, token } = request
+  const { onProgress, allowLoss = [] } = settings
+  // A call without a name has no transform either, so its options identify it.
+  const key = digestOf(named ?? toWideJson([options, 'undefined']))
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
-  const plan = await afterOtherRebuilds(transport, signal, () =>
-    transport.call('rebuild.begin', name, token, options, key, named !== undefined, formerKey),
-  )
-  if (plan === null) {
-    if (named === undefined)
-      transport.policy.warnOnce(
-        `the rebuild of '${name}' was skipped, because it repeats the latest one; pass a new key to run it again`,
-      )
-    return false
-  }
-  const { source, staging } = plan
-  const lost = new Set<string>()
-  const lose: Copy['lose'] = (...losses) => {
-    if (allowLoss !== undefined) requireAllowed(plan, losses, allowLoss)
-    else for (const loss of losses) if (lost.size < LOSSES_MAX) lost.add(loss)
-  }
+  const plan = await afterOtherRebuilds(transport, signal, () => begin(request, key, named !== undefined))
+  if (plan === null) return false
+  const { source, staging, losses } = plan
   await underLease(transport, plan, token, async () => {
-    lose(...(plan.losses ?? []))
-    const dropped = (plan.losses ?? []).flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? [])
-    for (const field of dropped) step?.rows.requireCopied(name, field)
+    requireAllowed(plan, losses, allowLoss)
     const { indexes = [], unique = [] } = options
     await transport.call('create', staging, {
       ...options,
@@ -170,9 +219,8 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       step?.report(progress)
     }
     const sequence = await transport.call('rebuild.freeze', source, token)
-    const changed = step !== undefined && dependsOn(step, name) ? new Set(dropped) : null
+    await request.beforeCopy?.()
     const copied = await copyRows({
-      changed,
       transport,
       plan,
       options,
@@ -181,8 +229,8 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
       rules,
       signal,
       report,
-      lose,
-      omitted: allowLoss === undefined ? [] : dropped,
+      allowLoss,
+      omitted: losses.flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? []),
     })
     const stored = await transport.call('count', staging, {})
     if (stored !== copied && !plan.hasExpiry)
@@ -191,33 +239,23 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
         message: `the copy of '${source}' has ${stored} of ${copied} rows`,
       })
     signal.throwIfAborted()
-    if (lost.size > 0)
-      transport.policy.warnOnce(`the rebuild of '${source}' loses ${JSON.stringify([...lost])}`, {
-        hint: 'With the option allowLoss, a rebuild refuses every loss that it does not list.',
-      })
-    if (changed !== null) await request.beforeSwitch?.(changed)
     await transport.call('rebuild.switch', source, token, key, sequence)
   })
   return true
 }
 
-/** Whether the step has read or backfilled the table, and so must know which fields a rebuild changes. */
-function dependsOn({ rows, ownWrites }: RunningStep, table: string): boolean {
-  return rows.usedFields(table).has('*') || ownWrites.isWatched(table)
-}
-
 function requireAllowed(
-  { source, losses: known }: RebuildPlan,
+  { source }: RebuildPlan,
   losses: readonly string[],
   allowed: readonly string[],
 ): void {
-  if (known === undefined)
-    throw new HoldfastError({ code: 'unimplemented', message: 'allowLoss requires nodes of release 0.8' })
   const refused = losses.filter((loss) => !allowed.includes(loss))
   if (refused.length > 0)
-    throw invalidArgument(
-      `the rebuild of '${source}' would lose ${JSON.stringify(refused)}; declare each in the options, or list it in allowLoss`,
-    )
+    throw new HoldfastError({
+      code: 'parameterInvalid',
+      message: `the rebuild of '${source}' would lose ${JSON.stringify(refused)}; declare each in the options, or list it in allowLoss`,
+      hint: `The table is unchanged. To accept the loss, pass { allowLoss: ${JSON.stringify([...allowed, ...refused])} } as the fourth argument.`,
+    })
 }
 
 /** Repeats `call` while another rebuild blocks it. If that rebuild's caller has died, it ends when its lease expires. */
@@ -303,7 +341,7 @@ async function copyRows(copy: Copy): Promise<number> {
 }
 
 async function transformRows(
-  { transport, plan, options, transform, rules, signal, lose, changed }: Copy,
+  { transport, plan, options, transform, rules, signal, allowLoss }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
   const withDates = (stored: Row): Row => {
@@ -317,8 +355,6 @@ async function transformRows(
     result
   if (transform === undefined)
     return rules === null ? rows : rows.map((stored) => ({ ...stored, ...withRules({}, stored) }))
-  // The transform may edit a JSON value in place.
-  const originals = changed === null ? [] : structuredClone(rows)
   const results = await mapRows(transport.env, rows, signal, (stored) => transform(withDates(stored)))
   const { schema = {}, dimension, analyzer } = options
   const declared = [
@@ -337,9 +373,8 @@ async function transformRows(
     for (const name of declared)
       if (row[name] === undefined && Object.hasOwn(stored, name)) row[name] = stored[name]
     // Without a schema, only the rows show which fields exist.
-    for (const name in stored) if (row[name] === undefined) lose(`field ${name}`)
+    for (const name in stored) if (row[name] === undefined) requireAllowed(plan, [`field ${name}`], allowLoss)
     for (const name of plan.dateFields) if (name in row) row[name] = keepPrecision(row[name], stored[name])
-    for (const name in originals[at]) if (!isStoredAs(row[name], originals[at][name])) changed?.add(name)
     return row
   })
 }

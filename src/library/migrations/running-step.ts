@@ -3,44 +3,51 @@
  * running step in the async context. This file holds that context, and the helpers that backfills and rebuilds share.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { isDeepStrictEqual } from 'node:util'
 import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { RowProgress } from '../../api/migration-types.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
-import type { OwnWrites } from './own-writes.ts'
 import type { PendingCalls } from './pending-calls.ts'
-import type { StepRows } from './replay/row-calls.ts'
-import type { StepRecord } from './step-record.ts'
+import type { Entry, StepRecord } from './step-record.ts'
+
+/** What the `where` of a backfill selects. */
+export type Selection = {
+  /** The fields that it fixes to a single value. */
+  readonly fixed: readonly (readonly [field: string, value: unknown])[]
+  /** Counts the matching rows, given the table's current name. Null if the backfill has no `where`. */
+  readonly count: ((table: string) => Promise<number>) | null
+}
 
 export type RunningStep = {
   readonly name: string
   /** Identifies the step in the keys of its progress. It is the step's name, plus a random suffix after `redo`. */
   readonly scope: string
-  /** The source code of the step's `run` function. */
-  readonly source: string
-  /** The names of the `once` blocks around the current call, concatenated. Empty outside any block. */
+  /** The names of the `once` blocks around the current call, as concatenated JSON strings. Empty outside any block. */
   readonly block: string
-  /** Set inside the step's `transaction`. */
-  readonly isInTransaction?: true
-  /** The names that this run has given to its changes. */
-  readonly names: Set<string>
-  /** The changes without a name that this run has made, as messages call them. */
-  readonly unnamed: string[]
-  readonly requiresNames: boolean
+  /** The blocks that this run has entered. */
+  readonly blocks: Set<string>
+  /** The backfills that this run has reached since it last dropped or rebuilt anything. */
+  readonly backfills: Map<Entry, Selection>
   readonly record: StepRecord
-  readonly rows: StepRows
-  readonly ownWrites: OwnWrites
   readonly calls: PendingCalls
+  /** Aborts with the step's first refusal, and so aborts `signal`. */
+  readonly stopping: AbortController
   readonly signal: AbortSignal
   readonly report: (progress: RowProgress) => void
-  /** Logs a warning. The message continues "the step 'NAME' …". */
-  readonly warn: (message: string, hint?: string) => void
 }
 
-/** The error that stops a step. `problem` continues "the step 'NAME' …", and `hint` says how to go on. */
-export function stepError({ name }: Pick<RunningStep, 'name'>, problem: string, hint: string): HoldfastError {
-  return new HoldfastError({ code: 'parameterInvalid', message: `the step '${name}' ${problem}`, hint })
+/**
+ * Returns the error that refuses a call of the step. `problem` continues "the step 'NAME' …", and `hint` says how to go on.
+ * The step fails even if it catches the error, because it would otherwise be recorded without the refused change.
+ */
+export function stopStep({ name, stopping }: RunningStep, problem: string, hint: string): HoldfastError {
+  const error = new HoldfastError({
+    code: 'parameterInvalid',
+    message: `the step '${name}' ${problem}`,
+    hint,
+  })
+  stopping.abort(error)
+  return error
 }
 
 export const runningStep: AsyncLocalStorage<RunningStep | undefined> = new AsyncLocalStorage()
@@ -53,7 +60,7 @@ export function currentStep(): RunningStep | undefined {
   return step?.calls.hasEnded === false ? step : undefined
 }
 
-/** Runs `work` without a current step, so that its calls are neither recorded nor skipped. */
+/** Runs `work` without a current step, so that its calls are neither recorded nor refused. */
 export function outsideStep<Result>(work: () => Result): Result {
   return runningStep.getStore() === undefined ? work() : runningStep.run(undefined, work)
 }
@@ -121,16 +128,4 @@ export function keepPrecision(value: unknown, stored: unknown): unknown {
     value.getTime() === Date.parse(stored)
     ? stored
     : value
-}
-
-/** Whether a value that the application has returned equals the stored one, in which a date is text. */
-export function isStoredAs(value: unknown, stored: unknown): boolean {
-  return isDeepStrictEqual(value, value instanceof Date ? new Date(stored as string) : stored)
-}
-
-/** The fields in which a function's result differs from the stored row. A function that spreads its row returns the others too. */
-export function fieldsChangedBy(result: Row | null, stored: Row): string[] {
-  return Object.entries(result ?? {}).flatMap(([field, value]) =>
-    value === undefined || isStoredAs(value, stored[field]) ? [] : field,
-  )
 }

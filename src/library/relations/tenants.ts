@@ -9,7 +9,7 @@
 
 import { invalidArgument } from '../../api/arguments.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
-import { historyOf } from '../migrations/replay/recorded-calls.ts'
+import { historyOf } from '../tables/table-history.ts'
 import type { Transport } from '../transport.ts'
 import { type JoinKey, whereKeyIn } from './join-keys.ts'
 import { type Relation, referencedBy, type Table } from './relation-graph.ts'

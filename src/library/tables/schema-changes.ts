@@ -34,7 +34,9 @@ export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
     async dropField(name, field) {
       const existed = (await transport.call('dropField', name, field)) as boolean | undefined
       if (existed === false)
-        transport.policy.warnOnce(`dropField() dropped nothing: table '${name}' never had a field '${field}'`)
+        throw invalidArgument(
+          `table '${name}' never had a field '${field}'; db.tables.describe('${name}') lists those that dropField() can drop`,
+        )
     },
     renameField: (name, from, to) => transport.call('renameField', name, from, to),
     alterField: async (name, field, changes) =>

@@ -112,6 +112,7 @@ export const ALTER_CASES: Cases = {
       j: { a: [1] },
       t: [],
     }
+    await tables.alterField(old.name, 'list', { default: defaults.list })
     const [next] = await Promise.all([
       tables.create(old.name, { schema, defaults }),
       tables.create(old.name, { schema, defaults }),

@@ -1,6 +1,8 @@
 /** `tables.rebuild()` and `db.migrate()`. */
 import assert from 'node:assert/strict'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Migration, RowOf } from 'holdfast'
+import { dropJournal } from './migrate-alone.ts'
 import type { Cases } from './suite.ts'
 
 const BEFORE = { id: 'auto', schema: { slug: 'string', price: 'string', at: 'date?' } } as const
@@ -10,6 +12,7 @@ const toCents = (row: RowOf<typeof BEFORE>): RowOf<typeof AFTER> => ({
   ...row,
   price: Number(row.price) * 100,
 })
+const KEYED = { key: 'cents' }
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
 
 export const MIGRATION_CASES: Cases = {
@@ -34,9 +37,10 @@ export const MIGRATION_CASES: Cases = {
     const [rows, names, indexes] = [await old.get(ids), await tables.list(), await old.listIndexes()]
     const progress: number[] = []
     const items = await tables.rebuild('rebuilt_alias', AFTER, toCents, {
+      ...KEYED,
       onProgress: (one) => progress.push(one.rows / one.total),
     })
-    await tables.rebuild(name, AFTER, toCents)
+    await tables.rebuild(name, AFTER, toCents, KEYED)
     assert.deepEqual(await items.get(ids), rows.map(toCents))
     assert(progress.length > 1 && progress.at(-1) === 1)
     assert.equal((await tables.get(name).get(ids))[0]?.['at'], precise)
@@ -60,7 +64,7 @@ export const MIGRATION_CASES: Cases = {
       hashTag: 'app',
       schema: { year: 'integer' },
     } as const
-    await tables.rebuild(old.name, options, (row) => ({ id: String(row['id']) }))
+    await tables.rebuild(old.name, options, (row) => ({ id: String(row['id']) }), { key: 'ids' })
     const texts = await tables.create(old.name, options)
     assert.deepEqual((await texts.search('elect'))[0]?.row, {
       id: '7',
@@ -96,14 +100,14 @@ export const MIGRATION_CASES: Cases = {
       ])
       throw failure
     }
-    await assert.rejects(tables.rebuild(name, AFTER, probe), failure)
-    await assert.rejects(tables.rebuild(name, AFTER, toCents), /'rebuilt_badly' at ID 77: .*'price'/)
+    await assert.rejects(tables.rebuild(name, AFTER, probe, KEYED), failure)
+    await assert.rejects(tables.rebuild(name, AFTER, toCents, KEYED), /'rebuilt_badly' at ID 77: .*'price'/)
     await assert.rejects(
       tables.rebuild(name, { schema: { slug: 'string', at: 'date?' } }),
-      /at ID 0: .*price/,
+      /would lose \["field price","id"\]/,
     )
     await assert.rejects(
-      tables.rebuild(name, BEFORE, (row) => ({ ...row, id: 1 })),
+      tables.rebuild(name, BEFORE, (row) => ({ ...row, id: 1 }), KEYED),
       /keep the ID/,
     )
     await assert.rejects(tables.rebuild(name, { ...BEFORE, unique: ['slug'] }), {
@@ -122,7 +126,7 @@ export const MIGRATION_CASES: Cases = {
     )
     assert.deepEqual(await old.query({ limit: 200 }), rows)
     assert.equal(await old.delete([77]), 1)
-    assert.equal(await (await tables.rebuild(name, AFTER, toCents)).count(), 99)
+    assert.equal(await (await tables.rebuild(name, AFTER, toCents, KEYED)).count(), 99)
   },
 
   async 'the previous deployment starts after a rename, a dropped constraint and a rebuild'(db) {
@@ -138,6 +142,7 @@ export const MIGRATION_CASES: Cases = {
       schema: { owner: 'string', until: 'date?', role: 'string' },
       defaults: { role: 'guest' },
     } as const
+    await dropJournal(db)
     await db.migrate([
       { name: 'allow duplicates', run: () => tables.get(name).dropIndex('user') },
       { name: 'rename', run: () => tables.renameField(name, 'user', 'owner') },
@@ -155,6 +160,7 @@ export const MIGRATION_CASES: Cases = {
 
   async 'concurrent callers run each step once, and all wait for the last'(db, reopen) {
     const other = await reopen()
+    await dropJournal(db)
     const runs: string[] = []
     const steps = ['first', 'second'].map((name) => ({
       name,
@@ -169,7 +175,10 @@ export const MIGRATION_CASES: Cases = {
       assert.deepEqual(applied.flat(), runs)
       assert.deepEqual(await other.migrate(steps.slice(0, 1)), [])
       await assert.rejects(db.migrate([...steps, ...steps]), /two steps have the name 'first'/)
-      await assert.rejects(db.migrate([{ name: 'nested', run: () => db.migrate([]) }]), /its own lock/)
+      await assert.rejects(
+        db.migrate([...steps, { name: 'nested', run: () => db.migrate([]) }]),
+        /its own lock/,
+      )
     } finally {
       await other.close()
     }
@@ -180,19 +189,21 @@ export const MIGRATION_CASES: Cases = {
     const counters = await db.tables.create('migrated_counters', COUNTERS)
     await counters.insert(range(400).map((id) => ({ id, value: 1 })))
     const double = ({ value }: { value: number }): { value: number } => ({ value: 2 * value })
+    await dropJournal(db)
     const failing = new Set([100, 399])
+    // This write is the application's, so it runs outside the step's async context.
+    const overwrite = AsyncLocalStorage.bind(() => other.tables.get(counters.name).update([3], { value: 50 }))
     const steps: Migration[] = [
       {
         name: 'multiply',
         async run({ backfill }) {
-          await db.tables.rebuild(counters.name, COUNTERS, double)
-          await db.tables.rebuild(counters.name, COUNTERS, double)
+          await db.tables.rebuild(counters.name, COUNTERS, double, { key: 'first' })
+          await db.tables.rebuild(counters.name, COUNTERS, double, { key: 'second' })
           await backfill(
             counters,
             async (row) => {
               if (failing.delete(row.id)) throw new Error('interrupted')
-              if (row.id === 3 && row.value === 4)
-                await other.tables.get(counters.name).update([3], { value: 50 })
+              if (row.id === 3 && row.value === 4) await overwrite()
               return row.id === 1 ? null : double(row)
             },
             { where: { id: { ne: 2 } } },

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Transaction } from 'holdfast'
 import { increment } from './increment.ts'
+import { dropJournal, migrateAlone } from './migrate-alone.ts'
 import type { Cases } from './suite.ts'
 
 const PLAIN = { schema: { tenant: 'string', n: 'integer' } } as const
@@ -253,7 +254,7 @@ export const SHARDED_CASES: Cases = {
       assert.deepEqual([tx.attempt, added, await rows.getBy({ ...where, id: 2 })], [1, [1], null])
       assert.equal(await rows.count({ where }), 18)
     })
-    await db.migrate([{ name: table.name, run: (step) => step.backfill(table, () => ({ note: 'x' })) }])
+    await migrateAlone(db, table.name, (step) => step.backfill(table, () => ({ note: 'x' })))
     assert.equal(await table.count({ where: { note: 'x' } }), 18 + 2 * 19)
   },
 
@@ -336,8 +337,14 @@ export const SHARDED_CASES: Cases = {
     const { name } = before
     const rows = Array.from({ length: 300 }, (_, id) => ({ id, tenant: `t${id % 20}`, n: id }))
     await before.insert(rows)
+    const settings = { allowLoss: ['hashTag', 'shardBy'] }
     await assert.rejects(db.tables.rebuild(name, SHARDED), invalid(/declare \["tenant","n"\]/))
-    const table = await db.tables.rebuild(name, { ...SHARDED, unique: [['tenant', 'n']] })
+    const table = await db.tables.rebuild(
+      name,
+      { ...SHARDED, unique: [['tenant', 'n']] },
+      undefined,
+      settings,
+    )
     await db.tables.create(name, { ...PLAIN, unique: ['n'], hashTag: 'app' })
     const twin = { id: 0, tenant: 'twin', n: -1 }
     await table.insert([twin])
@@ -345,13 +352,13 @@ export const SHARDED_CASES: Cases = {
       code: 'uniqueViolation',
       fields: ['tenant', 'id'],
     })
-    await assert.rejects(db.tables.rebuild(name, PLAIN), invalid(/at ID 0.*same key/))
-    await db.tables.rebuild(name, SHARDED, (row: typeof twin) => ({ ...row, n: row.n + 1 }))
+    await assert.rejects(db.tables.rebuild(name, PLAIN, undefined, settings), invalid(/at ID 0.*same key/))
+    await db.tables.rebuild(name, SHARDED, (row: typeof twin) => ({ ...row, n: row.n + 1 }), { key: 'next' })
     assert.equal(await table.delete([twin]), 1)
-    await db.tables.rebuild(name, { ...PLAIN, hashTag: 'app' })
+    await db.tables.rebuild(name, { ...PLAIN, hashTag: 'app' }, undefined, settings)
     assert.deepEqual(
       await before.query({ limit: 999 }),
-      rows.map((row) => ({ ...row, n: row.n + 1 })),
+      rows.map((row) => ({ ...row, n: row.n + 1 }), { key: 'next' }),
     )
   },
 
@@ -368,6 +375,7 @@ export const SHARDED_CASES: Cases = {
         db.migrate([
           { name: table.name, run: (step) => step.backfill(table, change, { where: { n: { ne: 3 } } }) },
         ])
+      await dropJournal(db)
       await assert.rejects(migrate(), /interrupted/)
       await migrate()
       assert.deepEqual(

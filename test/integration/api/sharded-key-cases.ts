@@ -32,7 +32,10 @@ export const SHARDED_KEY_CASES: Cases = {
     const table = await db.tables.create('sh_invalid_row', options)
     await table.insert(['a', 'b'].map((tenant, n) => ({ id: 1, tenant, n })))
     const halve = (row: { id: number; tenant: string; n: number }) => ({ ...row, n: row.n / 2 })
-    await assert.rejects(db.tables.rebuild(table.name, options, halve), /at ID 1 of tenant "b"/)
+    await assert.rejects(
+      db.tables.rebuild(table.name, options, halve, { key: 'halve' }),
+      /at ID 1 of tenant "b"/,
+    )
   },
 
   async 'a rebuild that shards by ID accepts no replacement for a unique constraint'(db) {

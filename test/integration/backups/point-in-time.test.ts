@@ -419,13 +419,18 @@ test('restores from before and during a rebuild have the old schema and values',
   await (await db.tables.create('items', before)).insert([{ id: 1, price: '4' }])
   await untilArchived(data)
   let during = ''
-  await db.tables.rebuild('items', after, async () => {
-    await db.snapshots.create('items', 'during')
-    await untilArchived(data)
-    during = new Date().toISOString()
-    await sleep(2)
-    return { price: 400 }
-  })
+  await db.tables.rebuild(
+    'items',
+    after,
+    async () => {
+      await db.snapshots.create('items', 'during')
+      await untilArchived(data)
+      during = new Date().toISOString()
+      await sleep(2)
+      return { price: 400 }
+    },
+    { key: 'cents' },
+  )
   await untilArchived(data)
   const history = await holdfast(t, 'backup', 'history', '--from', store)
   const undoAt = /rebuild table default.items +(\S+)/.exec(history)?.[1] ?? assert.fail(history)
@@ -442,7 +447,9 @@ test('restores from before and during a rebuild have the old schema and values',
     const items = await restored.tables.create('items', options)
     assert.deepEqual(await items.get([1]), [{ id: 1, price }], name)
     // A step waits until the lease of the restored rebuild has expired.
-    await restored.migrate([{ name: 'write', run: () => items.delete([1]) }])
+    await restored.migrate([
+      { name: 'write', run: ({ transaction }) => transaction((tx) => tx.table(items).delete([1])) },
+    ])
     assert.equal(await items.count(), 0)
   }
 })

@@ -373,10 +373,15 @@ async function checkSchemaChange(
   const defines: GrantSpec = ['DatabaseAdmin', 'default', '*']
   assert(await isDenied((await login('row_writer', writes)).rebuild('docs', options)))
   assert(await isDenied((await login('definer', defines)).rebuild('docs', options)))
-  await (await login('rebuilder', writes, defines)).rebuild('docs', options, (row) => ({
-    ...row,
-    body: 'rebuilt',
-  }))
+  await (await login('rebuilder', writes, defines)).rebuild(
+    'docs',
+    options,
+    (row) => ({
+      ...row,
+      body: 'rebuilt',
+    }),
+    { key: 'body' },
+  )
   assert.equal((await docs.get([1]))[0]?.body, 'rebuilt')
 
   await checkReplacement({ root, user })

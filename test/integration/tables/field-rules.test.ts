@@ -10,13 +10,13 @@ import {
   type Database,
   type HoldfastError,
   increment,
-  type MigrationStep,
   type NewRowOf,
   open,
   type Row,
   type RowOf,
   type TypedCollection,
 } from '../../../src/index.ts'
+import { migrateAlone } from '../api/migrate-alone.ts'
 
 const local = await open({ dataDir: ':memory:', listen: { redis: 0 }, onLog: () => {} })
 const remote = await connect(`holdfast://127.0.0.1:${local.endpoints.redis?.port}`, { strict: true })
@@ -89,9 +89,10 @@ const UPDATES: Record<string, Write> = {
   updateRows: async (db, orders, changes) => db.atomic().updateManyRows(orders, ALL, changes).commit(),
   transaction: (db, orders, changes) => db.transaction((tx) => tx.table(orders).updateMany(ALL, changes)),
   backfill: (db, orders, changes) =>
-    db.migrate([{ name: orders.name, run: ({ backfill }) => backfill(orders, () => changes) }]),
+    migrateAlone(db, orders.name, ({ backfill }) => backfill(orders, () => changes)),
 }
 
+const KEYED = { key: 'convert' }
 let tables = 0
 const newName = (): string => `table_${++tables}`
 
@@ -146,12 +147,12 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
       const stored = { id: 'a', cents: 300, updatedAt: now() }
       await old.insert([stored])
       nowMs += 1
-      await assertRefusals((values) => db.tables.rebuild(name, ORDERS, () => values))
+      await assertRefusals((values) => db.tables.rebuild(name, ORDERS, () => values, KEYED))
       const orders = await db.tables.rebuild(name, ORDERS)
       const row = { ...stored, status: 'open', tags: null, address: null, createdAt: now() }
       assert.deepEqual(await orders.get(['a']), [row])
       nowMs += 1
-      await db.tables.rebuild(name, ORDERS, () => ({ cents: '4' }))
+      await db.tables.rebuild(name, ORDERS, () => ({ cents: '4' }), KEYED)
       assert.deepEqual(await orders.get(['a']), [{ ...row, cents: 400 }])
     })
 
@@ -232,11 +233,11 @@ it('a migration does not convert a stored value twice', async () => {
   await local.tables.get(name).insert([{ id: 1, cents: 300, email: 'A' }])
   const refusal = { fields: ['cents'], message: /would convert again/ }
   await assert.rejects(
-    local.tables.rebuild(name, options, (row: RowOf<typeof options>) => row),
+    local.tables.rebuild(name, options, (row: RowOf<typeof options>) => row, KEYED),
     refusal,
   )
   await assert.rejects(
-    local.migrate([{ name, run: ({ backfill }) => backfill(table, (row) => row) }]),
+    migrateAlone(local, name, ({ backfill }) => backfill(table, (row) => row)),
     refusal,
   )
   await local.migrate([
@@ -287,8 +288,8 @@ for (const [what, type, rule, value, change, expected] of [
     const raw = local.tables.get(name)
     await raw.insert([{ id: 1, value }])
     for (const call of [
-      () => local.tables.rebuild(name, options, change as never, { allowLoss: [] }),
-      () => local.migrate([{ name, run: ({ backfill }) => backfill(table, change as never) }]),
+      () => local.tables.rebuild(name, options, change as never, KEYED),
+      () => migrateAlone(local, name, ({ backfill }) => backfill(table, change as never)),
     ]) {
       await (expected === null ? call() : assert.rejects(call, expected))
       assert.deepEqual(await raw.get([1]), [{ id: 1, value }])
@@ -298,13 +299,19 @@ for (const [what, type, rule, value, change, expected] of [
 it('a rebuild does not hash a renamed hash, but converts a value of another type', async () => {
   const old = await local.tables.create(newName(), { schema: { secret: 'string' } })
   await old.insert([{ id: 1, secret: '42' }])
+  const settings = { ...KEYED, allowLoss: ['field secret'] }
   const move = (row: { secret: string }) => ({ moved: row.secret })
   await assert.rejects(
-    local.tables.rebuild(old.name, { schema: { moved: 'string' }, validate: { moved: hashed } }, move),
+    local.tables.rebuild(
+      old.name,
+      { schema: { moved: 'string' }, validate: { moved: hashed } },
+      move,
+      settings,
+    ),
     /convert again/,
   )
   const options = { schema: { moved: 'integer' }, validate: { moved: z.string().transform(Number) } } as const
-  assert.deepEqual(await (await local.tables.rebuild(old.name, options, move)).get([1]), [
+  assert.deepEqual(await (await local.tables.rebuild(old.name, options, move, settings)).get([1]), [
     { id: 1, moved: 42 },
   ])
 })
@@ -383,27 +390,7 @@ it('a new rule does not repeat a rebuild', async () => {
       table.name,
       { ...options, ...(rules as object) },
       (row: RowOf<typeof options>) => ({ n: 100 * row.n }),
+      KEYED,
     )
   assert.equal((await table.get([1]))[0]?.n, 300)
-})
-
-it('a skipped write of a repeated step returns no ID that the table lacks', async () => {
-  const table = await local.tables.create(newName(), {
-    id: 'string',
-    schema: { n: 'integer' },
-    unique: ['n'],
-    defaults: { id: randomUUID },
-  })
-  // The journal cannot keep this many IDs.
-  const rows = Array.from({ length: 300 }, (_, n) => ({ n }))
-  const counts: number[] = []
-  const run = async ({ backfill }: MigrationStep): Promise<void> => {
-    const keyed = rows.map((row) => ({ ...row, id: String(row.n) }))
-    counts.push((await table.insert(rows)).length, (await table.upsert(keyed, { by: 'n' })).length)
-    await backfill(table, (row) => row)
-    if (counts.length === 2) throw new Error('interrupted')
-  }
-  await assert.rejects(local.migrate([{ name: table.name, run }]), /interrupted/)
-  await local.migrate([{ name: table.name, run }])
-  assert.deepEqual(counts, [300, 300, 0, 0])
 })

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { increment, open, type TableOptions } from '../../../src/index.ts'
+import { migrateAlone } from '../api/migrate-alone.ts'
 
 const warnings: string[] = []
 const db = await open({ dataDir: ':memory:', onLog: ({ message }) => void warnings.push(message) })
@@ -237,7 +238,7 @@ test('a call that cannot enforce a rule is refused, and any other works', async 
     .upsertRows(users, [{ id: 3, name: 'Cy' }])
     .commit()
   const backfill = (name: string, changes: object): Promise<unknown> =>
-    db.migrate([{ name, run: (step) => step.backfill(posts, () => changes) }])
+    migrateAlone(db, name, (step) => step.backfill(posts, () => changes))
   await backfill('titles', { title: 'c' })
   await assert.rejects(backfill('authors', { authorId: 9 }), refusal)
   assert.deepEqual(await posts.get([1]), [{ id: 1, title: 'c', authorId: 1 }])

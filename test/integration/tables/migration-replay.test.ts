@@ -1,20 +1,20 @@
 /**
  * Each call of a migration step ends as if it had run once. Every sample runs undisturbed, and then with a step that throws at its
  * end and with a process that dies after each of its writes, including those to the journal. All must end in the same state.
- * The live samples do the same while the application writes between the two runs.
+ * A sample of a plain write must be refused instead.
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { after, describe, test } from 'node:test'
+import { after, beforeEach, describe, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { countWrites, startProcess } from '../../../sim/library/steps/dying-process.ts'
 import { OPERATIONS } from '../../../src/api/operations/table.ts'
 import { type Database, type HoldfastError, type MigrationStep, open } from '../../../src/index.ts'
 import { resolveSettings } from '../../../src/library/remote/connect-options.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
-import { LIVE_SAMPLES, setUpLive } from '../live-migration-samples.ts'
+import { dropJournal } from '../api/migrate-alone.ts'
 import { type Sample, type Scene, STEP_SAMPLES, TABLE } from '../migration-samples.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'holdfast-replay-'))
@@ -31,6 +31,7 @@ after(async () => {
   await root.close()
   rmSync(directory, { recursive: true })
 })
+beforeEach(() => dropJournal(root))
 let trials = 0
 
 /** Also drops the tables. Generated IDs differ between trials, so it omits IDs. */
@@ -61,7 +62,7 @@ async function takeState(prefix: string): Promise<unknown> {
   return JSON.parse(JSON.stringify(state).replaceAll(prefix, ''))
 }
 
-async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | number) {
+async function runTrial({ run, prepare, isRefused }: Sample, stop: 'never' | 'throws' | number) {
   const name = `t${++trials}_`
   const [a, b, c] = [`${name}a`, `${name}b`, `${name}c`]
   const sceneOf = (db: Database, step?: MigrationStep) =>
@@ -72,6 +73,7 @@ async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | num
   ] as const)
     await (await root.tables.create(table, TABLE)).upsert([1, 2].map((id) => ({ id, price: id * price })))
   await prepare?.(sceneOf(root))
+  await dropJournal(root)
   const sent: string[] = []
   const migrate = (db: Database, last = (): void => {}): Promise<string[]> =>
     db.migrate([{ name, run: (step) => run(sceneOf(db, step)).then(last) }])
@@ -83,7 +85,10 @@ async function runTrial({ run, prepare }: Sample, stop: 'never' | 'throws' | num
         migrate(startProcess(node, sent), () => assert.fail('interrupted')),
         /interrupted/,
       )
-  await assert.doesNotReject(migrate(startProcess(node, sent)), `stop: ${stop}`)
+  const last = migrate(startProcess(node, sent))
+  await (isRefused
+    ? assert.rejects(last, /outside its transaction/)
+    : assert.doesNotReject(last, `stop: ${stop}`))
   return { sent, state: [await takeState(name), sent.filter((one) => one === 'backup').length] }
 }
 
@@ -96,6 +101,8 @@ describe('a repeated step ends as if it had run once', () => {
     for (const [at, sample] of (typeof samples === 'string' ? [] : samples).entries())
       test(`${operation}, sample ${at + 1}`, async () => {
         const { sent, state } = await runTrial(sample, 'never')
+        if (sample.isRefused)
+          return assert.deepEqual(state, (await runTrial({ run: async () => {} }, 'never')).state)
         assert(sent.includes(operation), 'the sample does not send its operation')
         if (checked.has(sample)) return
         checked.add(sample)
@@ -109,57 +116,24 @@ describe('a repeated step ends as if it had run once', () => {
       })
 })
 
-describe('with writes between its runs, a step ends as if it had run once after them', () => {
-  for (const [title, sample] of Object.entries(LIVE_SAMPLES))
-    for (const keys of ['rising', 'random'] as const)
-      test(`${title}, with ${keys} keys`, async () => {
-        const setUp = () => setUpLive(root, `t${++trials}_`, sample, keys)
-        const reference = await setUp()
-        await reference.write()
-        await reference.finish(startProcess(node, []))
-        const expected = await reference.takeRows()
-        // The first run dies after each of its writes in turn, until it gets to throw its own error.
-        for (let writes = 3, hasThrown = false; !hasThrown; writes++) {
-          const { a, interrupt, write, finish, takeRows } = await setUp()
-          hasThrown = /interrupted/.test(await interrupt(startProcess(node, [], writes)).then(String, String))
-          await write()
-          const outcome = await finish(startProcess(node, [])).then(() => 'finished', String)
-          if (sample.mayStop && outcome.includes('stops before it drops')) {
-            assert.equal(await a.count({ where: { name: { ne: null } } }), 6)
-            await takeRows()
-          } else assert.deepEqual([writes, outcome, await takeRows()], [writes, 'finished', expected])
-        }
-      })
-})
-
-for (const [title, sample] of Object.entries(LIVE_SAMPLES).filter(([, { mayStop }]) => mayStop))
-  test(`without writes between its runs, a step does not stop: ${title}`, async () => {
-    const { interrupt, finish } = await setUpLive(root, `t${++trials}_`, sample, 'random')
-    await assert.rejects(interrupt(root), /interrupted/)
-    assert.equal((await finish(root)).length, 1)
-  })
-
 for (const unsent of ['dropField', 'rename'] as const)
-  test(`a ${unsent} that was recorded but never sent supersedes no write`, async () => {
+  test(`a ${unsent} that was recorded but never sent does not end an earlier backfill`, async () => {
     const name = `unsent_${unsent}`
     const final = unsent === 'rename' ? `${name}_new` : name
-    const table = await root.tables.create(name, {
-      schema: { source: 'integer', updated: 'integer?', filled: 'integer?' },
-    })
+    const table = await root.tables.create(name, { schema: { source: 'integer', filled: 'integer?' } })
     const migrate = (db: Database): Promise<string[]> => {
       const run = async ({ backfill }: MigrationStep): Promise<void> => {
         await backfill(name, ({ source }) => ({ filled: source }), { where: { filled: null } })
-        await db.tables.get(name).updateMany({ where: { source: 7 } }, { updated: 7 })
         if (final !== name) await db.tables.rename(name, final)
         await db.tables.dropField(final, 'source')
       }
       return db.migrate([{ name, run }])
     }
-    await table.insert([{ id: 1, source: 7 }])
-    await assert.rejects(migrate(startProcess(node, [], undefined, unsent)), { code: 'closed' })
     await table.insert([{ id: 2, source: 7 }])
+    await assert.rejects(migrate(startProcess(node, [], undefined, unsent)), { code: 'closed' })
+    await table.insert([{ id: 1, source: 7 }])
     await migrate(startProcess(node, []))
-    assert.deepEqual(await root.tables.get(final).get([2]), [{ id: 2, updated: 7, filled: 7 }])
+    assert.deepEqual(await root.tables.get(final).get([1]), [{ id: 1, filled: 7 }])
   })
 
 test('a restore that completes while the repeated step looks for it is not started again', async (t) => {

@@ -4,6 +4,7 @@
  */
 
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
 import { nearFields } from '../../../collections/filter/filter-error.ts'
 import { checkFieldName } from '../../../collections/request/schema-rules.ts'
@@ -17,6 +18,7 @@ import {
   namesOf,
 } from '../../../collections/schema.ts'
 import { declaredSchema, shardKeyOf } from '../../../collections/sharding.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
 import { isOptional } from '../../../collections/values/spread-column.ts'
 import {
   alterSchema,
@@ -37,9 +39,12 @@ import { changeExpiry } from '../../../server/collections/service/end-expiry.ts'
 import type { SchemaChanges } from '../../alter-types.ts'
 import { checkOptions, invalidArgument } from '../../arguments.ts'
 import { declaredType, parseSchema, type SchemaField } from '../../field-types.ts'
+import { HoldfastError } from '../../holdfast-error.ts'
 import { encodeDefault } from '../row-encoding.ts'
 import type { ServiceClient } from '../service-client.ts'
 import { columnField, withStringLimit } from './collection-schema.ts'
+import { retiredDefault, retiredExpiry, setProperties, wasDefault } from './former-settings.ts'
+import { selectsNull } from './unique-constraints.ts'
 
 /** What a handle with an earlier schema needs to read rows: all names of each renamed field, and those of the fields made optional. */
 export type FieldHistory = {
@@ -56,7 +61,7 @@ export type FieldHistory = {
 }
 
 export type AlterOperations = Omit<SchemaChanges, 'describe' | 'addField' | 'dropField'> & {
-  /** Resolves with a warning if the field exists and differs. */
+  /** Resolves with a warning if the field exists, and a later migration has changed it. */
   addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
   /** Resolves with false if the collection never had the field. */
   dropField(name: string, field: string): Promise<boolean>
@@ -151,13 +156,14 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
   return caller.run('AddCollectionField', name, async (call, target) => {
     const refusal = (reason: string): Error =>
       invalidArgument(`cannot add field '${field.name}' to '${name}': ${reason}`)
-    const { schema } = await describedCollection(call, target)
+    const collection = await describedCollection(call, target)
+    const { schema } = collection
     const found = fieldNamed(schema, field.name)
     if (found !== null && found.name !== field.name)
       throw refusal(
         `it is a former name of field '${found.name}'; choose another, or declare both in db.tables.rebuild()`,
       )
-    if (found !== null && hasSameType(found, field)) return ignoredChanges(name, found, field)
+    if (found !== null && hasSameType(found, field)) return compareAdded(collection, found, field)
     if (found !== null)
       throw refusal(`it exists as '${declaredType(found)}'; db.tables.rebuild() changes a type`)
     if (dynamicFieldOf(schema) !== null)
@@ -169,13 +175,26 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
   })
 }
 
-function ignoredChanges(name: string, found: Field, { defaultValue, isNullable }: Field): string | undefined {
-  const changes = [
-    ...(defaultValue === null || defaultValue === found.defaultValue ? [] : ['default: value']),
-    ...(isNullable === found.isNullable ? [] : [`optional: ${isNullable}`]),
-  ].join(', ')
-  if (changes === '') return undefined
-  return `addField() did not change the existing field '${found.name}'; call db.tables.alterField('${name}', '${found.name}', { ${changes} })`
+/** Refuses to add a field that exists with another default or `?`, unless a migration has changed that since. */
+function compareAdded(collection: Collection, found: Field, wanted: Field): string | undefined {
+  const [{ name }, { defaultValue, isNullable }] = [collection, wanted]
+  const hasOtherDefault = defaultValue !== null && defaultValue !== found.defaultValue
+  if (!hasOtherDefault && isNullable === found.isNullable) return undefined
+  const message = `addField() does not change the existing field '${found.name}' of table '${name}'`
+  const refusal = (hint: string): Error => new HoldfastError({ code: 'parameterInvalid', message, hint })
+  if (hasOtherDefault && !wasDefault(collection, found, defaultValue))
+    throw refusal(defaultChange(name, found, wanted))
+  if (isNullable !== found.isNullable && found.hasChangedNullability !== true)
+    throw refusal(`Call db.tables.alterField('${name}', '${found.name}', { optional: ${isNullable} }).`)
+  return `${message}, which a migration has altered`
+}
+
+/** Returns the hint that shows how to give `found` the default of `wanted`. */
+export function defaultChange(table: string, found: Field, { type, defaultValue }: Field): string {
+  const isEncoded = type === DataType.timestamptz || type === DataType.json || type === DataType.array
+  const call = `db.tables.alterField('${table}', '${found.name}', { default: ${isEncoded ? 'value' : showValue(defaultValue)} })`
+  const fillsNulls = found.isNullable && found.defaultValue === null && found.backfill === undefined
+  return `Call ${call} first, in a migration step.${fillsNulls ? ' It also replaces the nulls in existing rows, unless you add keepNulls: true.' : ''}`
 }
 
 export function hasSameType(left: Field, right: Field): boolean {
@@ -219,15 +238,20 @@ async function alterField(
   if (field === null) return
   if (changes.microseconds !== undefined && field.type !== DataType.timestamptz)
     throw invalidArgument(`microseconds applies to a date field, but '${name}' is '${declaredType(field)}'`)
-  const collection =
-    changes.default === undefined
-      ? found
-      : await alterSchema(call, found, {
-          kind: 'default',
-          field: field.id,
-          value: encodeDefault(field, changes.default),
-          ...(changes.keepNulls === true && { keepsNulls: true }),
-        })
+  if (
+    changes.optional === false &&
+    constraintsOf(found).unique.some((rule) => selectsNull(rule).includes(field.id))
+  )
+    throw invalidArgument(
+      `a unique constraint covers the rows in which '${name}' is null, and would cover none if the field were required; drop that constraint first`,
+    )
+  let collection = found
+  if (changes.default !== undefined) {
+    const value = encodeDefault(field, changes.default)
+    await setProperties(call, found, retiredDefault(found, field, value))
+    const keepsNulls = changes.keepNulls === true && { keepsNulls: true as const }
+    collection = await alterSchema(call, found, { kind: 'default', field: field.id, value, ...keepsNulls })
+  }
   if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
   if (changes.optional === false)
     await requireField(call, collection, fieldWithId(collection, field.id) ?? field)
@@ -244,11 +268,9 @@ async function setExpiry(call: Call, collection: Collection, name: string | null
   if (name !== null && field === null) return
   if (field !== null && field.type !== DataType.timestamptz)
     throw invalidArgument(`rows expire by a date field, but '${name}' is '${declaredType(field)}'`)
-  const set = { [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
+  const set = { ...retiredExpiry(collection, field?.name), [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
   checkSchemaProperties(call, collection.schema, set)
-  await changeExpiry(call, collection, { ...collection.properties, ...set }, () => {
-    const { database, name: current } = newestVersion(call, collection)
-    const target = { database, collection: current }
-    return call.catalog.change({ kind: 'alterCollection', ...target, set, remove: [], description: null })
-  })
+  await changeExpiry(call, collection, { ...collection.properties, ...set }, () =>
+    setProperties(call, collection, set),
+  )
 }

@@ -57,6 +57,7 @@ import {
   parseUnique,
   readsDroppedField,
   removeUnique,
+  requireCoverage,
 } from './unique-constraints.ts'
 
 export type CollectionOperations = {
@@ -143,6 +144,7 @@ async function ensureCollection(
     for (const index of definition.indexes) parseIndex(wanted, index)
     for (const rule of definition.unique.map((given) => parseUnique(wanted, given))) {
       requireOptionsSupport(call, rule)
+      requireCoverage(wanted, rule)
       requireShardKeyIn(wanted, rule.fields)
     }
     return wanted
@@ -232,6 +234,10 @@ async function ensureIndexes(
       ? !readsDroppedField(collection, fields) && !hasUnique(collection, fields)
       : !namesDroppedField(collection, fields) && !hasIndex(collection, fields),
   )
+  // A rebuild by a release up to 0.11 may have left a constraint that covers no row.
+  for (const given of isUnique ? wanted : [])
+    if (!missing.includes(given) && !readsDroppedField(collection, given))
+      requireCoverage(collection.schema, parseUnique(collection.schema, given))
   const removed: unknown[] = []
   for (const fields of missing) {
     const wasRemoved = isUnique

@@ -15,6 +15,7 @@ import {
   type Collection,
   collectionWithId,
   fieldWithId,
+  type Properties,
   type UniqueRule,
 } from '../../../collections/catalog/collections.ts'
 import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
@@ -55,8 +56,9 @@ import {
   propertiesOf,
   schemaOf,
 } from './collection-schema.ts'
+import { retiredDefault, retiredExpiry, setProperties } from './former-settings.ts'
 import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
-import { hasUnique, parseUnique } from './unique-constraints.ts'
+import { hasUnique, parseUnique, selectsNull } from './unique-constraints.ts'
 
 export type RebuildPlan = {
   readonly source: string
@@ -67,8 +69,8 @@ export type RebuildPlan = {
   readonly dateFields: readonly string[]
   readonly hasExpiry: boolean
   readonly shardBy: string | undefined
-  /** What the source has and the new definition lacks. A node before release 0.8 omits it. */
-  readonly losses?: readonly string[]
+  /** What the source has and the new definition lacks. */
+  readonly losses: readonly string[]
 }
 
 export type RebuildOperations = {
@@ -76,7 +78,7 @@ export type RebuildOperations = {
   hashTagOf(name: string): Promise<string>
   /**
    * Starts a rebuild. Returns null if the rebuild `key` has been applied: as the latest one, or with `isNamed` at any time.
-   * `formerKey` is another key under which it may have been applied. A node before release 0.9 ignores it.
+   * `formerKey` is a key under which it may have been applied before it had a name.
    */
   'rebuild.begin'(
     name: string,
@@ -100,6 +102,8 @@ type Step = Extract<CollectionsChange, { readonly kind: 'rebuild' }>['step']
 
 /** Covers deleted keys that were not consecutive. */
 const SPARSE_KEYS_GAP = 1_000_000
+/** Followed by the key of an applied rebuild, it names the property that holds the key which that rebuild has had since. */
+const NEW_KEY_PREFIX = 'holdfast.rebuild_key.'
 
 export function rebuildOperations(caller: ServiceClient): RebuildOperations {
   const run = <Result>(
@@ -128,7 +132,9 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
     'rebuild.begin'(name, token, options, key, isNamed, formerKey) {
       const step = async (found: Found): Promise<RebuildPlan | null> => {
         const { rebuildKeys = [] } = found.source
-        const isApplied = rebuildKeys.slice(isNamed ? 0 : -1).some((one) => one === key || one === formerKey)
+        const isApplied = isNamed
+          ? await hasNamedRebuild(found, key, formerKey)
+          : rebuildKeys.slice(-1).some((one) => one === key || one === formerKey)
         return isApplied ? null : begin(found, token, options)
       }
       return run(name, token, step, true)
@@ -159,6 +165,19 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
   }
 }
 
+/**
+ * Whether the table has had the rebuild `key`. If it has had `formerKey` instead, that rebuild takes the new key for good. The
+ * caller can then edit its transform, from which the former key derives, and run the same transform under a further key.
+ */
+async function hasNamedRebuild({ call, source }: Found, key: string, formerKey = key): Promise<boolean> {
+  checkDigits(key)
+  const { rebuildKeys = [], properties } = source
+  if (rebuildKeys.some((one) => one === key || properties[NEW_KEY_PREFIX + one] === key)) return true
+  if (!rebuildKeys.includes(formerKey) || NEW_KEY_PREFIX + formerKey in properties) return false
+  await setProperties(call, source, { [NEW_KEY_PREFIX + formerKey]: key })
+  return true
+}
+
 async function begin({ call, source }: Found, token: string, options: CreateOptions): Promise<RebuildPlan> {
   const { id, database, name, description, consistencyLevel, updatedMs } = source
   requireLoaded(source)
@@ -182,11 +201,17 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
   // Check before the staging collection exists, so that a refusal leaves none behind.
   inheritedUnique(source, schema, definition)
   const expiry = fieldNamed(schema, expiryFieldOf(source)?.name ?? '')
-  const properties = {
+  const properties: Properties = {
     ...inherited,
     ...(expiry?.type === DataType.timestamptz && { [EXPIRY_FIELD_PROPERTY]: expiry.name }),
     ...propertiesOf(definition),
   }
+  for (const field of source.schema.fields)
+    Object.assign(
+      properties,
+      retiredDefault(source, field, fieldNamed(schema, field.name)?.defaultValue ?? null),
+    )
+  Object.assign(properties, retiredExpiry(source, properties[EXPIRY_FIELD_PROPERTY]))
   // No client can create a collection with this name, so a write to an abandoned rebuild fails.
   const staging = `${name}#rebuild-${token}`
   const created = await creationOf(
@@ -250,16 +275,33 @@ function lossesOf(
     }),
     ...indexedPaths(source).flatMap((path) => {
       const isUnique = fits(() => parseUnique(source.schema, path)) && hasUnique(source, path)
-      return fits(() => (isUnique ? parseUnique : parseIndex)(schema, path))
-        ? []
-        : `${isUnique ? 'unique' : 'index'} ${path}`
+      const isKept = isUnique
+        ? keepsUnique(source, schema, definition, path)
+        : fits(() => parseIndex(schema, path))
+      return isKept ? [] : `${isUnique ? 'unique' : 'index'} ${path}`
     }),
     ...Object.entries(settings).flatMap(([option, isLost]) => (isLost ? option : [])),
   ]
 }
 
+/**
+ * Whether a constraint of the source covers the same rows in the copy. A test for null does not if its field becomes required.
+ * Nor need it if the field changes its type, as when `false` replaces a null date, so the options must then declare it again.
+ */
+function keepsUnique(source: Collection, schema: Schema, { unique }: Definition, given: unknown): boolean {
+  if (!fits(() => parseUnique(schema, given))) return false
+  const rule = parseUnique(schema, given)
+  const isDeclared = unique.some((one) => isDeepStrictEqual(parseUnique(schema, one), rule))
+  return (rule.where ?? []).every(({ field: id, value }) => {
+    const { name, type, isNullable } = schema.fields.find((field) => field.id === id) as Field
+    if (!isNullable && selectsNull(rule).includes(id)) return false
+    return value !== null || isDeclared || fieldNamed(source.schema, name)?.type === type
+  })
+}
+
 /** A constraint without the new shard key is never weakened silently: the options must declare its replacement. */
-function inheritedUnique(source: Collection, schema: Schema, { shardBy, unique }: Definition): Unique[] {
+function inheritedUnique(source: Collection, schema: Schema, definition: Definition): Unique[] {
+  const { shardBy, unique } = definition
   const declared = unique.map((given) => parseUnique(schema, given))
   return constraintsOf(source).unique.flatMap((rule): Unique[] => {
     const nameOfField = (id: number): string => (fieldWithId(source, id) as Field).name
@@ -267,7 +309,7 @@ function inheritedUnique(source: Collection, schema: Schema, { shardBy, unique }
     const options = declaredOptions(source.schema, rule)
     const inherited = hasOptions(rule) ? ({ fields: names, ...options } as Unique) : names
     // `lossesOf` reports a constraint that does not fit, such as one that ignores the case of the new shard key.
-    if (!fits(() => parseUnique(schema, inherited))) return []
+    if (!keepsUnique(source, schema, definition, inherited)) return []
     if (shardBy === undefined || names.includes(shardBy)) return [inherited]
     // A replacement that includes the ID would constrain nothing.
     if (shardBy === 'id')

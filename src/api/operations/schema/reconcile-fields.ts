@@ -1,9 +1,9 @@
 /**
- * Compares the fields that `create()` declares with those of an existing collection, and adds what is missing. A difference that a
- * migration has caused is a warning, so that the previous deployment of an application still starts, and undoes nothing.
+ * Compares the fields that `create()` declares with those of an existing collection, and adds the missing ones. It changes no
+ * stored value, and refuses a difference with the call that resolves it. A difference that a migration has caused is only a
+ * warning, so that the previous deployment of an application still starts, and undoes nothing.
  */
 
-import { StorageError } from '../../../base/errors/errors.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import {
@@ -17,13 +17,14 @@ import {
 } from '../../../collections/schema.ts'
 import { declaredSchema } from '../../../collections/sharding.ts'
 import { isOptional } from '../../../collections/values/spread-column.ts'
-import { countNulls } from '../../../server/collections/service/alter-fields.ts'
-import { callerRights, describedCollection } from '../../../server/collections/service/call.ts'
+import { countRows } from '../../../server/collections/service/alter-fields.ts'
+import { authorized } from '../../../server/collections/service/authorize.ts'
 import { declaredType } from '../../field-types.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { ServiceClient } from '../service-client.ts'
-import { addColumn, alterOperations, hasSameType } from './alter-operations.ts'
+import { addColumn, alterOperations, defaultChange, hasSameType } from './alter-operations.ts'
 import { columnField, type Definition } from './collection-schema.ts'
+import { wasDefault, wasExpiryField } from './former-settings.ts'
 
 /** Resolves with the warnings. Changes nothing if it finds a mismatch. */
 export async function reconcileFields(
@@ -43,47 +44,18 @@ export async function reconcileFields(
     schema,
     wanted.map(({ field }) => field.name),
   )
-  const warnings = wanted.flatMap(({ field, declared }) => compare(name, schema, field, declared) ?? [])
-  for (const { field, declared } of wanted) {
-    const existing = fieldNamed(schema, field.name)
-    if (existing === null && !isDropped(schema, field.name))
+  const warnings = wanted.flatMap(({ field, declared }) => compare(name, found, field, declared) ?? [])
+  const expiry = await compareExpiry(caller, name, found, definition)
+  for (const { field, declared } of wanted)
+    if (fieldNamed(schema, field.name) === null && !isDropped(schema, field.name))
       await addColumn(caller, name, field).catch(async (error: unknown) => {
         // A concurrent call may have added it first.
-        const current = (await caller.describe(name)).schema
-        if (fieldNamed(current, field.name) === null) throw error
+        const current = await caller.describe(name)
+        if (fieldNamed(current.schema, field.name) === null) throw error
         compare(name, current, field, declared)
       })
-    else if (existing !== null && lacksDefault(existing, field))
-      warnings.push(...(await addDefault(caller, name, existing, defaults[field.name])))
-  }
-  return [
-    ...warnings,
-    ...undeclaredFields(name, schema, definition),
-    ...(await reconcileExpiry(caller, name, found, definition)),
-  ]
-}
-
-/** Resolves with a warning if the default replaces nulls. It has no count if the caller cannot query the rows now. */
-async function addDefault(
-  caller: ServiceClient,
-  name: string,
-  field: Field,
-  value: unknown,
-): Promise<string[]> {
-  const count = await caller.run('DescribeCollection', name, async (call, target) => {
-    if (!field.isNullable) return 0
-    const found = await describedCollection(call, target)
-    if (found.loaded === null || !callerRights(call).allows('Query', found.database, found.name)) return null
-    return countNulls(call, found, field).catch((error: unknown) => {
-      if (error instanceof StorageError) return null
-      throw error
-    })
-  })
-  await alterOperations(caller).alterField(name, field.name, { default: value })
-  if (count === 0) return []
-  return [
-    `the new default of field '${field.name}' of table '${name}' replaced null in ${count === null ? 'any existing row' : `${count} of the rows`}; to keep nulls, call db.tables.alterField('${name}', '${field.name}', { default: value, keepNulls: true }) before create()`,
-  ]
+  if (expiry.toSet !== undefined) await alterOperations(caller).setExpiry(name, expiry.toSet)
+  return [...warnings, ...undeclaredFields(name, schema, definition), ...(expiry.warnings ?? [])]
 }
 
 /** A write to what the application takes for a new field would overwrite the renamed one. */
@@ -98,13 +70,9 @@ function refuseSharedFields(name: string, schema: Schema, declared: readonly str
   }
 }
 
-/** Whether `wanted` has a default, and the field never had one. */
-function lacksDefault({ defaultValue, backfill }: Field, wanted: Field): boolean {
-  return wanted.defaultValue !== null && defaultValue === null && backfill === undefined
-}
-
-/** Returns a warning, or throws if a handle could not use the collection. */
-function compare(name: string, schema: Schema, wanted: Field, declared: string): string | null {
+/** Returns a warning, or throws if a handle would not get what it declares. */
+function compare(name: string, collection: Collection, wanted: Field, declared: string): string | null {
+  const schema = declaredSchema(collection.schema)
   const found = fieldNamed(schema, wanted.name)
   if (found === null) return compareMissing(name, schema, wanted, declared)
   const subject = `field '${wanted.name}' of table '${name}'`
@@ -112,19 +80,16 @@ function compare(name: string, schema: Schema, wanted: Field, declared: string):
   const alter = (change: string): string => `db.tables.alterField('${name}', '${found.name}', { ${change} })`
   if (!hasSameType(found, wanted))
     throw mismatchError(difference, `Convert it with db.tables.rebuild('${name}', options, transform).`)
+  const hasOtherDefault = wanted.defaultValue !== null && wanted.defaultValue !== found.defaultValue
+  if (hasOtherDefault && !wasDefault(collection, found, wanted.defaultValue))
+    throw mismatchError(`${subject} does not have the declared default`, defaultChange(name, found, wanted))
   if (found.isNullable !== wanted.isNullable) {
     const call = alter(`optional: ${wanted.isNullable}`)
     if (found.hasChangedNullability !== true) throw mismatchError(difference, `Call ${call} first.`)
     return `${difference}; update schema, or call ${call}`
   }
   if (found.name !== wanted.name) return `${subject} was renamed to '${found.name}'; update schema`
-  if (
-    wanted.defaultValue === null ||
-    wanted.defaultValue === found.defaultValue ||
-    lacksDefault(found, wanted)
-  )
-    return null
-  return `${subject} does not have the declared default; update defaults, or call ${alter('default: value')}`
+  return hasOtherDefault ? `the declared default of ${subject} was replaced; update defaults` : null
 }
 
 function compareMissing(name: string, schema: Schema, wanted: Field, declared: string): string | null {
@@ -170,20 +135,29 @@ function undeclaredFields(name: string, schema: Schema, { columns, analyzer }: D
     })
 }
 
-async function reconcileExpiry(
+/** Expiry deletes rows, so `create` turns it on only for a field in which no row has a time yet. */
+async function compareExpiry(
   caller: ServiceClient,
   name: string,
   found: Collection,
-  { expiryField }: Definition,
-): Promise<string[]> {
-  if (expiryField === undefined) return []
-  const current = expiryFieldOf(found)
-  if (!(EXPIRY_FIELD_PROPERTY in found.properties)) await alterOperations(caller).setExpiry(name, expiryField)
-  else if (current === null || current !== fieldNamed(found.schema, expiryField))
-    return [
-      `the rows of table '${name}' do not expire by '${expiryField}'; update expiryField, or call db.tables.setExpiry('${name}', '${expiryField}')`,
-    ]
-  return []
+  { expiryField, defaults = {} }: Definition,
+): Promise<{ readonly toSet?: string; readonly warnings?: readonly string[] }> {
+  if (expiryField === undefined) return {}
+  const [current, field] = [expiryFieldOf(found), fieldNamed(found.schema, expiryField)]
+  if (current !== null && current === field) return {}
+  const problem = `the rows of table '${name}' do not expire by '${expiryField}'`
+  if (wasExpiryField(found, expiryField)) return { warnings: [`${problem} any more; update expiryField`] }
+  const hasNoTimes = async (): Promise<boolean> => {
+    if (field === null) return (defaults[expiryField] ?? null) === null
+    // An interrupted or concurrent `create` may have added the field.
+    const count = authorized('Query', (call) => countRows(call, found, `${field.name} is not null`))
+    return found.loaded !== null && (await caller.run('DescribeCollection', name, count)) === 0
+  }
+  if (!(EXPIRY_FIELD_PROPERTY in found.properties) && (await hasNoTimes())) return { toSet: expiryField }
+  throw mismatchError(
+    problem,
+    `Call db.tables.setExpiry('${name}', '${expiryField}') first, in a migration step. It deletes the rows whose time has passed.`,
+  )
 }
 
 export function mismatchError(message: string, hint: string): HoldfastError {

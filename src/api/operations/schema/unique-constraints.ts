@@ -77,7 +77,23 @@ function tombstoneOfRule(collection: Collection, rule: UniqueRule): RemovedIndex
 
 export async function createUnique(call: Call, target: OfCollection, given: unknown): Promise<void> {
   const collection = await describedCollection(call, target)
-  await addUnique(call, collection, parseUnique(collection.schema, given))
+  const rule = parseUnique(collection.schema, given)
+  requireCoverage(collection.schema, rule)
+  await addUnique(call, collection, rule)
+}
+
+/** Returns the IDs of the fields that must be null for the constraint to cover a row. */
+export function selectsNull({ where = [] }: UniqueRule): number[] {
+  return where.flatMap(({ field, value, isNegated }) => (value === null && !isNegated ? field : []))
+}
+
+/** Refuses a constraint that tests a required field for null. It would cover no row, and so admit every duplicate. */
+export function requireCoverage(schema: Schema, rule: UniqueRule): void {
+  const required = schema.fields.find(({ id, isNullable }) => !isNullable && selectsNull(rule).includes(id))
+  if (required !== undefined)
+    throw invalidArgument(
+      `a unique constraint with where: { ${required.name}: null } would cover no row, because '${required.name}' is required; test a value, as in where: { ${required.name}: ${required.type === DataType.bool ? 'false' : 'value'} }, or make the field optional`,
+    )
 }
 
 /** `retire` writes the constraint's tombstone, and `drop` removes the constraint. Neither has an effect if it does not exist. */

@@ -73,14 +73,15 @@ export async function requireField(call: Call, found: Collection, field: Field):
   const advice =
     field.backfill === undefined ? 'give the field a default, or update those rows' : 'update those rows'
   const withNulls = (count: number): RequestError => refusal(`it is null in ${count} of the rows; ${advice}`)
+  const isNull = `${field.name} is null`
   // Check first, so that a call which is bound to fail refuses no writes meanwhile.
-  const knownNulls = acceptsNull(field) ? await countNulls(call, found, field) : 0
+  const knownNulls = acceptsNull(field) ? await countRows(call, found, isNull) : 0
   if (knownNulls > 0) throw withNulls(knownNulls)
   let collection = await alterSchema(call, found, { kind: 'require', field: field.id })
   const since = fieldWithId(collection, field.id)?.requiredSince
   if (since !== undefined) {
     await fenceWriters(call, collection)
-    const nulls = await countNulls(call, collection, field)
+    const nulls = await countRows(call, collection, isNull)
     collection = await alterSchema(call, collection, {
       kind: nulls > 0 ? 'abandon' : 'validate',
       field: field.id,
@@ -92,8 +93,8 @@ export async function requireField(call: Call, found: Collection, field: Field):
     throw refusal('a concurrent call has changed it; try again')
 }
 
-export async function countNulls(call: Call, collection: Collection, { name }: Field): Promise<number> {
-  const filter = everyRow(tableOf(collection), `${name} is null`)
+export async function countRows(call: Call, collection: Collection, condition: string): Promise<number> {
+  const filter = everyRow(tableOf(collection), condition)
   const stores = shardNumbers(collection).map(
     (number) => new GatewayStore(attemptOn(call, collection, number)),
   )

@@ -1,0 +1,72 @@
+/**
+ * Intercepts the calls that a step makes through a `Database`. A plain write has no record, so a repeated step would apply it
+ * again: it is refused before it is sent. A schema call is recorded (schema-calls.ts). Any other call passes unchanged.
+ */
+import type { Operations } from '../../api/operations/table.ts'
+import type { BatchingTransport } from '../queues/add-batches.ts'
+import { isWrite } from '../transactions/outside-writes.ts'
+import { currentStep, type RunningStep, stopStep } from './running-step.ts'
+import { callRecorded, isRecorded, type Send } from './schema-calls.ts'
+
+const WRITES = {
+  rows: [
+    'writes rows',
+    'Write them through tx in transaction((tx) => tx.table(name).insert(rows)), or return the new values from backfill(table, change).',
+  ],
+  keys: [
+    'writes a key or a queue',
+    'Write it through tx in transaction((tx) => tx.keys.set(key, value)), and add a job with tx.enqueue(). Configure a queue outside migrate().',
+  ],
+  commit: [
+    'commits writes with db.transaction(), db.atomic() or a related handle',
+    'Make them through tx in transaction(async (tx) => { … }).',
+  ],
+} as const
+
+/** Wraps the transport in place. */
+export function interceptSteps<Given extends BatchingTransport>(transport: Given): Given {
+  const inner = { ...transport } as Required<BatchingTransport>
+  const send = inner.call as Send
+  const call: Send = (operation, ...args) => {
+    const step = currentStep()
+    if (step === undefined || operation === 'wait') return send(operation, ...args)
+    const write = writeOf(operation, args)
+    if (write !== null) return refuse(step, write)
+    return step.calls.track(
+      isRecorded(operation) ? callRecorded(step, inner, operation, args) : send(operation, ...args),
+    )
+  }
+  const refusal = (command: unknown): Promise<never> | null => {
+    const step = currentStep()
+    return step !== undefined && isWrite('command', command) ? refuse(step, 'keys') : null
+  }
+  const addJob: Given['addJob'] = (command) => refusal(command) ?? inner.addJob(command)
+  const attempt: Given['attempt'] = (args, keepsWaiting) => refusal(args) ?? inner.attempt(args, keepsWaiting)
+  return Object.assign(transport, { call, addJob }, transport.attempt && { attempt })
+}
+
+/** Returns the kind of write that a call makes, or null. A transaction that only reads sends a commit too, to validate its reads. */
+function writeOf(operation: keyof Operations, args: unknown[]): keyof typeof WRITES | null {
+  if (operation === 'commit') {
+    const [, commands, changes] = args as Parameters<Operations['commit']>
+    return commands.length + changes.length > 0 ? 'commit' : null
+  }
+  if (operation === 'transact') {
+    const [, commands, statements, { isAborted }] = args as Parameters<Operations['transact']>
+    const hasWrites = commands.length > 0 || statements.some(([[method]]) => method !== 'Query')
+    return hasWrites && !isAborted ? 'commit' : null
+  }
+  if (!isWrite(operation, args[0])) return null
+  return operation === 'command' || operation === 'transaction' ? 'keys' : 'rows'
+}
+
+function refuse(step: RunningStep, write: keyof typeof WRITES): Promise<never> {
+  const [problem, remedy] = WRITES[write]
+  return Promise.reject(
+    stopStep(
+      step,
+      `${problem} outside its transaction() and backfill(), so an interruption would repeat the write`,
+      `${remedy} The step receives these functions: run({ transaction, backfill }). If release 0.11.0 has begun this step, finish it with that release first.`,
+    ),
+  )
+}
