@@ -4,7 +4,7 @@
  *
  * TCP does none of this within a connection, but a proxy, a bug in a lower layer, or a node that returns with
  * old state can look the same to the receiver. Consensus must tolerate all of it
- * (docs/internals/formats/peer-messages.md). Hellos and keepalives pass unchanged, because a connection
+ * (docs/internals/formats/peer-messages.md). Handshakes and pings pass unchanged, because a connection
  * without them would simply be closed.
  *
  * A bounded history of sent frames survives process restarts, so that frames of an earlier incarnation can be
@@ -14,6 +14,7 @@ import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { Connection, Network } from '../../src/env/network.ts'
 import { FrameType } from '../../src/replica/transport/frame.ts'
+import { NO_REQUEST } from '../../src/replica/transport/peer-connection.ts'
 import type { SimRandom } from '../world/random.ts'
 import { eventTag, type Scheduler } from '../world/scheduler.ts'
 import { TappedConnection } from './tapped-connection.ts'
@@ -128,7 +129,9 @@ export class FrameFaultInjector {
       if (recording !== null) this.#record(recording, bytes)
       const faults = this.#faults
       const type = bytes[TYPE_OFFSET] ?? 0
-      if (faults === null || !TOUCHED.has(type)) connection.write(bytes)
+      // A request without an ID opens the authentication.
+      const isOpening = type === FrameType.request && bytes[TYPE_OFFSET + 1] === NO_REQUEST
+      if (faults === null || !TOUCHED.has(type) || isOpening) connection.write(bytes)
       else if (this.#random.chance(faults.drop)) return
       else if (this.#random.chance(faults.overtake)) hold(bytes)
       else {

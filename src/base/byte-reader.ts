@@ -70,6 +70,11 @@ export class ByteReader {
     throw new MalformedBytes(`varint at ${this.#at} is longer than 8 bytes`)
   }
 
+  /** Returns a reader of the remaining bytes, which advances independently. */
+  fork(): ByteReader {
+    return new ByteReader(this.#buffer, this.#at)
+  }
+
   /** Returns the next varint without advancing. */
   peekVarint(): number {
     const at = this.#at

@@ -171,4 +171,7 @@ export const FEATURE_VERSIONS = {
   copyMarkers: 11,
   /** The peer requests that copy an empty replica as files, and the directory and the engine record that they leave. */
   fileCopies: 11,
+
+  /** The key with which members authenticate each other. From this version, a node with a password admits no peer without a proof. */
+  clusterKey: 12,
 } as const

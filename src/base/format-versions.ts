@@ -30,6 +30,8 @@ export const FORMAT_VERSIONS = {
   identity: 1,
   /** The `fence` file. Written from cluster version 11. */
   fence: 1,
+  /** The file `cluster-key.json`. Written from cluster version 12; a node ignores other versions. */
+  clusterKey: 1,
   /** WAL segment header and frames. */
   wal: 1,
   /**

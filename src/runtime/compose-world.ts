@@ -54,7 +54,7 @@ export type WorldParts = {
   readonly electionTimeoutMs: number
   readonly watchdog: Watchdog | null
   readonly loop: EventLoopMonitor
-  /** Null: peers are not authenticated. */
+  /** Null: peers connect without TLS. */
   readonly peerCertificates: string | null
   /** Undefined: Redis clients connect without TLS. */
   readonly redisGate: TlsGate | undefined

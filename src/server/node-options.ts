@@ -168,7 +168,7 @@ export type NodeOptions = {
   readonly copyRate?: CopyRate
   /** The number of data groups in a new cluster. Ignored after bootstrap. */
   readonly dataGroups: number
-  /** The password of the built-in users; null: clients need not authenticate. */
+  /** The password of the built-in users, which peers also prove. Null: neither clients nor peers need to authenticate. */
   readonly password: string | null
   readonly heartbeatMs: number
   /** A follower campaigns after this long, or up to twice as long, without its leader. */

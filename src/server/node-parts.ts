@@ -233,6 +233,7 @@ export class NodeParts implements RunningNode {
     const { host, peerPort, redisPort } = this.#node.options
     await this.upgrade.loadHold()
     await this.#node.fence.load()
+    await this.#node.peerAccess.load()
     this.#peerAddress = await this.transport.listen({ host, port: peerPort })
     await this.#redis.service.listen({ host, port: redisPort })
     this.transport.identify(this.#node.transportIdentity(this.#advertised(this.#peerAddress)))
@@ -288,7 +289,7 @@ export class NodeParts implements RunningNode {
     this.#node.cluster.begin(this.#node.control)
     this.#clockRecorder.start(predicted ?? seed, recovered)
     this.#node.control.start(seed, predicted)
-    this.#node.refreshUsers()
+    this.#node.refreshAccess()
     host.start()
     if (this.#node.options.isStandalone === true) host.campaignAlone()
     this.#peerLocator = startPeerLocator(this.#node, this.#directory)
@@ -475,6 +476,7 @@ export class NodeParts implements RunningNode {
     this.#node.routers?.stop()
     await this.#redis.service.close()
     this.#node.access.stop()
+    await this.#node.peerAccess.stop()
     await controlStopped
     await this.#recovery.stop()
     await spaceStopped

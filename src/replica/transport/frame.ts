@@ -4,7 +4,16 @@ import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { crc32OfRange, crc32OfU32 } from '../../base/checksum.ts'
 
-export const FrameType = { hello: 1, raft: 2, notice: 3, request: 4, response: 5, ping: 6, pong: 7 } as const
+export const FrameType = {
+  hello: 1,
+  raft: 2,
+  notice: 3,
+  request: 4,
+  response: 5,
+  ping: 6,
+  pong: 7,
+  handshake: 8,
+} as const
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]
 
 /**
@@ -12,7 +21,7 @@ export type FrameType = (typeof FrameType)[keyof typeof FrameType]
  * messages that are batched for the same peer.
  */
 export const FRAME_BYTES_MAX = 320 * 1024 * 1024
-/** The frame limit before the hello, so that an unidentified peer cannot make a node buffer much. */
+/** The frame limit until the handshake is complete, so that an unidentified peer cannot make a node buffer much. */
 export const HELLO_BYTES_MAX = 4 * 1024
 /** Length, checksum of the length, checksum of the body. */
 const HEADER_BYTES = 12

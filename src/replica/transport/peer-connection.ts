@@ -1,12 +1,13 @@
 /**
- * One connection to another node, in either direction: hello first, then frames, with requests
+ * One connection to another node, in either direction: hello first, then the authentication, then frames, with requests
  * matched to their responses.
  */
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { isNodeId, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Address, Connection } from '../../env/network.ts'
@@ -25,7 +26,7 @@ const LARGE_PART_BYTES = 256 * 1024
 /** While a large frame arrives, the receiver shows that it is alive this often. */
 const SILENT_MS_MAX = 1_000
 /** Request IDs start at 1. */
-const NO_REQUEST = 0
+export const NO_REQUEST = 0
 /** The chunks of a frame, the frame, and its decoded contents. */
 const RECEIVED_COPIES = 3
 const STATUS_ANSWERED = 0
@@ -40,8 +41,35 @@ export type Hello = {
   readonly address: Address
 }
 
+/** The authentication of a connection: see peer-handshake.ts. */
+export interface Handshake {
+  /** Whether the peer has proved a secret. */
+  readonly isProven: boolean
+  readonly ticketFrame?: Uint8Array
+  hasTicket?(ticket: ByteString): boolean
+  onHelloSent?(): void
+  onHello?(hello: Hello): void
+  /** Receives every frame after the peer's `hello`. Returns false, without reading it, if the frame is not part of the handshake. */
+  onFrame(type: number, body: ByteReader, hello: Hello): boolean
+}
+
+/** The connection, as its handshake uses it. */
+export type HandshakeLink = {
+  readonly remoteHost: string
+  /** The hello that this end has sent. */
+  readonly ownHello: () => Hello
+  readonly send: (frame: Uint8Array) => void
+  /** Accepts the peer's frames from now on, unless the callback `admit` objects. */
+  readonly admit: (hello: Hello) => void
+  readonly report: (problem: string) => void
+  /** Reports the problem and closes the connection. */
+  readonly refuse: (problem: string) => void
+}
+
 export type PeerConnectionCallbacks = {
-  /** Validates the hello before any other frame is processed. Returning a reason closes the connection. */
+  /** Returns null if this end does not authenticate, and so admits the peer at its hello. */
+  readonly authenticate: (link: HandshakeLink) => Handshake | null
+  /** Validates the hello after the authentication, and before any other frame is processed. Returning a reason closes the connection. */
   readonly admit: (hello: Hello) => string | null
   readonly onHello: (hello: Hello) => void
   /** Outgoing connections only. Called for the hello, before `onHello`, and for every pong. */
@@ -73,6 +101,10 @@ export class PeerConnection {
   readonly #splitter = new FrameSplitter()
   readonly #requests = new Map<number, OnResponse>()
   #lastRequestId = 0
+  readonly #handshake: Handshake | null
+  #ownHello: Hello
+  /** The peer's hello and clock as they arrived. Nothing may act on them until the peer is admitted. */
+  #claim: { readonly hello: Hello; readonly wallMs: number } | null = null
   #hello: Hello | null = null
   #isClosed = false
   /** The peer violated the protocol, so the rest of its input is ignored. */
@@ -96,17 +128,28 @@ export class PeerConnection {
     this.#beganMs = Math.floor(localEnd.clock.monotonicMs())
     this.#callbacks = callbacks
     this.#splitter.bytesMax = HELLO_BYTES_MAX
+    this.#ownHello = localEnd.hello()
+    this.#handshake = callbacks.authenticate({
+      get remoteHost() {
+        return connection.remote.host
+      },
+      ownHello: () => this.#ownHello,
+      send: (frame) => this.send(frame),
+      admit: (hello) => this.#admit(hello),
+      report: callbacks.onProblem,
+      refuse: (problem) => this.#refuse(problem),
+    })
     connection.handle({
       onOpen: () => {
-        if (direction === 'outgoing') this.send(this.helloFrame())
+        if (direction === 'outgoing') this.#sendHello()
       },
       onData: (chunk) => this.#onData(chunk),
       onClose: () => this.#onClose(),
     })
-    if (direction === 'incoming') this.send(this.helloFrame())
+    if (direction === 'incoming') this.#sendHello()
   }
 
-  /** The peer's hello, or null until it arrives. */
+  /** The peer's hello, or null until the peer is admitted. */
   get hello(): Hello | null {
     return this.#hello
   }
@@ -118,6 +161,20 @@ export class PeerConnection {
 
   get isUp(): boolean {
     return this.#hello !== null && !this.#isClosed
+  }
+
+  /** Whether the peer was admitted without proving a secret. */
+  get isUnproven(): boolean {
+    return this.isUp && this.#handshake?.isProven !== true
+  }
+
+  hasTicket(ticket: ByteString): boolean {
+    return this.#handshake?.hasTicket?.(ticket) === true
+  }
+
+  /** The frames that open a keepalive connection to the same peer. */
+  keepaliveGreeting(): Uint8Array {
+    return Buffer.concat([this.#helloFrame(), this.#handshake?.ticketFrame ?? Buffer.alloc(0)])
   }
 
   /** The number of chunks received. If it stops increasing despite pings, the peer is gone. */
@@ -226,12 +283,17 @@ export class PeerConnection {
   #onFrame(type: number, body: ByteReader): void {
     if (this.#isClosed || this.#isRefused) return
     if (type === FrameType.hello) {
-      if (this.#hello === null) this.#onHelloFrame(body)
+      if (this.#claim === null) this.#onHelloFrame(body)
       else this.#refuse('closing a peer connection: a second hello')
       return
     }
-    if (this.#hello === null) {
+    if (this.#claim === null) {
       this.#refuse('closing a peer connection: it did not begin with a hello')
+      return
+    }
+    if (this.#handshake?.onFrame(type, body, this.#claim.hello) === true) return
+    if (this.#hello === null) {
+      this.#refuse(`closing a peer connection: node ${this.#claim.hello.nodeId} has not authenticated`)
       return
     }
     if (body.remaining >= LARGE_PART_BYTES) this.#localEnd.onAllocated?.(body.remaining * RECEIVED_COPIES)
@@ -255,6 +317,14 @@ export class PeerConnection {
       )
       return
     }
+    this.#claim = { hello, wallMs }
+    if (this.#handshake === null) this.#admit(hello)
+    else this.#handshake.onHello?.(hello)
+  }
+
+  #admit(hello: Hello): void {
+    // The connection may have closed while the handshake waited for the hash of the password.
+    if (this.#isClosed || this.#isRefused || this.#claim === null) return
     const problem = this.#callbacks.admit(hello)
     if (problem !== null) {
       this.#refuse(`closing a peer connection: ${problem}`)
@@ -263,7 +333,7 @@ export class PeerConnection {
     this.#hello = hello
     this.#splitter.bytesMax = FRAME_BYTES_MAX
     this.#neverUp = null
-    this.#callbacks.onClock?.(hello, { wallMs, askedMs: this.#beganMs })
+    this.#callbacks.onClock?.(hello, { wallMs: this.#claim.wallMs, askedMs: this.#beganMs })
     this.#callbacks.onHello(hello)
   }
 
@@ -316,9 +386,14 @@ export class PeerConnection {
     this.close()
   }
 
-  /** Encodes the local hello. */
-  helloFrame(): Uint8Array {
-    const { clusterId, from, incarnation, nodeId, address } = this.#localEnd.hello()
+  #sendHello(): void {
+    this.#ownHello = this.#localEnd.hello()
+    this.send(this.#helloFrame())
+    this.#handshake?.onHelloSent?.()
+  }
+
+  #helloFrame(): Uint8Array {
+    const { clusterId, from, incarnation, nodeId, address } = this.#ownHello
     return makeFrame(FrameType.hello, (writer) => {
       writer.u8(PROTOCOL_VERSION)
       writer.byteString(clusterId)

@@ -11,6 +11,7 @@ import type { Random } from '../../env/random.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import type { Hello, OnResponse, PeerConnection, PeerConnectionCallbacks } from './peer-connection.ts'
+import type { PeerCredentials } from './peer-proofs.ts'
 import { NoticeKind } from './request-kinds.ts'
 
 export type TransportWorld = {
@@ -18,6 +19,8 @@ export type TransportWorld = {
   /** If set, peer connections use this instead of `network`. */
   readonly peerNetwork?: Network
   readonly keepalive?: Keepalive
+  /** Absent: the transport neither proves a secret nor asks for one, like a release before 0.12. */
+  readonly credentials?: PeerCredentials
   /** Receives the readings of the peers' clocks. */
   readonly clock: ClusterClock
   readonly random: Random
@@ -157,6 +160,10 @@ export class PeerLink {
     this.reconnect()
   }
 
+  get connection(): PeerConnection | null {
+    return this.#connection
+  }
+
   /** Closes the connection if it leads to an earlier incarnation of the peer. */
   dropEarlier(incarnation: number): void {
     const known = this.#connection?.hello?.incarnation ?? incarnation
@@ -288,7 +295,7 @@ export class PeerLink {
       // a hint that this node died.
       this.#stopKeepalives = this.#world.keepalive?.add({
         address: connection.remote,
-        hello: connection.helloFrame(),
+        hello: connection.keepaliveGreeting(),
         message: makeFrame(FrameType.notice, (writer) => writer.u8(NoticeKind.receiving)),
       })
       return

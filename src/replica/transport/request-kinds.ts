@@ -38,6 +38,7 @@ export const RequestKind = {
   report: 47,
   activity: 48,
   recovery: 50,
+  authenticate: 60,
 } as const
 
 export const NoticeKind = {

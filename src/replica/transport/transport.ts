@@ -8,7 +8,7 @@
 
 import assert from 'node:assert/strict'
 import type { ByteReader } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
+import { ByteWriter } from '../../base/byte-writer.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import { isFenced, NO_FENCE, type NodeFence } from '../../base/node-fence.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
@@ -19,6 +19,14 @@ import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations, type PeerProcess } from './incarnations.ts'
 import type { OnResponse } from './peer-connection.ts'
 import { type Hello, type LocalEnd, PeerConnection, type PeerConnectionCallbacks } from './peer-connection.ts'
+import {
+  ALL_FRAMES,
+  CallerHandshake,
+  ListenerHandshake,
+  NO_FRAMES,
+  type Scope,
+  scopeOfRequest,
+} from './peer-handshake.ts'
 import type { TransportWorld } from './peer-link.ts'
 import { type LinkStatus, PeerLink } from './peer-link.ts'
 import { NoticeKind, RequestKind } from './request-kinds.ts'
@@ -125,6 +133,15 @@ export class Transport {
       if (isFenced(fence, peer)) link.dropEarlier(Number.POSITIVE_INFINITY)
   }
 
+  /** Whether a peer that proved no secret is connected. */
+  get hasUnproven(): boolean {
+    return this.#unproven().length > 0
+  }
+
+  closeUnproven(): void {
+    for (const connection of this.#unproven()) connection.abandon()
+  }
+
   handle(kind: number, handler: RequestHandler): void {
     assert(!this.#handlers.has(kind), `two handlers for requests of kind ${kind}`)
     this.#handlers.set(kind, handler)
@@ -223,23 +240,34 @@ export class Transport {
 
   /**
    * Sends a request to an address over a temporary connection. Returns a cancel function, which closes the connection;
-   * `onResponse` then gets null unless it was already called.
+   * `onResponse` then gets null unless it was already called. `onProblem` first receives the reason of a failed handshake.
    */
   requestAt(
     kind: number,
     address: Address,
     write: (writer: ByteWriter) => void,
     onResponse: OnResponse,
+    onProblem: (problem: string) => void = () => {},
   ): () => void {
+    const writer = new ByteWriter()
+    writer.u8(kind)
+    write(writer)
+    const request = writer.takeBytes()
     // Omit the replica ID from the hello. Otherwise the peer would treat the closing of this connection as a hint that this node
     // died.
     const anonymous = { ...this.#localEnd, hello: () => ({ ...this.#hello(), from: null }) }
     const connection: PeerConnection = this.#connect(address, anonymous, {
+      scopeFor: () => scopeOfRequest(request),
+      onProblem,
       onHello: () =>
-        connection.request(kind, write, (body) => {
-          onResponse(body)
-          connection.close()
-        }),
+        connection.request(
+          kind,
+          (frame) => frame.raw(request.subarray(1)),
+          (body) => {
+            onResponse(body)
+            connection.close()
+          },
+        ),
       onClosed: () => this.#temporary.delete(connection),
     })
     this.#temporary.add(connection)
@@ -256,14 +284,20 @@ export class Transport {
     await this.#listener?.close()
   }
 
+  #unproven(): PeerConnection[] {
+    const outgoing = [...this.#links.values()].flatMap(({ connection }) => connection ?? [])
+    return [...this.#incoming, ...this.#temporary, ...outgoing].filter(({ isUnproven }) => isUnproven)
+  }
+
   #makeLink(peer: ReplicaId, address: Address): PeerLink {
     const onClock: PeerConnectionCallbacks['onClock'] = ({ from }, reading) => {
       if (from !== peer || !this.#links.has(peer)) return
       this.#world.clock.hear(peer, reading)
       this.#links.get(peer)?.onPong(reading.askedMs)
     }
+    const scopeFor = ({ from }: Hello): Scope => (from === peer ? ALL_FRAMES : NO_FRAMES)
     return new PeerLink(peer, address, this.#world, {
-      connect: (to, callbacks) => this.#connect(to, this.#localEnd, { ...callbacks, onClock }),
+      connect: (to, callbacks) => this.#connect(to, this.#localEnd, { ...callbacks, onClock, scopeFor }),
       askSilence: (to, onAnswer) =>
         this.requestAt(
           RequestKind.silence,
@@ -290,11 +324,14 @@ export class Transport {
     address: Address,
     localEnd: LocalEnd,
     callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClock' | 'onClosed'> &
-      Partial<Pick<PeerConnectionCallbacks, 'onProblem'>>,
+      Partial<Pick<PeerConnectionCallbacks, 'onProblem'>> & { readonly scopeFor: (listener: Hello) => Scope },
   ): PeerConnection {
+    const { credentials } = this.#world
     const connection = this.#network.connect(address, { timeoutMs: CONNECT_TIMEOUT_MS })
     return new PeerConnection(connection, 'outgoing', localEnd, {
       ...callbacks,
+      authenticate: (link) =>
+        credentials === undefined ? null : new CallerHandshake(credentials, link, callbacks.scopeFor),
       admit: (hello) => this.#admit(hello),
       onHello: (hello) => {
         callbacks.onHello(hello)
@@ -321,7 +358,12 @@ export class Transport {
       peer.close()
     })
     let loggedMs = Number.NEGATIVE_INFINITY
+    const { credentials } = this.#world
+    const findTicket = (ticket: string): Hello | null =>
+      [...this.#incoming].find((one) => one.hasTicket(ticket))?.hello ?? null
     const peer: PeerConnection = new PeerConnection(connection, 'incoming', this.#localEnd, {
+      authenticate: (link) =>
+        credentials === undefined ? null : new ListenerHandshake(credentials, link, findTicket),
       admit: (hello) =>
         hello.from !== null && hello.from === this.#identity.replicaId
           ? 'the caller has the replica ID of this node'
@@ -416,5 +458,5 @@ const CONNECT_TIMEOUT_MS = 2_000
 const SILENT_MS_MAX = 60_000
 /** The interval of `onReceiving`: a fraction of the shortest election timeout. */
 const RECEIVING_MS = 20
-/** An incoming connection is closed if it sends no hello within this time. */
+/** An incoming connection is closed if it is not admitted within this time. */
 const HELLO_TIMEOUT_MS = 5_000

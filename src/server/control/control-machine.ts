@@ -41,6 +41,7 @@ import {
   type HistoryReply,
   isHistoryCommand,
 } from './backup-history-machine.ts'
+import { type ClusterKeyReply, type SetClusterKey, setClusterKey } from './cluster-key-machine.ts'
 import { grantMappingOf } from './grant-mapping.ts'
 import { type SkipIds, skipIds } from './skip-ids.ts'
 import {
@@ -64,9 +65,15 @@ type CollectionsCommand = ChangeCommand | CatalogQuery
 type CollectionsReply = CatalogReply | ({ readonly kind: 'refusedChange' } & Refusal)
 
 export type ControlCommand =
-  ClusterCommand | CollectionsCommand | CollectionSnapshotCommand | AccessCommand | HistoryCommand | SkipIds
+  | ClusterCommand
+  | CollectionsCommand
+  | CollectionSnapshotCommand
+  | AccessCommand
+  | HistoryCommand
+  | SkipIds
+  | SetClusterKey
 export type ControlReply =
-  ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply | HistoryReply
+  ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply | HistoryReply | ClusterKeyReply
 
 const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const
 const MISDIRECTED = refused(refuse('invalid', 'a catalog read was sent as a write, or a write as a read'))
@@ -78,6 +85,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
     if (isHistoryCommand(command)) return executeHistoryCommand(view, command)
     if (command.kind === 'skipIds') return skipIds(view)
+    if (command.kind === 'setClusterKey') return setClusterKey(view, command)
     if (!isOfCollections(command)) return cluster.execute(view, command, context)
     return command.kind === 'changeCollections' ? change(view, command, inWallTime(context)) : MISDIRECTED
   }
@@ -98,7 +106,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context)
       if (isHistoryCommand(command)) return executeHistoryCommand(view, { kind: 'readHistory' })
-      if (command.kind === 'skipIds') return MISDIRECTED
+      if (command.kind === 'skipIds' || command.kind === 'setClusterKey') return MISDIRECTED
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       return command.kind === 'readCollections' ? readCatalog(view, command, context.scope) : MISDIRECTED
     },

@@ -6,7 +6,7 @@
 import { backoff } from '../../base/backoff.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { storageError } from '../../base/errors/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/json/read-json.ts'
@@ -16,6 +16,7 @@ import { writeJson } from '../../cluster/cluster-machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
+import { Denial } from '../../replica/transport/peer-handshake.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
@@ -35,6 +36,12 @@ const FIRST_WARNING_ROUND = 2
 const REFUSED_MS_MAX = 30_000
 /** A frozen node accepts connections but never responds, so the next address is tried after this timeout. */
 const ASK_TIMEOUT_MS = 3_000
+
+const REMEDIES: ReadonlyMap<string, string> = new Map([
+  [Denial.password, 'give this node the password of the cluster'],
+  [Denial.throttled, 'look for a process on this host that has a wrong password'],
+  [Denial.oldRelease, 'join through an upgraded member, or start this node with hold-cluster-version 11'],
+])
 
 export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & InheritedVersions
 
@@ -68,9 +75,15 @@ export async function joinCluster(
   for (let round = 0; !node.isStopping; round++) {
     const addresses = plan.addresses()
     let reason: string | null = null
+    let wrongPasswords = 0
     for (const address of addresses) {
       if (node.isStopping) break
-      const reply = await requestWithTimeout(world, address, request)
+      const onProblem = (problem: string): void => {
+        if (problem === Denial.password) wrongPasswords += 1
+        if (REMEDIES.has(problem))
+          reason = `cannot join through ${address.host}:${address.port}: ${problem}; ${REMEDIES.get(problem)}`
+      }
+      const reply = await requestWithTimeout(world, address, { ...request, onProblem })
       if (reply?.kind === 'joined') return reply as Joined
       if (reply?.kind !== 'refused') continue
       reason = `the cluster at ${address.host}:${address.port} refused this node: ${reply.reason}`
@@ -78,6 +91,8 @@ export async function joinCluster(
       const isFinal = world.clock.monotonicMs() - refusedSinceMs >= REFUSED_MS_MAX
       if (reply.mayPass !== true || isFinal) throw storageError('joinRefused', { message: reason })
     }
+    // During a change of the password, a member that is down now may return with this node's password.
+    if (wrongPasswords > 0 && wrongPasswords === addresses.length) throw wrongPasswordError(addresses)
     reason ??= await plan.findBlocker()
     if (reason === null) return null
     if (round % ROUNDS_PER_WARNING === FIRST_WARNING_ROUND)
@@ -101,21 +116,31 @@ function checkVersion(reply: JoinReply, { nodeId }: NodeFacts): JoinReply {
   }
 }
 
+function wrongPasswordError(addresses: readonly Address[]): StorageError {
+  const listed = addresses.map(({ host, port }) => `${host}:${port}`).join(', ')
+  return storageError('joinRefused', {
+    message: `cannot join through ${listed}: ${Denial.password}`,
+    hint: 'Start this node with the password of the cluster, for example with password-file. If the cluster has none, set none.',
+  })
+}
+
 type PeerRequest<Reply> = {
   readonly kind: number
   readonly write: (writer: ByteWriter) => void
   readonly read: (body: ByteReader) => Reply
   readonly timeoutMs?: number
+  /** Receives the reason of a failed handshake. */
+  readonly onProblem?: (problem: string) => void
 }
 
 /** Null: the peer is unreachable, rejected the request or timed out. */
 export function requestWithTimeout<Reply>(
   { transport, clock }: JoinWorld,
   address: Address,
-  { kind, write, read, timeoutMs = ASK_TIMEOUT_MS }: PeerRequest<Reply>,
+  { kind, write, read, timeoutMs = ASK_TIMEOUT_MS, onProblem }: PeerRequest<Reply>,
 ): Promise<Reply | null> {
   return new Promise((resolve) => {
-    const cancel = transport.requestAt(kind, address, write, (body) => {
+    const onResponse = (body: ByteReader | null): void => {
       timeout.cancel()
       try {
         if (body !== null) resolve(read(body))
@@ -123,7 +148,8 @@ export function requestWithTimeout<Reply>(
         // Resolve with null if there is no reply or it is malformed. The transport logs a malformed reply.
         resolve(null)
       }
-    })
+    }
+    const cancel = transport.requestAt(kind, address, write, onResponse, onProblem)
     const timeout = clock.setTimer(timeoutMs, cancel)
   })
 }

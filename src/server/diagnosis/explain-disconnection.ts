@@ -1,4 +1,5 @@
 /** Explains why one running node has no connection to another. Pure. */
+import { Denial } from '../../replica/transport/peer-handshake.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import type { Finding } from './finding.ts'
 
@@ -30,6 +31,8 @@ export function explainDisconnection(status: NodeStatus, other: NodeStatus): Fin
 }
 
 function remedy(rejection: string, nodeId: string): string {
+  if (rejection === Denial.password)
+    return 'One of the two nodes lacks the cluster key. Restart it with the password of any other running member.'
   return isStale(rejection)
     ? `Node ${nodeId} rebuilds itself once the other nodes have a quorum. Otherwise stop it, move its data directory aside and start it again.`
     : `Check that ${nodeId} advertises an address that leads to it, and that it runs a compatible release.`

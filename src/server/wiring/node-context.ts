@@ -27,6 +27,7 @@ import { Transport } from '../../replica/transport/transport.ts'
 import type { Identity } from '../../storage/identity.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
 import type { AccessService } from '../access/access-service.ts'
+import type { PeerAccess } from '../access/peer-access.ts'
 import type { Archiver } from '../archive/archiver.ts'
 import type { IndexCopies } from '../collections/index-copies/index-copies.ts'
 import type { IndexOffer } from '../collections/index-copies/index-offer.ts'
@@ -44,7 +45,7 @@ import type { Routers } from '../routing/routers.ts'
 import { ScriptService } from '../scripts/script-service.ts'
 import { WorkingMemory } from '../space/working-memory.ts'
 import { UpgradeService } from '../upgrade/upgrade-service.ts'
-import { watchAccess, wireAccess } from './wire-access.ts'
+import { watchAccess, wireAccess, wirePeerAccess } from './wire-access.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
 
@@ -67,6 +68,7 @@ export class NodeContext {
   readonly copyPacer: CopyPacer
   readonly byteStreams: ByteStreams
   readonly access: AccessService
+  readonly peerAccess: PeerAccess
   /** Replaced by the Redis configuration, whose password CONFIG SET can change. */
   configuration: { readonly password: ByteString }
   readonly scripts: ScriptService | null
@@ -113,16 +115,21 @@ export class NodeContext {
       options.maxValueBytes,
       () => this.upgrade.v1MaxValueBytes,
     )
-    this.transport = new Transport(world, this.transportIdentity({ host: options.advertiseHost, port: 0 }), {
-      onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
-      onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
-      onPeerClosed: (peer) => this.host?.onPeerClosed(peer),
-      onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
-      onUnreachable: (peer) => this.host?.onUnreachable(peer),
-      onReceiving: (peer) => this.host?.onReceiving(peer),
-      onAllocated: (bytes) => this.workingMemory.charge(bytes),
-      onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
-    })
+    this.peerAccess = wirePeerAccess(this)
+    this.transport = new Transport(
+      { ...world, credentials: this.peerAccess },
+      this.transportIdentity({ host: options.advertiseHost, port: 0 }),
+      {
+        onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
+        onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
+        onPeerClosed: (peer) => this.host?.onPeerClosed(peer),
+        onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
+        onUnreachable: (peer) => this.host?.onUnreachable(peer),
+        onReceiving: (peer) => this.host?.onReceiving(peer),
+        onAllocated: (bytes) => this.workingMemory.charge(bytes),
+        onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
+      },
+    )
     this.fence = this.#wireFence()
     this.configuration = { password: utf8ToBytes(options.password ?? '') }
     this.access = wireAccess(this)
@@ -209,8 +216,9 @@ export class NodeContext {
     return this.options.backup?.omitsIndexes === true ? [] : (this.indexCopies?.offers(shard) ?? [])
   }
 
-  /** Reads the users from the local replica of the control group. */
-  refreshUsers(): void {
+  /** Reads the users and the cluster key from the local replica of the control group. */
+  refreshAccess(): void {
+    if (this.options.isStandalone !== true) this.peerAccess.refresh()
     const store = this.groupHere(CONTROL_GROUP)?.store
     if (store !== undefined && store.applied.machineVersion >= FEATURE_VERSIONS.access)
       this.#users.refresh(store)

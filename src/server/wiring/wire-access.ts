@@ -1,11 +1,15 @@
-/** Connects the access service to the control group: its router for reads and changes, its local replica for updates. */
+/** Connects the access control of clients and peers to the control group: its router for reads and changes, its local replica for updates. */
 import { ACCESS_KEY, type AccessReply, decodeAccess } from '../../auth/access-machine.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Logger } from '../../env/logger.ts'
 import { AccessService } from '../access/access-service.ts'
+import { PeerAccess } from '../access/peer-access.ts'
 import { RecordWatcher } from '../control/record-watcher.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
+import type { NodeContext } from './node-context.ts'
 import { submitControl } from './submit-control.ts'
 
 type AccessNode = {
@@ -38,6 +42,26 @@ export function wireAccess(node: AccessNode): AccessService {
     clusterVersion: () => (node.isServing ? node.upgrade.clusterVersion : Number.POSITIVE_INFINITY),
     submit: (command) =>
       submitControl(node.routers, command, command.kind === 'changeAccess') as Promise<AccessReply>,
+  })
+}
+
+export function wirePeerAccess(node: NodeContext): PeerAccess {
+  return new PeerAccess({
+    ...node.world,
+    password: () => node.configuration.password,
+    clusterId: () => node.clusterId,
+    clusterVersion: () => node.upgrade.clusterVersion,
+    mayHaveOlderPeers: (direction) => {
+      const { supported, hold } = node.upgrade.status()
+      if (Math.min(supported.max, hold ?? supported.max) < FEATURE_VERSIONS.clusterKey) return true
+      // A starting member does not know its cluster version yet. It only asks its peers whether its data directory is stale.
+      if (node.control === null) return direction === 'outgoing' && node.identity.replicaId !== null
+      return node.cluster.members.some((member) => member !== node.self)
+    },
+    controlGroup: () => node.groupHere(CONTROL_GROUP),
+    isControlCurrent: () => node.control?.isCatalogCurrent === true,
+    submit: (command) => submitControl(node.routers, command, true),
+    transport: () => node.transport,
   })
 }
 

@@ -48,7 +48,7 @@ export function wireGroupHost(
         node.control?.onApplied(group)
         if (group === CONTROL_GROUP) {
           node.snapshots?.refresh()
-          node.refreshUsers()
+          node.refreshAccess()
         }
         collections.onApplied(group)
       },
