@@ -490,6 +490,8 @@ export class SimNode {
       roles: ['control', 'data', 'gateway'],
       dataGroups: 1,
       password: null,
+      // The workloads create users, but their clients do not log in.
+      allowsNoPassword: true,
       heartbeatMs: 30,
       electionTimeoutMs: 150,
       maxValueBytes: 1024 * 1024,

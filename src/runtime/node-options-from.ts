@@ -67,6 +67,7 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     ...clusterOptionsFrom(values),
     dataGroups: values.groups,
     password: bound.password,
+    allowsNoPassword: values['allow-no-password'],
     heartbeatMs: values.heartbeat,
     electionTimeoutMs: values['election-timeout'],
     maxValueBytes: values['max-value-size'],
@@ -105,6 +106,7 @@ function backupOptionsFrom(values: OptionValues, key: BackupKey | null): BackupO
     omitsIndexes: values['backup-skip-indexes'],
     backsUpAtStop: values['restore-if-empty'],
     key,
+    allowsUnencrypted: values['allow-unencrypted-backups'],
     ...(values['archive-interval'] !== null && { archive: { intervalMs: values['archive-interval'] } }),
   }
 }

@@ -110,7 +110,7 @@ async function start(
   const measurements = createMeasurements({ monotonicMs: () => performance.now() })
   const diagnostics = new Diagnostics(resolved, host.logger)
   const logger = countingLogger(diagnostics.logger, measurements.errors)
-  if (listeners.peer || listeners.http) warnOfExposure(resolved, logger)
+  if (listeners.peer || listeners.http) warnOfExposure(resolved, listeners, logger)
   const tls = await startTls(resolved, logger, defer)
   let serving: RunningNode | null = null
   const loop = createEventLoopMonitor()
@@ -395,7 +395,7 @@ async function watch(resolved: ResolvedOptions, logger: Logger, isPretty: boolea
   return watchdog
 }
 
-function warnOfExposure({ values }: ResolvedOptions, logger: Logger): void {
+function warnOfExposure({ values }: ResolvedOptions, listeners: Listeners, logger: Logger): void {
   if (values['eraft-port'] !== null && (values.password ?? values['password-file']) !== null)
     logger.warning(ERAFT_WARNING)
   if (isLoopback(values.host)) return
@@ -403,13 +403,13 @@ function warnOfExposure({ values }: ResolvedOptions, logger: Logger): void {
     logger.warning('force-insecure-bind exposes ports to other hosts', { host: values.host })
     return
   }
-  const open = [
-    ...(values['peer-tls-dir'] === null ? ['peer'] : []),
-    ...(values['client-ca-file'] === null ? ['HTTP'] : []),
-  ]
-  if (open.length === 0) return
-  const ports = `the ${open.join(' and ')} ${open.length === 1 ? 'port is' : 'ports are'}`
-  logger.warning(`${ports} exposed without a password; restrict access with a firewall`, {
-    host: values.host,
-  })
+  if (listeners.peer && values['peer-tls-dir'] === null)
+    logger.warning('nodes exchange data in clear text; set peer-tls-dir unless the network is private', {
+      host: values.host,
+    })
+  if (listeners.http && values['client-ca-file'] === null)
+    logger.warning(
+      '/status and /metrics are exposed without a password; restrict the HTTP port with a firewall',
+      { host: values.host },
+    )
 }

@@ -170,6 +170,8 @@ export type NodeOptions = {
   readonly dataGroups: number
   /** The password of the built-in users, which peers also prove. Null: neither clients nor peers need to authenticate. */
   readonly password: string | null
+  /** The node may serve without a password, although its data directory has had one or has users. */
+  readonly allowsNoPassword?: boolean
   readonly heartbeatMs: number
   /** A follower campaigns after this long, or up to twice as long, without its leader. */
   readonly electionTimeoutMs: number

@@ -18,7 +18,8 @@ import type { CallHandlerFactory, KeySession } from '../redis/call-handler.ts'
 import type { Transport } from '../replica/transport/transport.ts'
 import type { Identity } from '../storage/identity.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
-import { isPasswordMissing, missingPasswordMetric } from './access/missing-password.ts'
+import { hasStoredUsers, isPasswordMissing, missingPasswordMetric } from './access/missing-password.ts'
+import { passwordMissingError, servesWithoutPassword } from './access/required-secrets.ts'
 import { Activity } from './activity/activity.ts'
 import { ClusterActivity } from './activity/cluster-activity.ts'
 import { SATURATION } from './alerts/alert-rules.ts'
@@ -276,10 +277,13 @@ export class NodeParts implements RunningNode {
     const recovered = await host.recover()
     for (const { store } of host.groups.values()) this.upgrade.observe(store.applied.machineVersion)
     if (initial === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)
-    const predicted = await predictFrom(host, this.#node.machines.cluster.machine, recovered)
+    const { machine } = this.#node.machines.cluster
+    const predicted = await predictFrom(host, machine, recovered)
     if (predicted !== null && predicted.clusterId !== clusterId) throw recoveryInterruptedError(clusterId)
     if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, predicted)
     await this.#startupUpgrade.checkAtStart(predicted, recovered)
+    if (servesWithoutPassword(this.#node.options) && (await hasStoredUsers(host, machine, recovered)))
+      throw passwordMissingError('has users')
     for (const group of initial?.groups ?? []) {
       if (!host.groups.has(group)) await host.found(group, (initial as Bootstrap).initial)
     }

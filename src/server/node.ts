@@ -14,6 +14,7 @@ import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { assignReplica, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { prepareStart } from '../storage/space/prepare-start.ts'
+import { requireSecrets } from './access/required-secrets.ts'
 import type { Joined } from './control/join-request.ts'
 import { discoverCluster, isAskedToJoin } from './discovery/discover-cluster.ts'
 import { refuseLostLog } from './lost-log.ts'
@@ -40,6 +41,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     world.measurements === undefined ? countingLogger(world.logger, measurements.errors) : world.logger
   const logger = counting.with({ node: identity.nodeId })
   if (identity.replicaId !== null) await refuseLostLog(world.disk, identity)
+  const checked = await requireSecrets({ disk: world.disk, logger }, options)
   const logSegmentBytes = options.logSegmentBytes ?? segmentBytes
   const v1MaxValueBytes = await resolveV1Limit(
     { ...world, logger },
@@ -55,7 +57,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   })
   const parts = new NodeParts(
     { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },
-    { ...options, v1MaxValueBytes },
+    { ...checked, v1MaxValueBytes },
     identity,
     log,
   )

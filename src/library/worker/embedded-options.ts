@@ -1,4 +1,4 @@
-/** Maps the options of `open()` onto the server's option table. Environment variables and files are not read. */
+/** Maps the options of `open()` onto the server's option table. No option comes from the environment or a file. */
 
 import type { OpenOptions } from '../../api/api.ts'
 import { checkOptions } from '../../api/arguments.ts'
@@ -13,7 +13,7 @@ import type { Listeners } from '../../runtime/start-runtime.ts'
  * counterpart in `OpenOptions`.
  */
 const SETTING =
-  /^(max|min|backup|archive|snapshot|restore|scrub|resume|alert|hold|legacy|client)-|^(log-level|node-id|groups|password-file|drain-timeout|advertise-host|force-insecure-bind)$/
+  /^(max|min|backup|archive|snapshot|restore|scrub|resume|alert|hold|legacy|client|allow)-|^(log-level|node-id|groups|password-file|drain-timeout|advertise-host|force-insecure-bind)$/
 
 export function resolveEmbeddedOptions(options: OpenOptions): {
   resolved: ResolvedOptions
@@ -43,10 +43,23 @@ export function resolveEmbeddedOptions(options: OpenOptions): {
   const { resolved, problems } = resolveOptions({ flags, environment: {}, file: null })
   if (problems.length > 0)
     throw configurationError(problems.map((problem) => ({ ...problem, where: 'open()' })))
+  if ([redis, milvus, http].some(isGiven)) refuseIgnoredPassword(resolved)
   return {
     resolved,
     listeners: { redis: isGiven(redis), milvus: isGiven(milvus), http: isGiven(http), peer: false },
   }
+}
+
+/** The variables protect `holdfast start`, so an operator who sets one expects it to protect these ports too. */
+function refuseIgnoredPassword({ values }: ResolvedOptions): void {
+  if ((values.password ?? values['password-file']) !== null || values['allow-no-password']) return
+  const where = ['HOLDFAST_PASSWORD', 'HOLDFAST_PASSWORD_FILE'].find(
+    (name) => process.env[name] !== undefined,
+  )
+  if (where === undefined) return
+  const message = 'open() does not read this variable, so the ports in listen would have no password'
+  const allowed = "pass the option password, or the setting 'password-file' or 'allow-no-password'"
+  throw configurationError([{ where, message, allowed }])
 }
 
 function isGiven(value: unknown): boolean {

@@ -74,12 +74,57 @@ describe('loading options', () => {
     assert.deepEqual([values['peer-port'], values.password, warnings], [7401, link, ''])
   })
 
-  test('placeholders and stray characters cause a warning that does not quote the secret', async () => {
+  test('a password that is a placeholder is an error that does not quote it', async () => {
+    for (const text of [
+      `\${DB_PASSWORD}`,
+      `x\${DB:-S3CRET}`,
+      '$S3CRET',
+      '$(S3CRET)',
+      '"%SECRET%"',
+      '"{{ S3CRET }}"',
+    ])
+      await assert.rejects(load(`password: ${text}`), ({ message }: Error) => {
+        assert.match(message, /h.yaml:1:11: option password: the value is a placeholder.*password-file/)
+        return !message.includes('S3CRET')
+      })
+    for (const text of ['a$S3CRET', '$S3CRET/x', '$2b$10$abc', 'a{{b}}'])
+      assert.equal((await load(`password: ${text}`)).values.password, text)
+  })
+
+  test('an empty or misspelled variable of a secret is an error, unless the secret is set or waived', async () => {
+    for (const [variable, value, secret] of [
+      ['HOLDFAST_PASSWORD', '', 'password'],
+      ['HOLDFAST_PASSWORD_FILE', '', 'password'],
+      ['HOLDFAST_PASWORD', 'x', 'password'],
+      ['HOLDFAST_REQUIREPASS', 'x', 'password'],
+      ['HOLDFAST_BACKUP_KEY', '', 'backup-key'],
+      ['HOLDFAST_BACKUPKEY', KEY, 'backup-key'],
+    ] as const) {
+      const environment = { [variable]: value }
+      await assert.rejects(
+        load('', environment),
+        new RegExp(`${variable}: .* no ${secret} is set; set HOLDFAST_`),
+      )
+      await load(`${secret}: "${KEY}"`, environment)
+      await load(
+        `${secret === 'password' ? 'allow-no-password' : 'allow-unencrypted-backups'}: true`,
+        environment,
+      )
+    }
+    await load('', { HOLDFAST_BACKUP_TO: '', HOLDFAST_UNRELATED: 'x', DB_PASSWORD: 'x' })
+  })
+
+  test('a node with a password opens the eRaft port only with client certificates, or if forced', async () => {
+    const yaml = 'password: x\neraft-port: 8088'
+    await assert.rejects(load(yaml), /eraft-port: .* would bypass the password/)
+    await load(`${yaml}\nclient-tls-dir: tls\nclient-ca-file: ca.crt`)
+    await load(`${yaml}\nforce-insecure-bind: true`)
+  })
+
+  test('stray characters cause a warning that does not quote the secret', async () => {
     for (const [text, expected] of [
-      [`\${REDIS_PASSWORD}`, /h.yaml:1:11: option password .* REDIS_PASSWORD, which is used literally/],
-      [`\${REDIS_PASSWORD:-S3CRET}`, /REDIS_PASSWORD/],
       ['S3CRET\u00a0x', /no-break/],
-      ['$S3CRET', /placeholder/],
+      ['$S3CRET/x', /placeholder/],
       ['"S3CRET\\n"', /whitespace/],
       ['“S3CRET”', /quotation marks/],
       ['a$S3CRET', /^$/],

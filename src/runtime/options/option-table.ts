@@ -118,6 +118,7 @@ export const OPTIONS = {
     kind: portKind,
     default: null,
     summary: 'Port for eRaft clients (gRPC, no authentication); disabled by default',
+    detail: 'On a node with a password, it requires `client-ca-file` or `force-insecure-bind`.',
     section: 'Node',
   }),
   'http-port': option({
@@ -237,7 +238,7 @@ export const OPTIONS = {
   password: option({
     kind: secretKind,
     default: null,
-    summary: 'Password that clients authenticate with',
+    summary: 'Password that clients and joining nodes authenticate with',
     detail:
       'Command-line arguments are visible to all users of the host. Prefer `password-file`, the environment' +
       ' or the configuration file.',
@@ -248,6 +249,14 @@ export const OPTIONS = {
     kind: pathKind,
     default: null,
     summary: 'File whose first line is the password',
+    section: 'Security',
+  }),
+  'allow-no-password': option({
+    kind: switchKind,
+    default: false,
+    summary: 'Serve without a password, although the data directory has had one or has users',
+    detail:
+      'Every client is then an administrator. See [Security](../operations/security.md#a-missing-secret).',
     section: 'Security',
   }),
   'force-insecure-bind': option({
@@ -478,6 +487,13 @@ export const OPTIONS = {
     kind: pathKind,
     default: null,
     summary: 'File whose first line is the backup encryption key',
+    section: 'Backups',
+  }),
+  'allow-unencrypted-backups': option({
+    kind: switchKind,
+    default: false,
+    summary:
+      'Write backups, the log archive and snapshots without a key, although they were encrypted before',
     section: 'Backups',
   }),
   ...RESTORE_OPTIONS,

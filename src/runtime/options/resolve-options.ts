@@ -4,6 +4,7 @@
  */
 
 import type { ConfigFile } from './config-file.ts'
+import { findMissingSecrets } from './missing-secrets.ts'
 import { describeSource, type OptionProblem, type OptionSource } from './option-problem.ts'
 import {
   environmentVariable,
@@ -47,7 +48,10 @@ export function resolveOptions(inputs: OptionInputs): Resolution {
   const { resolved, problems, warnings } = mergeOptions(inputs, OPTION_NAMES)
   return {
     resolved,
-    problems: problems.length > 0 ? problems : validateOptions(resolved),
+    problems:
+      problems.length > 0
+        ? problems
+        : [...findMissingSecrets(resolved, inputs.environment), ...validateOptions(resolved)],
     warnings: [...warnings, ...findMisspelledVariables(inputs.environment)],
   }
 }

@@ -39,12 +39,17 @@ function checkBind(resolved: ResolvedOptions): readonly OptionProblem[] {
 }
 
 function checkEraft(resolved: ResolvedOptions): readonly OptionProblem[] {
-  const { host } = resolved.values
-  const isOpen = resolved.values['eraft-port'] !== null && !isLoopback(host)
-  if (!isOpen || resolved.values['force-insecure-bind']) return []
-  const message = `option eraft-port: the eRaft protocol has no authentication, and ${host} is reachable from other hosts`
-  const allowed = 'remove the option, bind to 127.0.0.1, or set force-insecure-bind on a trusted network'
-  return [{ ...problem(resolved, 'eraft-port', message, allowed), kind: 'exposure' }]
+  const { values } = resolved
+  if (values['eraft-port'] === null || values['force-insecure-bind']) return []
+  const refuse = (reason: string, remedy: string): readonly OptionProblem[] => {
+    const message = `option eraft-port: the eRaft protocol has no authentication, ${reason}`
+    const allowed = `remove the option, ${remedy}, or set force-insecure-bind on a trusted network`
+    return [{ ...problem(resolved, 'eraft-port', message, allowed), kind: 'exposure' }]
+  }
+  if (!isLoopback(values.host))
+    return refuse(`and ${values.host} is reachable from other hosts`, 'bind to 127.0.0.1')
+  if ((values.password ?? values['password-file']) === null || values['client-ca-file'] !== null) return []
+  return refuse('so its clients would bypass the password', 'require certificates with client-ca-file')
 }
 
 export function isLoopback(host: string): boolean {

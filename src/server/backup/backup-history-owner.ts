@@ -25,9 +25,11 @@ import {
 import type { ManifestCache } from '../../storage/backup/manifest-cache.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { drawClusterId } from '../../storage/identity.ts'
+import { backupError } from '../../storage/objects/backup-error.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { FetchRequest } from '../archive/log-protocol.ts'
 import type { HistoryCommand, HistoryRecord } from '../control/backup-history-machine.ts'
+import { assertKeyNotMissing, type BackupOptions } from './backup-options.ts'
 import type { History } from './backup-status.ts'
 import {
   areCopies,
@@ -60,6 +62,7 @@ type OwnerParts = {
   readonly disk: Disk
   readonly logger: Logger
   readonly manifests?: ManifestCache
+  readonly encryption?: Pick<BackupOptions, 'allowsUnencrypted' | 'isKeyMissing'> | undefined
   readonly clusterId: () => string
   readonly submit: (command: HistoryCommand) => Promise<HistoryRecord | null>
   /** Whether the group's log is known to lack the entry `after`, or to have another in its place. Null if it is unavailable. */
@@ -138,6 +141,14 @@ export class HistoryOwner {
     return this.#parts.recovery() > recovery
   }
 
+  /** The store also decides, because a new member or a restored node has no record of the key. */
+  #refuseClearText(previous: Manifest | undefined): void {
+    const { encryption } = this.#parts
+    assertKeyNotMissing(encryption)
+    if ((previous?.keyCheck ?? null) !== null && encryption?.allowsUnencrypted !== true)
+      throw backupError.wouldBeClearText(`backup ${previous?.name} is encrypted`)
+  }
+
   /** Null if a concurrent claim changed the record. */
   async #tryClaim(source: RunSource, needsToken: boolean): Promise<Claim | null> {
     const { clock, random, disk, logger, submit, clusterId, members } = this.#parts
@@ -153,6 +164,8 @@ export class HistoryOwner {
     const recorded = record?.directories ?? []
     const directories = directoriesToRecord(members(), recorded, reports)
     const own = manifestsOf(backups, current.id)
+    if (source.codec.key === null)
+      this.#refuseClearText(own.at(-1) ?? manifestsOf(backups, current.parent?.id ?? current.id).at(-1))
     const isCopied = current.stamp === null ? areNewerThanBackup(own, reports) : areCopies(recorded, reports)
     let reason: string | null = isCopied ? BRANCH_REASONS.copied : null
     if (recovery > recordedRecovery) {

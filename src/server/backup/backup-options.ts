@@ -4,6 +4,7 @@ import type { Compression } from '../../env/compression.ts'
 import type { ObjectStores } from '../../env/object-store.ts'
 import type { StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { Verification } from '../../storage/backup/manifest.ts'
+import { backupError } from '../../storage/objects/backup-error.ts'
 import type { BackupKey } from '../../storage/objects/backup-key.ts'
 
 /** The dependencies of backups, in addition to a node's `World`. */
@@ -28,6 +29,10 @@ export type BackupOptions = {
   readonly keepMs: number
   readonly verifies: Verification
   readonly key: BackupKey | null
+  /** Without a key, the node may write clear text even where it or its cluster has encrypted before. */
+  readonly allowsUnencrypted?: boolean
+  /** The data directory was used with a key, and has none now. The node sets this at its start. */
+  readonly isKeyMissing?: boolean
   /** Backups and snapshots leave out the index files. */
   readonly omitsIndexes?: boolean
   /** A single node that stops takes a final backup, unless the archive has all its writes. */
@@ -43,6 +48,11 @@ export type ArchiveOptions = {
   readonly roundBytes?: number
   /** For the simulator's checker. Called when a round starts; the result is called with the round's object, if any. */
   readonly onRound?: () => (header: StoredHeader) => void
+}
+
+/** Throws if the node has lost its key. */
+export function assertKeyNotMissing(options: Pick<BackupOptions, 'isKeyMissing'> | undefined): void {
+  if (options?.isKeyMissing === true) throw backupError.wouldBeClearText('this node has had a backup key')
 }
 
 export const NO_SCHEDULE: BackupOptions = {

@@ -1,6 +1,6 @@
 /**
  * What each eRaft RPC lets its caller do. The protocol has no credentials, so no RPC can require a privilege: the port
- * is off by default, binds to loopback unless forced, and the node warns when it opens the port despite a password.
+ * is off by default. Unless forced, it binds to loopback, and a node with a password opens it only with client certificates.
  */
 import type { EraftServices } from './eraft-services.ts'
 

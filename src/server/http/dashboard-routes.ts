@@ -1,9 +1,10 @@
 /** Everything under `/dashboard`. The content security policy allows only the node's own scripts, styles and requests. */
 import { createHash } from 'node:crypto'
-import type { Principal } from '../../auth/access.ts'
 import type { DashboardState } from '../../dashboard/state.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
 import { visibleActivity } from '../activity/cluster-activity.ts'
+import type { Admission } from './dashboard-login.ts'
+import { refuseOtherSites } from './other-sites.ts'
 
 export const DASHBOARD_PATH = '/dashboard/'
 
@@ -23,12 +24,16 @@ export function redirectTo(directory: string): HttpResponse {
 
 export async function answerDashboard(
   options: DashboardRoutesOptions,
-  { path }: HttpRequest,
-  principal: Principal | null,
+  request: HttpRequest,
+  { principal, requiresLogin }: Admission,
+  hosts: readonly string[],
 ): Promise<HttpResponse> {
+  const { path } = request
   if (!path.startsWith(DASHBOARD_PATH)) return redirectTo(DASHBOARD_PATH)
   const name = path.slice(DASHBOARD_PATH.length) || 'index.html'
   if (name === 'state') {
+    const refusal = refuseOtherSites(request, requiresLogin, hosts)
+    if (refusal !== null) return refusal
     const state = await options.state()
     if (state === null) return problemResponse(503, 'Service Unavailable', 'the node is starting')
     const body = JSON.stringify({ ...state, activity: visibleActivity(state.activity, principal) })

@@ -216,6 +216,29 @@ test('every dashboard path needs the password, and no other route does', async (
   assert.equal((await ask('/dashboard/state', STATUS, { method: 'POST' })).status, 405)
 })
 
+test('without a password, no route with data answers under a foreign host name or to another site', async () => {
+  const routes = makeHttpRoutes({
+    node: () => null,
+    processMetrics: () => [],
+    dashboard: DASHBOARD,
+    data: { handler: () => null, hosts: ['db.internal'] },
+    login: { access: () => createMemoryAccess({ password: () => '' }), hasPassword: false },
+  })
+  for (const path of ['/dashboard/state', '/data/api/tables']) {
+    const isRefused = async (fields: Record<string, string>): Promise<boolean> => {
+      const headers = new Map(Object.entries(fields))
+      return (
+        (await routes({ method: 'GET', path, query: new Map(), headers, address: '127.0.0.1' })).status ===
+        403
+      )
+    }
+    for (const host of ['localhost:9091', '127.0.0.1:9091', 'db.internal'])
+      assert(!(await isRefused({ host })), host)
+    assert(await isRefused({ host: 'rebound.example:9091' }), path)
+    assert(await isRefused({ host: 'localhost', 'sec-fetch-site': 'cross-site' }), path)
+  }
+})
+
 test('unknown paths and methods get problem responses', async () => {
   const missing = await ask('/nothing', STATUS)
   assert.equal(missing.status, 404)

@@ -50,8 +50,8 @@ export const HTTP_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
     DASHBOARD_PATH,
     {
       privileges: DASHBOARD_PRIVILEGES,
-      answer: ({ dashboard }: HttpRoutesOptions, request: HttpRequest, { principal }: Admission) =>
-        answerDashboard(dashboard, request, principal),
+      answer: ({ dashboard, data }: HttpRoutesOptions, request: HttpRequest, admission: Admission) =>
+        answerDashboard(dashboard, request, admission, data.hosts),
     },
   ],
   [DATA_PATH, { privileges: [], answer: answerData }],

@@ -46,6 +46,7 @@ function wireHistory(node: NodeContext, source: () => LogSource, manifests: Mani
     disk,
     logger,
     manifests,
+    encryption: node.options.backup,
     clusterId: () => node.clusterId as string,
     submit: async (command) =>
       ((await submitControl(node.routers, command, command.kind === 'changeHistory')) as HistoryReply).record,

@@ -22,6 +22,7 @@ export function wireCollectionSnapshots(
     options: { ...SNAPSHOT_DEFAULTS, ...(node.options.isOffline !== true && node.options.snapshots) },
     world: backups ?? null,
     key: node.options.backup?.key ?? null,
+    isKeyMissing: node.options.backup?.isKeyMissing === true,
     collections: collections.catalog,
     cuts: node.cuts,
     router,

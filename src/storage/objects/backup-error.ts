@@ -20,6 +20,13 @@ export const backupError = {
     })
   },
 
+  wouldBeClearText(reason: string): StorageError {
+    return storageError('backupKeyMismatch', {
+      message: `refusing to write data in clear text: ${reason}, and no backup-key is set`,
+      hint: 'Restart the node with backup-key-file. To stop encrypting, set allow-unencrypted-backups.',
+    })
+  },
+
   keyWrong(name: string): StorageError {
     return storageError('backupKeyMismatch', {
       message: `backup ${name} was encrypted with a different key`,

@@ -326,7 +326,7 @@ test(
     // This replays all entries, and compares the digests.
     await holdfast(t, ...restore, path('latest'))
     await holdfast(t, ...restore, path('undone'), '--at', commands[0]?.undoAt ?? '')
-    await startNodeProcess(t, path('undone'), [])
+    await startNodeProcess(t, path('undone'), ['--allow-no-password'])
     await withClients(path('undone'), async (redis, milvus) => {
       assert.equal(await redis.get('document'), 'text')
       assert.deepEqual(await redis.call('HPEXPIRETIME', 'hash', 'FIELDS', 3, 'f0', 'f1', 'f4999'), [

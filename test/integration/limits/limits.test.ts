@@ -387,7 +387,11 @@ describe('limits of the listeners', { concurrency: 2, timeout: 180_000 }, () => 
   })
 
   test('authentication-timeout does not affect logged-in clients or probes; an idle gRPC channel reconnects', async (t) => {
-    const node = await startLimitedNode(t, ['--authentication-timeout=4s', '--eraft-port=0'])
+    const node = await startLimitedNode(t, [
+      '--authentication-timeout=4s',
+      '--eraft-port=0',
+      '--force-insecure-bind',
+    ])
     await loadServers(node)
     const [user, probe, dashboard] = [node.socket('redis'), node.socket('http'), node.socket('http')]
     assert.equal(await ask(user, AUTH), '+OK\r\n')

@@ -28,7 +28,7 @@ test('a server logs audit events at any log level, and warns if it has users but
   await guarded.exited
   assert.doesNotMatch(guarded.err(), /"level":"info"(?!.*"message":"audit")/)
 
-  const exposed = await startNodeProcess(t, directory)
+  const exposed = await startNodeProcess(t, directory, ['--allow-no-password'])
   assert.match(await doctor(), /has users but no password.*HoldfastPasswordMissing/s)
   await exposed.waitForOutput(/"level":"warning".*has users but no password/, 'err')
   await withRedis(directory, {}, async (redis) => void (await redis.config('SET', 'requirepass', PASSWORD)))

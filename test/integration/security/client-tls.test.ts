@@ -119,7 +119,7 @@ async function rotateUnderLoad(
 }
 
 test('every client port speaks TLS', async (t) => {
-  const node = await startTlsNode(t, ['--eraft-port', '0'])
+  const node = await startTlsNode(t, ['--eraft-port', '0', '--force-insecure-bind'])
   assert.match(node.process.out(), /rediss:\/\/.*milvus https:\/\/.*, https:\/\//)
 
   await t.test('plaintext clients get an error, except for health probes', async () => {

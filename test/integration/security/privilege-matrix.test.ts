@@ -173,7 +173,7 @@ async function checkEraft(t: TestContext, node: RbacNode, address: Address): Pro
 }
 
 test('the privilege matrix', async (t) => {
-  const node = await startRbacNode(t, ['--eraft-port', '0'])
+  const node = await startRbacNode(t, ['--eraft-port', '0', '--force-insecure-bind'])
   const { root } = node
   const { milvus, http, eraft } = await readEndpointsJson(node.directory)
   assert(milvus && eraft)

@@ -1,10 +1,11 @@
-/** No password, digest, salt or hash reaches what a real node logs, reports or exports. */
+/** No password, digest, salt, hash or cluster key reaches what a real node logs, reports or exports. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import type { Redis } from 'ioredis'
+import { CLUSTER_KEY_FILE } from '../../../src/server/access/cluster-key-file.ts'
 import { type Login, withClients } from '../../compatibility/fixtures/clients.ts'
 import { ANNA, APP, checkUsers, writeBaseUsers, writeTailUsers } from '../../compatibility/fixtures/users.ts'
 import { readEndpointsJson, runHoldfast, temporaryDirectory } from '../holdfast-process.ts'
@@ -80,7 +81,12 @@ async function collectOutputs(t: TestContext, node: RbacNode, redis: Redis): Pro
     assert.equal(response.status, 200, path)
     outputs.set(path, await response.text())
   }
-  for (const line of ['support-bundle', 'export table docs --to docs']) {
+  for (const line of [
+    'support-bundle',
+    'export table docs --to docs',
+    'status --json',
+    'log-dump --entries',
+  ]) {
     const cwd = await temporaryDirectory(t)
     const environment = { HOLDFAST_DATA_DIR: node.directory, HOLDFAST_PASSWORD: ROOT_PASSWORD }
     const { code, out, err } = await runHoldfast(t, line.split(' '), { cwd, environment })
@@ -90,7 +96,7 @@ async function collectOutputs(t: TestContext, node: RbacNode, redis: Redis): Pro
   return outputs
 }
 
-test('no password, digest or hash appears in logs, reports or exports', async (t) => {
+test('no password, digest, hash or cluster key appears in logs, reports or exports', async (t) => {
   const node = await startRbacNode(t, ['--log-level', 'debug'])
   let outputs = new Map<string, string>()
   await withClients(
@@ -115,8 +121,11 @@ test('no password, digest or hash appears in logs, reports or exports', async (t
   assert.match(outputs.get('log') ?? '', /"category":"failedLogin","user":"\(unknown user\)"/)
   assert.match(outputs.get('support-bundle') ?? '', /"action": "CreateCredential"/)
   assert.match(outputs.get('SLOWLOG GET -1') ?? '', /\["ACL","\(redacted\)"\]/)
+  const { key } = JSON.parse(readFileSync(join(node.directory, CLUSTER_KEY_FILE), 'utf8')) as { key: string }
+  const keyForms = [key, Buffer.from(key).toString('hex'), Buffer.from(key, 'hex').toString('base64')]
   for (const [name, text] of outputs)
-    for (const secret of [...SECRETS, ...saltsAndHashes]) assert(!text.includes(secret), `${name}: ${secret}`)
+    for (const secret of [...SECRETS, ...saltsAndHashes, ...keyForms])
+      assert(!text.includes(secret), `${name}: ${secret}`)
   // The WAL and the engine hold the hashes, and nothing from which they were derived.
   const stored = readFiles(node.directory)
   for (const hash of saltsAndHashes) assert(stored.includes(hash))

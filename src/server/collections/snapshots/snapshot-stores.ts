@@ -8,7 +8,7 @@ import type { Logger } from '../../../env/logger.ts'
 import type { BackupKey } from '../../../storage/objects/backup-key.ts'
 import type { RunSource } from '../../../storage/objects/run-reader.ts'
 import { subStore } from '../../../storage/objects/store-prefix.ts'
-import type { BackupWorld } from '../../backup/backup-options.ts'
+import { assertKeyNotMissing, type BackupWorld } from '../../backup/backup-options.ts'
 import type { StorageMonitor } from '../../monitoring/storage-monitor.ts'
 import type { SnapshotOptions } from './snapshot-options.ts'
 
@@ -23,6 +23,7 @@ export type StoreSources = {
   readonly options: SnapshotOptions
   readonly world: BackupWorld | null
   readonly key: BackupKey | null
+  readonly isKeyMissing?: boolean
   readonly cluster: () => Catalog | null
   readonly storage: Pick<StorageMonitor, 'check' | 'shortage' | 'budget'>
 }
@@ -65,10 +66,11 @@ export class SnapshotStores {
     })
   }
 
-  /** Throws if there is no store, or if the store is the data directory and the disk was full at the last check. */
+  /** Throws if there is no store, if the node has lost its key, or if the store is the data directory and the disk was full at the last check. */
   assertWritable(): void {
     const { options, storage } = this.#sources
     this.requireUrl()
+    assertKeyNotMissing(this.#sources)
     if (options.store === null && storage.shortage !== null) throw storage.shortage
   }
 
