@@ -12,6 +12,7 @@ x-environment: &environment
   HOLDFAST_MEMBERS: n1:7400,n2:7400,n3:7400
   # The published ports, for Sentinel and Cluster clients on the host. Remove it if they run in this Compose network.
   HOLDFAST_ANNOUNCE_REDIS: n1=127.0.0.1:6379,n2=127.0.0.1:6380,n3=127.0.0.1:6381
+  # Clients and the other nodes authenticate with it.
   HOLDFAST_PASSWORD: ${HOLDFAST_PASSWORD:?set HOLDFAST_PASSWORD}
 
 services:

@@ -2,12 +2,14 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
+import type { KeepaliveTarget } from '../../src/env/keepalive.ts'
 import type { Connection } from '../../src/env/network.ts'
 import { FrameSplitter, FrameType, makeFrame } from '../../src/replica/transport/frame.ts'
 import { Denial } from '../../src/replica/transport/peer-handshake.ts'
 import { RequestKind } from '../../src/replica/transport/request-kinds.ts'
 import { CLUSTER_KEY_FILE } from '../../src/server/access/cluster-key-file.ts'
 import { FAILURE_BURST } from '../../src/server/access/login-limiter.ts'
+import { startNode } from '../../src/server/node.ts'
 import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { PASSWORD, PeerCluster, receiveFrames } from './peer-cluster.ts'
 
@@ -127,6 +129,35 @@ test("a process at a stopped member's address receives nothing, and gains nothin
   await world.cluster.run(4_000)
   assert(received.length > 2, 'the members dialled the process that poses as an older release')
   assert.deepEqual(received.flat(), [])
+})
+
+test('the ticket of a keepalive connection allows only keepalives, and ends with its member connection', async () => {
+  const world = await PeerCluster.start('keepalives')
+  const [n1, n2] = world.members
+  const targets: KeepaliveTarget[] = []
+  const keepalive = {
+    add: (target: KeepaliveTarget) => {
+      targets.push(target)
+      return () => {}
+    },
+  }
+  n2.crash('reset', true)
+  n2.start((devices, options) => startNode({ ...devices, keepalive }, options))
+  await world.untilConnected()
+  const { hello, message } = targets.findLast(({ address }) => address.host === n1.host) ?? assert.fail()
+  const staysOpen = async (...frames: readonly Uint8Array[]): Promise<boolean> => {
+    const connection = world.attachStranger().connect(n1.peerAddress, { timeoutMs: 1_000 })
+    let isOpen = true
+    connection.handle({ onData: () => {}, onClose: () => void (isOpen = false) })
+    for (const frame of frames) connection.write(frame)
+    await world.cluster.run(6_000)
+    return isOpen
+  }
+  assert.equal(await staysOpen(hello, message, message), true)
+  assert.equal(await staysOpen(hello, REPORT), false)
+  n2.crash('reset', true)
+  await world.cluster.run(100)
+  assert.equal(await staysOpen(hello, message), false)
 })
 
 test('the password can be set and changed one node at a time, while a node joins', async () => {

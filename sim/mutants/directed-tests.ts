@@ -8,6 +8,7 @@ import { BACKUP_TESTS } from './backups.ts'
 import { FILTER_TESTS } from './filters.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
+import { PEER_ACCESS_TESTS } from './peer-access.ts'
 import { QUORUM_LOSS_TESTS } from './quorum-loss.ts'
 import { REBUILD_TESTS } from './rebuilds.ts'
 import { RECOVERY_TESTS } from './recoveries.ts'
@@ -74,6 +75,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   ...QUORUM_LOSS_TESTS,
   ...REPLACEMENT_TESTS,
   ...PARTIAL_FAILURE_TESTS,
+  ...PEER_ACCESS_TESTS,
   'deletion-overlooks-new-rows': {
     file: 'sim/regressions/cluster/lagging-delete.test.ts',
     title: 'a delete by filter through a lagging replica',

@@ -31,6 +31,7 @@ import { MOVE_MUTANTS } from './moves.ts'
 import type { Mutant } from './mutant.ts'
 import { OUTBOX_MUTANTS } from './outbox.ts'
 import { PARTIAL_FAILURE_MUTANTS } from './partial-failures.ts'
+import { PEER_ACCESS_MUTANTS } from './peer-access.ts'
 import { QUORUM_LOSS_MUTANTS } from './quorum-loss.ts'
 import { ELECTION_MUTANTS } from './raft-election.ts'
 import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
@@ -64,6 +65,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROWING_MUTANTS,
   ...READINESS_MUTANTS,
   ...PARTIAL_FAILURE_MUTANTS,
+  ...PEER_ACCESS_MUTANTS,
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...COLLECTION_SNAPSHOT_MUTANTS,

@@ -7,11 +7,11 @@ image:
   pullSecrets: []
 
 auth:
-  # A Secret with the key `password`. Set this or `password`.
+  # A Secret with the key `password`, which clients and new nodes authenticate with. Set this or `password`.
   existingSecret: ''
   password: ''
 
-# A Secret with ca.crt, tls.crt and tls.key; enables mutual TLS between nodes.
+# A Secret with ca.crt, tls.crt and tls.key; encrypts the traffic between nodes with mutual TLS.
 peerTlsSecret: ''
 # A Secret with tls.crt and tls.key; enables TLS on the client ports.
 clientTlsSecret: ''

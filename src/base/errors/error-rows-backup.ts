@@ -26,7 +26,7 @@ export const BACKUP_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 400,
-    what: 'The encryption key of the backup is missing or wrong.',
+    what: 'The encryption key of the backup is missing or wrong, or a node that has encrypted before has no key.',
     hint: 'Supply the original key with --key-file or HOLDFAST_BACKUP_KEY. The backup cannot be read without it.',
   },
   backupInProgress: {

@@ -80,8 +80,8 @@ export const NODE_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'Listening on a non-loopback address requires a password.',
-    hint: 'Set a password, or listen on 127.0.0.1.',
+    what: 'The node needs a password: it listens on a non-loopback address, or its data directory has had one or has users.',
+    hint: 'Set a password. The message names the alternatives.',
   },
   notSupported: {
     code: 9010,

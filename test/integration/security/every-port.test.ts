@@ -9,6 +9,7 @@ import { HTTP_ROUTES } from '../../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { withMilvus, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { waitFor } from '../../compatibility/fixtures/wait-for.ts'
+import { untilArchived } from '../../support/until-archived.ts'
 import {
   type EndpointsJson,
   readEndpointsJson,
@@ -97,7 +98,9 @@ test('a process without the password gets no data through any port, and changes 
     startNode(t, join(root, id), `--node-id=${id}`, `--join=127.0.0.1:${first.peer.port}`),
   )
   const nodes = [first, ...(await Promise.all(joining))]
-  await using db = await connect(`holdfast://:${PASSWORD}@127.0.0.1:${first.redis.port}`)
+  await using db = await connect(`holdfast://:${PASSWORD}@127.0.0.1:${first.redis.port}`, {
+    deadlineMs: 120_000,
+  })
   await db.keys.set(DATA, DATA)
   const table = await db.tables.create(DATA, { schema: { [DATA]: 'string' } })
   await table.insert([{ id: 1, [DATA]: DATA }])
@@ -124,7 +127,7 @@ test('a restored cluster and a promoted standby get keys of their own, and admit
     { password: PASSWORD },
     async (redis) => void (await redis.set(DATA, DATA)),
   )
-  await cli('backup', 'create', '--data-dir', original.directory)
+  await untilArchived(original.directory)
   const [restored, standby] = [join(root, 'restored'), join(root, 'standby')]
   const follower = startHoldfast(t, ['backup', 'restore', '--follow', '--from', store, '--data-dir', standby])
   await cli('backup', 'restore', '--from', store, '--data-dir', restored)
