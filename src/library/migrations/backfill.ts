@@ -292,7 +292,8 @@ class Backfill {
       ? typed.get(ids)
       : typed.query({ where: { and: [listed, ...conditions] } }))
     const startedMs = env.clock.monotonicMs()
-    const results = await mapRows(env, rows, step.signal, change)
+    // The function may edit its argument, so it gets a copy.
+    const results = await mapRows(env, rows, step.signal, (row) => change({ ...row }))
     const spentMs = env.clock.monotonicMs() - startedMs
     const changed: Row[] = []
     let keepsSelection = false

@@ -53,16 +53,11 @@ type Request = {
   /** Runs once the table refuses writes. */
   readonly beforeCopy?: () => Promise<void>
 }
-type Copy = {
-  readonly allowLoss: readonly string[]
+type Copy = Request & {
   /** The fields that the new definition lacks and `allowLoss` lists. */
   readonly omitted: readonly string[]
-  readonly transport: HandleTransport
   readonly plan: RebuildPlan
   readonly target: Collection
-  readonly options: CreateOptions
-  readonly transform: Transform | undefined
-  readonly rules: FieldRules | null
   readonly signal: AbortSignal
   readonly report: (rows: number) => void
 }
@@ -195,8 +190,7 @@ async function begin(request: Request, key: string, isNamed: boolean): Promise<R
 
 /** Returns false if it has skipped the rebuild, because the table has already had it. */
 async function rebuild(request: Request, named: string | undefined, step?: RunningStep): Promise<boolean> {
-  const { transport, get, options, transform, rules, settings, token } = request
-  const { onProgress, allowLoss = [] } = settings
+  const { transport, get, options, settings, token } = request
   // A call without a name has no transform either, so its options identify it.
   const key = digestOf(named ?? toWideJson([options, 'undefined']))
   const signal = AbortSignal.any([signalOf(settings), step?.signal].filter((one) => one !== undefined))
@@ -204,7 +198,7 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
   if (plan === null) return false
   const { source, staging, losses } = plan
   await underLease(transport, plan, token, async () => {
-    requireAllowed(plan, losses, allowLoss)
+    requireAllowed(plan, losses, settings)
     const { indexes = [], unique = [] } = options
     await transport.call('create', staging, {
       ...options,
@@ -215,22 +209,19 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
     const total = await transport.call('count', source, {})
     const report = (rows: number): void => {
       const progress: RowProgress = { collection: source, rows, total: Math.max(rows, total) }
-      onProgress?.(progress)
+      settings.onProgress?.(progress)
       step?.report(progress)
     }
     const sequence = await transport.call('rebuild.freeze', source, token)
     await request.beforeCopy?.()
+    const omitted = losses.flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? [])
     const copied = await copyRows({
-      transport,
+      ...request,
       plan,
-      options,
       target: get(staging, options),
-      transform,
-      rules,
       signal,
       report,
-      allowLoss,
-      omitted: losses.flatMap((loss) => /^field (.*)/.exec(loss)?.[1] ?? []),
+      omitted,
     })
     const stored = await transport.call('count', staging, {})
     if (stored !== copied && !plan.hasExpiry)
@@ -244,11 +235,8 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
   return true
 }
 
-function requireAllowed(
-  { source }: RebuildPlan,
-  losses: readonly string[],
-  allowed: readonly string[],
-): void {
+function requireAllowed({ source }: RebuildPlan, losses: readonly string[], settings: RebuildOptions): void {
+  const allowed = settings.allowLoss ?? []
   const refused = losses.filter((loss) => !allowed.includes(loss))
   if (refused.length > 0)
     throw new HoldfastError({
@@ -341,7 +329,7 @@ async function copyRows(copy: Copy): Promise<number> {
 }
 
 async function transformRows(
-  { transport, plan, options, transform, rules, signal, allowLoss }: Copy,
+  { transport, plan, options, transform, rules, signal, settings }: Copy,
   rows: Row[],
 ): Promise<Row[]> {
   const withDates = (stored: Row): Row => {
@@ -373,7 +361,7 @@ async function transformRows(
     for (const name of declared)
       if (row[name] === undefined && Object.hasOwn(stored, name)) row[name] = stored[name]
     // Without a schema, only the rows show which fields exist.
-    for (const name in stored) if (row[name] === undefined) requireAllowed(plan, [`field ${name}`], allowLoss)
+    for (const name in stored) if (row[name] === undefined) requireAllowed(plan, [`field ${name}`], settings)
     for (const name of plan.dateFields) if (name in row) row[name] = keepPrecision(row[name], stored[name])
     return row
   })
