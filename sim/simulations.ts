@@ -14,6 +14,7 @@ import { runLogSeed } from './log/log-schedule.ts'
 import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
 import { runQuorumLoss } from './quorum-loss/run-quorum-loss.ts'
+import { drawSchemaLoss, runSchemaLoss } from './quorum-loss/run-schema-loss.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
 import { copyKindsOf, runRecovery, SCENARIO_NAMES, type ScenarioName } from './recovery/run-recovery.ts'
 import { runSeed } from './seeds/run-seed.ts'
@@ -118,6 +119,7 @@ export async function runSimulation(name: SimulationName, seed: number, extra?: 
     }
     case 'quorum-loss':
       await runQuorumLoss(seed)
+      await runSchemaLoss(drawSchemaLoss(seed))
       return
     case 'cluster':
       await runSeed(seed, {

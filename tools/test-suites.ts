@@ -40,6 +40,7 @@ const SWEEPS = [
   'sim/quorum-loss/crash-sweep.test.ts',
   'sim/quorum-loss/loss-scenarios.test.ts',
   'sim/quorum-loss/run-quorum-loss.test.ts',
+  'sim/quorum-loss/schema-loss.test.ts',
   'sim/quorum-loss/switched-copies.test.ts',
   'sim/recovery/run-recovery.test.ts',
   'sim/seeds/access-scenarios.test.ts',

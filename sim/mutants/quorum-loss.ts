@@ -2,6 +2,7 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const PLANS = 'src/server/quorum-loss/plan-recovery.test.ts'
+const SCHEMAS = 'sim/quorum-loss/schema-loss.test.ts'
 const SCENARIOS = 'sim/quorum-loss/loss-scenarios.test.ts'
 
 export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
@@ -126,8 +127,38 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     source: 'the job publishes a table without the rows that the group has lost',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/quorum-loss/recovery-coordinator.ts', 'if (dataGroups.length > 0)', 'if (false)'),
+      edit(
+        'src/server/quorum-loss/recovery-coordinator.ts',
+        'await cancelTableCopies(this.#node, this.#tables)',
+        '[]',
+      ),
     ],
+  },
+  {
+    name: 'recovery-ignores-row-marks',
+    source: 'a table loses the values of a dropped field, and keeps a constraint that its rows violate',
+    isDirectedOnly: true,
+    edits: [
+      edit('src/server/quorum-loss/table-conflicts.ts', '(mark) => !hasReached(shard, mark)', '() => false'),
+    ],
+  },
+  {
+    name: 'recovery-ignores-unmarked-changes',
+    source: 'the same for the changes of release 0.11',
+    isDirectedOnly: true,
+    edits: [
+      edit(
+        'src/server/quorum-loss/table-conflicts.ts',
+        '...(await findUnmarkedChanges(table, shard, catalogMs))',
+        '...[]',
+      ),
+    ],
+  },
+  {
+    name: 'recovery-ignores-newer-rows',
+    source: 'a table serves rows under a definition that they have outlived',
+    isDirectedOnly: true,
+    edits: [edit('src/server/quorum-loss/table-conflicts.ts', 'return isNewer ?', 'return false ?')],
   },
   {
     name: 'recovery-without-padding',
@@ -188,6 +219,18 @@ export const QUORUM_LOSS_TESTS = {
     title: 'takes over no slots until the source has compared them again',
   },
   'restore-job-outlives-a-recovery': { file: SCENARIOS, title: 'a restore job whose rows a survivor lacks' },
+  'recovery-ignores-row-marks': {
+    file: SCHEMAS,
+    title: 'a survivor that lacks the writes on which a change relies',
+  },
+  'recovery-ignores-unmarked-changes': {
+    file: SCHEMAS,
+    title: 'a survivor that has missed changes without marks',
+  },
+  'recovery-ignores-newer-rows': {
+    file: SCHEMAS,
+    title: 'a catalog that has missed changes which a shard shows',
+  },
   'recovery-without-padding': { file: SCENARIOS, title: 'a replica with a corrupt log finishes its repair' },
   'history-outlives-a-recovery': {
     file: SCENARIOS,

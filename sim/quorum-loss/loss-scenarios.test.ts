@@ -174,7 +174,9 @@ test('a catalog that is behind the data groups follows their slots, and reuses n
     ],
   )
   const atRisk = findWritesAtRisk(world, plan)
-  await world.recover()
+  const [, id] = /^table (\d+) is not in the catalog/.exec(plan.refusals[0]?.reason ?? '') ?? assert.fail()
+  await world.recover(`ACCEPTLOSS ${id}`)
+  assert.deepEqual((await world.plan(`ACCEPTLOSS ${id}`)).acceptedTables, [], 'its rows are deleted')
   assert.equal(await world.settle('a new table', createAndInsert('n3', 'new')), 1)
   await world.settle('the writers stop', world.writes.stop())
   await checkWrites(world, atRisk)

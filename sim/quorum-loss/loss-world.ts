@@ -1,5 +1,6 @@
 /** A simulated cluster with backups, a log archive and writers, and the steps of losing nodes and recovering from it. */
 import assert from 'node:assert/strict'
+import type { Database } from '../../src/api/api.ts'
 import type { GroupId } from '../../src/base/ids.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/common/group-options.ts'
@@ -8,6 +9,7 @@ import { BALANCE_DEFAULTS } from '../../src/server/balance/balance-options.ts'
 import { startNode } from '../../src/server/node.ts'
 import type { NodeOptions } from '../../src/server/node-options.ts'
 import type { RecoveryProgress, RecoverySummary } from '../../src/server/quorum-loss/recovery-summary.ts'
+import { manifestObject } from '../../src/storage/backup/backup-objects.ts'
 import { MilvusClient } from '../cluster/milvus-client.ts'
 import { RedisClient } from '../cluster/redis-client.ts'
 import { type Scenario, startScenarioOn } from '../cluster/scenario.ts'
@@ -15,6 +17,7 @@ import { connectScenarioClient, type PlainReply } from '../cluster/scenario-clie
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode, type SimProgram } from '../cluster/sim-node.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
+import { attachApplication } from '../regressions/library/connect-scenario.ts'
 import { pollUntil } from '../seeds/settle.ts'
 import { SIM_SNAPSHOTS, SnapshotUser } from '../workloads/snapshot-user.ts'
 import { createSimClock, type SimClock } from '../world/clock.ts'
@@ -67,6 +70,7 @@ export class LossWorld {
   clusterId = ''
   #scenario: Scenario | null = null
   #calls = 0
+  #connect: ReturnType<typeof attachApplication> | null = null
 
   constructor({ seed, nodes, node, onLine }: LossOptions) {
     this.bucket = createSimObjectStore({
@@ -197,6 +201,34 @@ export class LossWorld {
     return this.until('the archive has a restore point', () =>
       this.live.some(({ running }) => (running?.status().backup?.archive?.restorableUntilMs ?? 0) > nowMs),
     )
+  }
+
+  /** Takes a backup, and waits until it is stored. */
+  async backUp(): Promise<void> {
+    const count = (): number =>
+      this.bucket.names().filter((name) => name.startsWith(manifestObject(''))).length
+    const before = count()
+    await this.call('HOLDFAST.BACKUP CREATE')
+    await this.until('the backup is stored', () => count() > before)
+    await this.cluster.run(500)
+  }
+
+  /** The `connect()` of an application. */
+  connect(hosts: string): Promise<Database> {
+    this.#connect ??= attachApplication(this.cluster, () => false)
+    return this.#connect(hosts)
+  }
+
+  /** Starts the first `count` lost nodes again, before a recovery has fenced them. */
+  async bringBack(count: number): Promise<void> {
+    this.cluster.network.heal()
+    const nodes = this.lost.splice(0, count)
+    for (const node of nodes) {
+      node.isDeclaredLost = false
+      node.start(this.program)
+      this.live.push(node)
+    }
+    await this.until('the nodes serve', () => nodes.every(({ running }) => running !== null))
   }
 
   /** The live nodes that vote in the group. */

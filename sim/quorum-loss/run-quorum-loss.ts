@@ -61,11 +61,22 @@ async function play(world: LossWorld, random: SimRandom, dataGroups: number): Pr
   await loseUnderWay(world, random, dataGroups + 1, snapshot)
   const plan = await world.plan(OPTIONS, random.pick(world.live))
   world.note(`plan: ${describePlan(plan)}`)
-  for (const { reason } of plan.refusals) assert.match(reason, /no surviving replica has received them/)
-  if (plan.refusals.length > 0) return 'refused'
+  // The control group may have lost the restore job, whose rows then belong to no table.
+  const unlisted = plan.refusals.flatMap(
+    ({ reason }) => /^table (\d+) is not in the catalog/.exec(reason)?.[1] ?? [],
+  )
+  if (plan.refusals.length > unlisted.length) {
+    for (const { reason } of plan.refusals) assert.match(reason, /no surviving replica has received them/)
+    return 'refused'
+  }
   if (plan.groups.length === 0) return 'kept its quorum'
   const atRisk = findWritesAtRisk(world, plan)
-  const steps = await recoverThroughCrashes(world, random, plan)
+  const steps = await recoverThroughCrashes(
+    world,
+    random,
+    plan,
+    [...unlisted.map((id) => `ACCEPTLOSS ${id}`), OPTIONS].join(' '),
+  )
   if (steps === null) return 'refused'
   const recoveredMs = world.clock.wallMs()
   const hasRivals = await bringBackLostNodes(world, random)
@@ -154,6 +165,7 @@ async function recoverThroughCrashes(
   world: LossWorld,
   random: SimRandom,
   plan: RecoverySummary,
+  options: string,
 ): Promise<readonly string[] | null> {
   const { cluster, live } = world
   const steps: string[] = []
@@ -174,7 +186,7 @@ async function recoverThroughCrashes(
     crashSoon(author !== undefined && random.chance(0.7) ? author : random.pick(live))
   }
   for (let commands = 1; ; commands++) {
-    const progress = await world.tryRecover(OPTIONS, random.pick(live))
+    const progress = await world.tryRecover(options, random.pick(live))
     steps.push(...(progress?.steps ?? []))
     if (progress?.state === 'done') break
     const isRestoring = plan.groups.some(({ backup }) => backup !== null)

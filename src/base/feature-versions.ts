@@ -174,4 +174,6 @@ export const FEATURE_VERSIONS = {
 
   /** The key with which members authenticate each other. From this version, a node with a password admits no peer without a proof. */
   clusterKey: 12,
+  /** A catalog change records the rows that it relies on, and a recovery from quorum loss can align a table with newer rows. */
+  rowMarks: 12,
 } as const

@@ -387,6 +387,9 @@ export function shardPrefix(shard: ByteString): ByteString {
   return SHARD_PREFIX + slotBytes(slotOfShard(shard)) + shard
 }
 
+/** The records of all shards. */
+export const SHARD_RECORDS: Pick<KeyRange, 'from' | 'to'> = { from: SHARD_PREFIX, to: `${META_PREFIX}x` }
+
 /** The length of the key's `shardPrefix`, or null if the record belongs to no shard. */
 export function shardPrefixLengthOf(key: ByteString): number | null {
   return key.startsWith(SHARD_PREFIX) ? SHARD_PREFIX.length + 2 + SHARD_ID_BYTES : null

@@ -115,6 +115,8 @@ export type RecoverRequest = {
   readonly lostNodes: readonly string[]
   /** Allows the restore of groups without a survivor. A null `url` means the node's `backup-to`. */
   readonly fromBackup: { readonly url: string | null } | null
+  /** The tables that are recovered although they disagree with the catalog, as the plan names them. */
+  readonly acceptedTables: readonly string[]
 }
 
 /** Each method replies with JSON, OK or an error. */

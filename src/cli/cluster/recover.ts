@@ -17,6 +17,7 @@ export type RecoverFlags = NodeFlags & {
   readonly lost?: readonly string[]
   readonly cluster?: string
   readonly fromBackup?: string | true
+  readonly acceptLoss?: readonly string[]
   readonly json?: true
 }
 
@@ -45,6 +46,11 @@ export async function recoverCluster(flags: RecoverFlags, context: CommandContex
 async function askPlan(target: NodeTarget, flags: RecoverFlags): Promise<RecoverySummary> {
   const answer = await askNode(target, ['HOLDFAST.RECOVER', 'PLAN', ...requestWords(flags)], PLAN_TIMEOUT_MS)
   const plan = JSON.parse(answer) as RecoverySummary
+  if (!Object.hasOwn(plan, 'acceptedTables'))
+    throw storageError('requestRefused', {
+      message: 'the node runs an earlier release, which does not compare the tables with the catalog',
+      hint: 'Restart the live nodes with this release, and repeat the command. They need no quorum for that.',
+    })
   const probes = await Promise.all(plan.lostNodes.map((node) => probe(node, plan.clusterId, target)))
   return { ...plan, refusals: [...plan.refusals, ...probes.flat()] }
 }
@@ -112,15 +118,16 @@ function interrupted(message: string): Error {
   })
 }
 
-function requestWords({ lost = [], fromBackup }: RecoverFlags): readonly string[] {
+function requestWords({ lost = [], fromBackup, acceptLoss = [] }: RecoverFlags): readonly string[] {
   const url = typeof fromBackup === 'string' ? [fromBackup] : []
-  return [...(fromBackup === undefined ? [] : ['FROMBACKUP', ...url]), 'LOST', ...lost]
+  const accepted = acceptLoss.flatMap((table) => ['ACCEPTLOSS', table])
+  return [...accepted, ...(fromBackup === undefined ? [] : ['FROMBACKUP', ...url]), 'LOST', ...lost]
 }
 
 function describeOutcome(plan: RecoverySummary, flags: RecoverFlags): string {
-  const { lost = [], fromBackup, cluster, user, passwordFile } = flags
+  const { lost = [], fromBackup, acceptLoss = [], cluster, user, passwordFile } = flags
   if (plan.refusals.length > 0) return 'Nothing was changed.\n'
-  if (plan.groups.length + plan.droppedGroups.length === 0)
+  if (plan.groups.length + plan.droppedGroups.length + plan.acceptedTables.length === 0)
     return plan.lostNodes
       .map(({ nodeId }) => `To remove ${nodeId}, run holdfast cluster remove-node ${nodeId}\n`)
       .join('')
@@ -133,6 +140,7 @@ function describeOutcome(plan: RecoverySummary, flags: RecoverFlags): string {
     ...(user === undefined ? [] : ['--user', user]),
     ...(passwordFile === undefined ? [] : ['--password-file', passwordFile]),
     ...(fromBackup === undefined ? [] : ['--from-backup', ...(fromBackup === true ? [] : [fromBackup])]),
+    ...(acceptLoss.length === 0 ? [] : ['--accept-loss', acceptLoss.join()]),
   ].map(quoteForShell)
   const named = lost.length === 0 ? [] : ['--lost', lost.join()]
   return (

@@ -14,9 +14,10 @@ export function renderPlan({
   groups,
   droppedGroups,
   healthyGroups,
+  acceptedTables,
   refusals,
 }: RecoverySummary): string {
-  const isNeeded = groups.length + droppedGroups.length > 0
+  const isNeeded = groups.length + droppedGroups.length + acceptedTables.length > 0
   const paragraphs = [
     [`cluster ${clusterId}`],
     ...groups.map((group) => describeGroup(group, nowMs)),
@@ -28,13 +29,17 @@ export function renderPlan({
       ? ['Running restore jobs and rebuilds will be cancelled.']
       : [],
     isNeeded || refusals.length > 0 ? [] : ['Every group has a quorum, so there is nothing to recover.'],
+    ...acceptedTables.map(({ reason, effects }) => [
+      `accepted: ${showText(reason)}`,
+      `  The recovery ${effects}.`,
+    ]),
     ...refusals.map(({ reason, alternative }) => [`refused: ${reason}`, `  ${alternative}`]),
   ]
   return paragraphs.map((lines) => (lines.length === 0 ? '' : `${lines.join('\n')}\n\n`)).join('')
 }
 
 function describeGroup(summary: LostGroupSummary, nowMs: number): readonly string[] {
-  const { group, survivor, backup, defective, slots, buckets, tables, rebuiltTables } = summary
+  const { group, survivor, backup, defective, slots, buckets, tables, changedTables, rebuiltTables } = summary
   const dated = (timeMs: number): string =>
     `${new Date(timeMs).toISOString()} (${showUptime(Math.max(0, nowMs - timeMs))} ago)`
   const rows: (readonly [string, string])[] = []
@@ -60,6 +65,13 @@ function describeGroup(summary: LostGroupSummary, nowMs: number): readonly strin
   const more = tables.length > TABLES_SHOWN_MAX ? ` and ${tables.length - TABLES_SHOWN_MAX} more` : ''
   if (tables.length > 0)
     rows.push(['tables', tables.slice(0, TABLES_SHOWN_MAX).map(showText).join(', ') + more])
+  if (changedTables.length > 0)
+    rows.push(['changed', `${changedTables.map(showText).join(', ')}: defined or altered after that time`])
+  for (const database of summary.migratedDatabases.map(showText))
+    rows.push([
+      'migrated',
+      `${database}: steps after that time count as done, but their rows in this group may be lost`,
+    ])
   for (const table of rebuiltTables.map(showText))
     rows.push([
       'rebuilt',

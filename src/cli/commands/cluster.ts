@@ -86,6 +86,11 @@ function addRecoveryCommands(
       '--from-backup [URL]',
       "restore groups without a survivor from the backups (default: the node's backup-to)",
     )
+    .option(
+      '--accept-loss <TABLE,TABLE>',
+      'recover these tables although the plan refuses them, with the effects that it lists',
+      (text: string, earlier: readonly string[] = []) => [...earlier, ...text.split(',')],
+    )
     .action(async (flags: RecoverFlags) => {
       const { recoverCluster } = await import('../cluster/recover.ts')
       finish(await recoverCluster(flags, context))

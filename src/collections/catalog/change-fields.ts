@@ -24,6 +24,7 @@ import {
   type Properties,
   type RemovedIndex,
   type SchemaChange,
+  type SkipChanges,
 } from './collections.ts'
 import { compoundIndexesOf, propertyOfIndex } from './compound-indexes.ts'
 import { constraintsOf, fieldsReadBy, keyOfOptions, mapOptions } from './constraints.ts'
@@ -40,6 +41,7 @@ export function changeSchema(
   updatedMs: number,
 ): Outcome {
   if (collection.id !== id) return refuse('collectionNotFound', 'the collection was renamed or dropped')
+  if (change.kind === 'skip') return put(collections, skipChanges(collection, change))
   if (change.kind === 'removeIndex') {
     if (isRemoved(collection, change.index)) return { collections }
     return put(collections, {
@@ -64,6 +66,17 @@ export function changeSchema(
   })
 }
 
+function skipChanges(collection: Collection, skipped: SkipChanges): Collection {
+  const constraints = constraintsOf(collection)
+  return {
+    ...collection,
+    schema: { ...collection.schema, revision: Math.max(nextRevision(collection), skipped.revision) },
+    constraints: { ...constraints, revision: Math.max(constraints.revision, skipped.constraintRevision) },
+    nextFieldId: Math.max(collection.nextFieldId, skipped.nextFieldId),
+    ...(skipped.hasUnknownPartition && { hasDroppedPartitions: true }),
+  }
+}
+
 export function isRemoved({ schema, removedIndexes = [] }: Collection, index: RemovedIndex): boolean {
   const idOf = (name: string): number | undefined => fieldNamed(schema, name)?.id
   const keyOf = (one: RemovedIndex): string =>
@@ -85,7 +98,7 @@ function refuseFixed(field: Field): string | null {
     : null
 }
 
-function isFixed(field: Field): boolean {
+export function isFixed(field: Field): boolean {
   const { isPartitionKey, isDynamic, type, analyzerParams } = field
   return isKeyField(field) || isPartitionKey || isDynamic || isVector(type) || analyzerParams !== undefined
 }

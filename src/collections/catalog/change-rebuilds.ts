@@ -120,6 +120,7 @@ export function refuseTemporary({ name, temporary }: Collection, change: Collect
 export function restorableDefinition({
   loadsOnUse: _loadsOnUse,
   copiedNext: _copiedNext,
+  rowMarks: _rowMarks,
   ...collection
 }: Collection): Collection {
   return withoutRebuild(collection)

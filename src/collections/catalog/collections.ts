@@ -66,7 +66,33 @@ export type FieldChange = { readonly field: number } & (
   | { readonly kind: 'validate' | 'abandon'; readonly since: number }
 )
 
-export type SchemaChange = FieldChange | { readonly kind: 'removeIndex'; readonly index: RemovedIndex }
+/** Raises a table's counters to the values that its shards have seen, after the control group has lost changes of the table. */
+export type SkipChanges = {
+  readonly kind: 'skip'
+  readonly revision: number
+  readonly constraintRevision: number
+  readonly nextFieldId: number
+  readonly hasUnknownPartition: boolean
+}
+
+export type SchemaChange =
+  FieldChange | SkipChanges | { readonly kind: 'removeIndex'; readonly index: RemovedIndex }
+
+/** A change that is valid only after the writes that preceded it (row-marks.ts). */
+export type RowMark = {
+  readonly kind: 'unique' | 'required' | 'droppedField' | 'droppedPartition' | 'expiry'
+  /** The ID of the constraint or the field, or else 0. */
+  readonly id: number
+  /** For each shard, its next sequence number and the logical time of its last write. */
+  readonly positions: readonly (readonly [next: number, writtenMs: number])[]
+}
+
+export type RowMarks = {
+  readonly marks: readonly RowMark[]
+  /** Changes up to this time, and rules up to this revision of the constraints, may have no mark. */
+  readonly unmarkedUntilMs: number
+  readonly unmarkedRevision: number
+}
 
 /** See schema-history.ts. */
 export type SchemaHistory = Partial<Pick<Collection, 'removedIndexes' | 'rebuildKeys' | 'createdMs'>> & {
@@ -106,6 +132,7 @@ export type Collection = {
   readonly rebuildKeys?: readonly string[]
   /** Set by the switch of a rebuild or a replacement: each shard's next sequence number when the copy was complete. */
   readonly copiedNext?: readonly number[]
+  readonly rowMarks?: RowMarks
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
   /**

@@ -13,6 +13,7 @@ import { notFound } from '../catalog/change-collections.ts'
 import { changeRebuild } from '../catalog/change-rebuilds.ts'
 import { type Collection, type Collections, collectionNamed, databaseNamed } from '../catalog/collections.ts'
 import { allocateCollectionId } from '../catalog/hash-tag.ts'
+import { NO_ROW_MARKS } from '../catalog/row-marks.ts'
 import { completeJob, isActive, type JobUpdate, newJob, updateJob } from '../jobs/job.ts'
 import type { ChangeContext, ChangeOf, RestoredCopy, SnapshotOutcome } from './snapshot-change.ts'
 import {
@@ -132,6 +133,7 @@ export function addRestored(
     database: job.target.database,
     name,
     loaded: null,
+    ...(context.marksRows === true && { rowMarks: NO_ROW_MARKS }),
     ...(context.loadsOnUse === true && { loadsOnUse: true }),
     restoredNext,
     ...(context.recordsSource === true && { restoredFrom: snapshot?.ownerId ?? descriptor.collection.id }),

@@ -72,6 +72,8 @@ export type ChangeContext = {
   readonly recordsSource?: boolean
   /** See `FEATURE_VERSIONS.loadsOnUse`. */
   readonly loadsOnUse?: boolean
+  /** See `FEATURE_VERSIONS.rowMarks`. */
+  readonly marksRows?: boolean
 }
 
 /** Everything in an outcome is written by one log entry. */

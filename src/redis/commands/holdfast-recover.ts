@@ -16,12 +16,17 @@ const subcommand = serverSubcommands({
   flags: ['admin', 'noscript', 'loading', 'stale', 'no_multi'],
 })
 
-/** Parses `[FROMBACKUP [<url>]] [LOST <node> ...]`. Returns null for anything else. */
-function parseRequest(args: readonly ByteString[]): RecoverRequest | null {
+/** Parses `[ACCEPTLOSS <table>]... [FROMBACKUP [<url>]] [LOST <node> ...]`. Returns null for anything else. */
+function parseRequest(words: readonly ByteString[]): RecoverRequest | null {
+  const acceptedTables: string[] = []
+  let args = words
+  for (; args.length > 1 && lowerCase(args[0] as ByteString) === 'acceptloss'; args = args.slice(2))
+    acceptedTables.push(bytesToUtf8(args[1] as ByteString))
   const at = args.findIndex((word) => lowerCase(word) === 'lost')
   const [option, url, ...more] = at < 0 ? args : args.slice(0, at)
   if (more.length > 0 || (option !== undefined && lowerCase(option) !== 'frombackup')) return null
   return {
+    acceptedTables,
     lostNodes: at < 0 ? [] : args.slice(at + 1).map(bytesToUtf8),
     fromBackup: option === undefined ? null : { url: url === undefined ? null : bytesToUtf8(url) },
   }
@@ -43,11 +48,11 @@ export const HOLDFAST_RECOVER: RedisCommandSpec = {
     subcommand('help', 2, '0.11.0', 'Lists the subcommands.', () =>
       helpReply('HOLDFAST.RECOVER', [
         [
-          'PLAN [FROMBACKUP [<url>]] [LOST <node> ...]',
+          'PLAN [ACCEPTLOSS <table>]... [FROMBACKUP [<url>]] [LOST <node> ...]',
           'Return the plan of a recovery as JSON. Changes nothing.',
         ],
         [
-          'START <cluster-id> [FROMBACKUP [<url>]] [LOST <node> ...]',
+          'START <cluster-id> [ACCEPTLOSS <table>]... [FROMBACKUP [<url>]] [LOST <node> ...]',
           'Start the recovery. Writes that only the lost nodes had are lost.',
         ],
         ['STATUS', 'Return the progress of the recovery that this node coordinates, as JSON.'],

@@ -12,6 +12,7 @@ import { toWideJson } from '../../base/json/wide-json.ts'
 import { type CatalogUpdate, entriesOf, headerOf } from '../../collections/catalog/catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from '../../collections/catalog/change.ts'
 import type { Collection, Collections } from '../../collections/catalog/collections.ts'
+import type { ReadPositions } from '../../collections/catalog/row-marks.ts'
 import { WordedError, type Wording } from '../../collections/request/library-wording.ts'
 import type { Group } from '../../replica/group/group.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
@@ -50,6 +51,8 @@ export type CatalogSources = {
   readonly replica: () => Pick<Group<ControlCommand, ControlReply>, 'peek'> | null
   /** `ids`: the collections that were created, changed or dropped. */
   readonly onChange: (ids: readonly number[]) => void
+  /** Reads the positions of the shards that the change relies on. Returns null, without a wait, if it relies on none. */
+  readonly readPositions?: (change: CollectionsChange) => Promise<ReadPositions> | null
 }
 
 export class CollectionCatalog {
@@ -163,11 +166,13 @@ export class CollectionCatalog {
         'invalid',
         `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
       )
+    const reading = this.#sources.readPositions?.(change) ?? null
     const reply = await this.#submit(
       {
         kind: 'changeCollections',
         change,
         setsScope: true,
+        ...(reading !== null && { read: await reading }),
         ...(collectionId === undefined ? {} : { collectionId }),
       },
       true,
@@ -250,7 +255,7 @@ export class CollectionCatalog {
   }
 }
 
-function updateIn(reply: ControlReply): CatalogUpdate {
+export function updateIn(reply: ControlReply): CatalogUpdate {
   if (reply.kind === 'collectionsUpdate') return reply
   assert(reply.kind === 'collections', `the control group answered ${reply.kind}`)
   return { since: null, header: headerOf(reply.collections), entries: entriesOf(reply.collections) }

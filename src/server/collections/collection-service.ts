@@ -26,6 +26,7 @@ import type { DiskPressure } from './compaction/shard-compaction.ts'
 import { DroppedCollections } from './dropped-collections.ts'
 import { ShardFeeds } from './feeds/shard-feeds.ts'
 import type { IndexCopies } from './index-copies/index-copies.ts'
+import { readPositions } from './mark-copy.ts'
 import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
@@ -96,6 +97,8 @@ export class CollectionService {
       router: () => routers()?.cluster ?? null,
       onChange: (ids) => this.feeds.update(ids),
       replica: () => groupHere(CONTROL_GROUP),
+      readPositions: (change) =>
+        readPositions(this.router, this.catalog.known, change, this.clusterVersion()),
     })
     this.router = new ShardRouter({
       clock,

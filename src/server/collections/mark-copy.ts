@@ -1,10 +1,13 @@
 /**
- * Records how far the copy of a rebuild or a replacement reaches, so that a recovery from quorum loss can tell whether a replica
- * has all of it (docs/internals/design/quorum-recovery.md#rebuilt-tables).
+ * Records how far the rows reach that a catalog change relies on, so that a recovery from quorum loss can tell whether a replica
+ * has all of them (docs/internals/design/quorum-recovery.md#tables).
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
+import type { CollectionsChange } from '../../collections/catalog/change.ts'
+import { type Collection, type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
+import { type ReadPositions, subjectOf } from '../../collections/catalog/row-marks.ts'
+import { millisecondsOf } from '../../collections/hybrid-time.ts'
 import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import type { ShardRouter } from './shard-router.ts'
@@ -29,4 +32,24 @@ export async function markCopy(
     ),
   )
   return { copiedNext: heads.map((head) => parseHeadReply(head)?.next ?? 0) }
+}
+
+/** Call before proposing a change in place. Returns null if the change relies on no rows. */
+export function readPositions(
+  router: Pick<ShardRouter, 'ask'>,
+  catalog: Collections,
+  change: CollectionsChange,
+  clusterVersion: number,
+): Promise<ReadPositions> | null {
+  if (clusterVersion < FEATURE_VERSIONS.rowMarks || subjectOf(change) === null || !('collection' in change))
+    return null
+  const table = collectionNamed(catalog, change.database, change.collection)
+  if (table === null) return null
+  const reads = Array.from({ length: table.shardCount }, async (_, number) => {
+    const head = parseHeadReply(
+      await router.ask(shardId({ collection: table.id, number }), [ShardStep.head], false),
+    )
+    return [head?.next ?? 0, millisecondsOf(head?.time ?? 0n)] as const
+  })
+  return Promise.all(reads).then((positions) => ({ collection: table.id, positions }))
 }

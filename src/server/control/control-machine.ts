@@ -33,6 +33,7 @@ import {
   type CatalogReply,
   readCatalog,
 } from '../../collections/catalog/read-catalog.ts'
+import { type ReadPositions, withRowMarks } from '../../collections/catalog/row-marks.ts'
 import { readWorkingSet, referencesOf, writeWorkingSet } from '../../collections/catalog/working-set.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import {
@@ -60,6 +61,7 @@ type ChangeCommand = {
   readonly setsScope?: true
   /** The collection that the change was authorized on. The change is refused if its name now refers to another. */
   readonly collectionId?: number
+  readonly read?: ReadPositions
 }
 type CollectionsCommand = ChangeCommand | CatalogQuery
 type CollectionsReply = CatalogReply | ({ readonly kind: 'refusedChange' } & Refusal)
@@ -156,7 +158,7 @@ function executeAccess(
 
 function change(
   view: MachineView,
-  { change: wanted, setsScope, collectionId }: ChangeCommand,
+  { change: wanted, setsScope, collectionId, read }: ChangeCommand,
   context: Context,
 ): Done<ControlReply> | Need {
   const { timeMs } = context
@@ -183,7 +185,11 @@ function change(
     context.machineVersion < FEATURE_VERSIONS.nameChanges
       ? outcome.collections
       : withFormerNames(before, outcome.collections, timeMs)
-  const changed = { ...after, version: before.version + 1 }
+  const marked =
+    context.machineVersion < FEATURE_VERSIONS.rowMarks
+      ? after
+      : withRowMarks(before, after, wanted, read, timeMs)
+  const changed = { ...marked, version: before.version + 1 }
   const grants =
     context.machineVersion < FEATURE_VERSIONS.boundGrants
       ? NO_GRANTS

@@ -105,6 +105,7 @@ function change(
     timeMs: toWallMs(timeMs, { clockOffsetMs }),
     ...(machineVersion >= FEATURE_VERSIONS.rowAges && { clockOffsetMs }),
     recordsSource: machineVersion >= FEATURE_VERSIONS.restoredFrom,
+    marksRows: machineVersion >= FEATURE_VERSIONS.rowMarks,
     loadsOnUse: machineVersion >= FEATURE_VERSIONS.loadsOnUse,
   }
   const outcome =

@@ -213,7 +213,7 @@ function nextFence(
   })
 }
 
-function replicasOf(reports: readonly NodeReport[], group: GroupId): readonly LiveReplica[] {
+export function replicasOf(reports: readonly NodeReport[], group: GroupId): readonly LiveReplica[] {
   return reports.flatMap(({ replicaId, nodeId, replicas }) =>
     replicas.filter((one) => one.group === group).map((one) => ({ ...one, replicaId, nodeId })),
   )

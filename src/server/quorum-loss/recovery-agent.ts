@@ -12,6 +12,7 @@ import {
   isCount,
   isString,
   listOf,
+  nullable,
   objectWith,
   oneOf,
   type Shape,
@@ -29,10 +30,13 @@ import {
   defectOf,
   NODE_REPORT_SHAPE,
   type NodeReport,
+  readTableCatalog,
   reportControl,
   reportReplica,
+  type TableCatalog,
 } from './replica-report.ts'
-import { type CopiedShard, findIncompleteCopies } from './switched-copies.ts'
+import { stateOfReplica } from './shard-facts.ts'
+import { answerFromState, type StateReply, type StateRequest } from './state-requests.ts'
 
 type ForceRequest = {
   readonly kind: 'force'
@@ -49,7 +53,8 @@ type ForceRequest = {
 
 export type AgentRequest =
   | { readonly kind: 'report' }
-  | { readonly kind: 'checkCopies'; readonly group: GroupId; readonly shards: readonly CopiedShard[] }
+  | { readonly kind: 'readTables' }
+  | StateRequest
   | { readonly kind: 'fence'; readonly fence: NodeFence }
   /** Deletes a defective replica of a group that is restored from a backup. */
   | { readonly kind: 'discard'; readonly attempt: number; readonly group: GroupId }
@@ -57,18 +62,24 @@ export type AgentRequest =
 
 export type AgentReply =
   | { readonly kind: 'report'; readonly report: NodeReport }
-  /** The IDs of the tables whose copy the replica lacks. */
-  | { readonly kind: 'incomplete'; readonly tables: readonly number[] }
+  | ({ readonly kind: 'catalog' } & TableCatalog)
+  | StateReply
   | { readonly kind: 'done' }
   /** `early`: the same request can succeed in a moment. */
   | { readonly kind: 'early' | 'failed'; readonly reason: string }
 
 export const PADDING_MAX = 65_536
 const ANSWER_TIMEOUT_MS = 5_000
+/** A catalog may have 128 MiB. */
+const CATALOG_TIMEOUT_MS = 60_000
 const DONE = { kind: 'done' } as const
 
+const SHARD_SHAPE = objectWith({ collection: isCount, number: integerBetween(0, 0xffff) })
 const REQUEST_SHAPE = anyOf([
-  { kind: oneOf(['report']) },
+  { kind: oneOf(['report', 'readTables']) },
+  { kind: oneOf(['readShard']), group: isCount, shard: SHARD_SHAPE },
+  { kind: oneOf(['listShards']), group: isCount, after: nullable(SHARD_SHAPE) },
+  { kind: oneOf(['summarizeBatches']), group: isCount, shard: SHARD_SHAPE, from: isCount, to: isCount },
   {
     kind: oneOf(['checkCopies']),
     group: isCount,
@@ -89,6 +100,10 @@ const REQUEST_SHAPE = anyOf([
 const REPLY_SHAPE = anyOf([
   { kind: oneOf(['report']), report: NODE_REPORT_SHAPE },
   { kind: oneOf(['incomplete']), tables: listOf(isCount) },
+  { kind: oneOf(['catalog']), tables: objectWith({ nextId: isCount }), restoring: listOf(isCount) },
+  { kind: oneOf(['shard']), writtenMs: isCount },
+  { kind: oneOf(['shards']), shards: listOf(SHARD_SHAPE), after: nullable(SHARD_SHAPE) },
+  { kind: oneOf(['batches']), fields: listOf(isCount), resumeAt: nullable(isCount) },
   { kind: oneOf(['done']) },
   { kind: oneOf(['early', 'failed']), reason: isString },
 ])
@@ -114,7 +129,7 @@ export class RecoveryAgent {
       kind: RequestKind.recovery,
       write: (writer) => writeJson(writer, request),
       read: (body) => (body === null ? silence : (readJson(body, REPLY_SHAPE) as AgentReply)),
-      timeoutMs: ANSWER_TIMEOUT_MS,
+      timeoutMs: request.kind === 'readTables' ? CATALOG_TIMEOUT_MS : ANSWER_TIMEOUT_MS,
       timeoutResult: silence,
     })
   }
@@ -126,8 +141,10 @@ export class RecoveryAgent {
       return { kind: 'failed', reason: 'it is starting or stopping' }
     try {
       if (request.kind === 'report') return { kind: 'report', report: await this.#report() }
-      if (request.kind === 'checkCopies') return await this.#checkCopies(request.group, request.shards)
+      if (request.kind === 'readTables')
+        return { kind: 'catalog', ...(await readTableCatalog(node.groupHere(CONTROL_GROUP))) }
       if (request.kind === 'fence') return await this.#fence(request.fence)
+      if (!('attempt' in request)) return await this.#readState(request)
       if (request.attempt !== node.fence.current.attempt) return overtaken()
       // The catalog must assign the group to its survivor first, or this node might delete or move the replica.
       const recorded = node.cluster.catalog?.recovery?.fence.attempt ?? 0
@@ -153,14 +170,16 @@ export class RecoveryAgent {
       responsive: transport.links.map(({ peer }) => peer).filter((peer) => transport.isResponsive(peer)),
       replicas,
       control: ofControl,
+      checksTables: true,
     }
   }
 
-  async #checkCopies(id: GroupId, shards: readonly CopiedShard[]): Promise<AgentReply> {
+  async #readState(request: StateRequest): Promise<AgentReply> {
+    const { group: id } = request
     const group = this.#node.groupHere(id)
     if (id === CONTROL_GROUP || group === null || defectOf(group, null) !== null)
       return { kind: 'failed', reason: `its replica of group ${id} has changed` }
-    return { kind: 'incomplete', tables: await findIncompleteCopies(group, shards) }
+    return await answerFromState(stateOfReplica(group), request)
   }
 
   async #fence(fence: NodeFence): Promise<AgentReply> {

@@ -11,28 +11,23 @@ import { StorageError, storageError, toStorageError } from '../../base/errors/er
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { isFenced } from '../../base/node-fence.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
-import type { Collections } from '../../collections/catalog/collections.ts'
 import { sleep } from '../../env/clock.ts'
 import type { RecoverRequest } from '../../redis/server-facts.ts'
 import { restoreEngineName } from '../../replica/lifecycle/open-group.ts'
 import type { RestorePlan } from '../archive/replay-plan.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { submitControl } from '../wiring/submit-control.ts'
+import { relaxTables } from './accept-loss.ts'
+import { TableCheck, type TableConflict } from './check-tables.ts'
 import type { LiveReplica, RecoveryRefusal } from './choose-survivor.ts'
 import { type ForcedCommand, recoverGroupCommand } from './forced-entries.ts'
 import { type LostGroup, planRecovery, type RecoveryPlan, type RefusedPlan } from './plan-recovery.ts'
 import { type AgentRequest, PADDING_MAX, RecoveryAgent } from './recovery-agent.ts'
-import { type RecoveryProgress, type RecoverySummary, summarizeGroups } from './recovery-summary.ts'
-import { lastOf, type ReplicaReport } from './replica-report.ts'
-import {
-  findIncompleteInBackup,
-  findNewestState,
-  installLostGroup,
-  loadLostGroup,
-  withBackups,
-} from './restore-lost-group.ts'
-import { copiedShards, refuseIncompleteCopies } from './switched-copies.ts'
-import { cancelTableCopies, findIncompleteRestores, type Tables } from './table-work.ts'
+import { fullName, type RecoveryProgress, type RecoverySummary, summarizeGroups } from './recovery-summary.ts'
+import { lastOf, type ReplicaReport, type TableCatalog } from './replica-report.ts'
+import { findNewestState, installLostGroup, loadLostGroup, withBackups } from './restore-lost-group.ts'
+import { nameOfConflict, refuseConflict, summarizeConflicts } from './table-refusals.ts'
+import { cancelTableCopies, eraseLeftovers, findIncompleteRestores, type Tables } from './table-work.ts'
 
 /** Exceeds the number of elections that the lost replicas can have held without a live one taking part. */
 const TERM_GAP = 2 ** 16
@@ -80,12 +75,16 @@ export class RecoveryCoordinator {
         groups: [],
         droppedGroups: [],
         healthyGroups: [],
+        acceptedTables: [],
         refusals: plan.refusals,
       }
     const { backups, refusals } = await this.#findSources(plan, request)
-    const { known } = this.#tables.catalog
-    refusals.push(...(await this.#checkCopies(plan, known, !plan.recovery.isControlLost)))
-    return { ...about, ...summarizeGroups(plan, known, backups), refusals }
+    const { catalog, conflicts } = await this.#checkTables(plan, request)
+    const journals = await new TableCheck(this.#node, this.#agent, plan).readJournals(catalog.tables)
+    const summaries = summarizeConflicts(conflicts, plan)
+    const acceptedTables = summaries.filter(({ table }) => request.acceptedTables.includes(table))
+    refusals.push(...refuseUnaccepted(conflicts, plan, request))
+    return { ...about, ...summarizeGroups(plan, catalog.tables, journals, backups), acceptedTables, refusals }
   }
 
   /** Starts a recovery in the background. Throws if `clusterId` is not this cluster's, or if one is running on this node. */
@@ -148,20 +147,17 @@ export class RecoveryCoordinator {
   ): Promise<void> {
     const draft = accepted(await this.#plan(request, restored))
     const recovered = new Set(first.groups.map(({ group }) => group))
+    let conflicts: readonly TableConflict[] = []
     if (draft.groups.length > 0 || draft.recovery.droppedGroups.length > 0) {
-      await this.#requireCopies(draft, this.#tables.catalog.known, !draft.recovery.isControlLost)
+      requireAccepted((await this.#checkTables(draft, request)).conflicts, draft, request)
       const plan = await this.#fence(run, draft, () => this.#plan(request, restored))
       await this.#record(run, plan)
       const dataGroups = plan.groups.filter(({ group }) => group !== CONTROL_GROUP)
-      if (dataGroups.length > 0) {
-        for (const work of await cancelTableCopies(this.#node, this.#tables))
-          this.#completed(run, `cancelled ${work}; start it again`)
-        // The local catalog may have lacked a switch. This read has all of them, and no further one can follow.
-        await this.#requireCopies(plan, await this.#tables.catalog.read(), true)
-      }
+      if (dataGroups.length > 0 || request.acceptedTables.length > 0)
+        conflicts = await this.#settleTables(run, plan, request)
       for (const lost of dataGroups) await this.#recoverDataGroup(run, plan, lost)
       for (const { group } of plan.groups) recovered.add(group)
-    }
+    } else if (request.acceptedTables.length > 0) conflicts = await this.#settleTables(run, draft, request)
     // Wait for the other groups too, because an interrupted recovery may just have forced them.
     await this.#untilServing(run, CONTROL_GROUP)
     const reply = await submitControl(this.#node.routers, { kind: 'read' }, false)
@@ -172,6 +168,7 @@ export class RecoveryCoordinator {
       for (const table of await findIncompleteRestores(this.#tables, catalog, group))
         this.#completed(run, `table ${table} has lost a part of its restore; drop it and restore it again`)
     }
+    await eraseLeftovers(this.#tables, catalog, recovered, conflicts)
   }
 
   /** Fences the lost nodes on all live nodes, and returns the plan that follows from their reports after that. */
@@ -301,36 +298,36 @@ export class RecoveryCoordinator {
     return sources
   }
 
-  /** Refuses each table that has switched to a copy of which a lost group has only a part. Skips a backup that is not loaded yet. */
-  async #checkCopies(
+  /** Compares the groups with the catalog of the control group's best replica. Skips a backup that is not loaded yet. */
+  async #checkTables(
     plan: RecoveryPlan,
-    tables: Collections,
-    canDrop: boolean,
-  ): Promise<readonly RecoveryRefusal[]> {
-    const refusals: RecoveryRefusal[] = []
-    // A lost node can return only while it is a member that no live node has fenced.
-    const canReturn = plan.control.catalog.nodes.some(({ replicaId }) =>
-      plan.live.every((node) => node.replicaId !== replicaId && !isFenced(node.fence, replicaId)),
-    )
-    for (const { group, survivor, hasSurvivor } of plan.groups) {
-      const shards = copiedShards(plan, tables, group)
-      if (survivor === null || shards.length === 0) continue
-      const reply = hasSurvivor
-        ? await this.#agent.ask(survivor.replicaId, { kind: 'checkCopies', group, shards })
-        : { tables: await findIncompleteInBackup(this.#node, group, shards) }
-      if (!('tables' in reply))
-        throw storageError('groupUnavailable', {
-          message: `node ${survivor.nodeId} cannot check its tables in group ${group}`,
-        })
-      const holder = `the ${hasSurvivor ? 'survivor' : 'backup'} of group ${group}`
-      refusals.push(...refuseIncompleteCopies(tables, reply.tables, holder, { canDrop, canReturn }))
-    }
-    return refusals
+    { acceptedTables }: RecoverRequest,
+  ): Promise<{ readonly catalog: TableCatalog; readonly conflicts: readonly TableConflict[] }> {
+    const check = new TableCheck(this.#node, this.#agent, plan)
+    const catalog = await check.readCatalog()
+    const mayBeNewer = plan.recovery.isControlLost ? () => true : selectTables(catalog, acceptedTables)
+    return { catalog, conflicts: await check.findConflicts(catalog, mayBeNewer) }
   }
 
-  async #requireCopies(plan: RecoveryPlan, tables: Collections, canDrop: boolean): Promise<void> {
-    const refusals = await this.#checkCopies(plan, tables, canDrop)
-    if (refusals.length > 0) throw refusalError(refusals)
+  /**
+   * Checks the tables again, and changes those whose loss is accepted. The first check may have read a replica that had not applied
+   * its whole log. This one has all changes, and no further one that relies on a lost group can follow.
+   */
+  async #settleTables(
+    run: Run,
+    plan: RecoveryPlan,
+    request: RecoverRequest,
+  ): Promise<readonly TableConflict[]> {
+    for (const work of await cancelTableCopies(this.#node, this.#tables))
+      this.#completed(run, `cancelled ${work}; start it again`)
+    const catalog = { tables: await this.#tables.catalog.read(), restoring: [] }
+    const check = new TableCheck(this.#node, this.#agent, plan)
+    const conflicts = await check.findConflicts(catalog, selectTables(catalog, request.acceptedTables))
+    requireAccepted(conflicts, plan, request)
+    await relaxTables(this.#tables, conflicts, plan.control.clusterVersion)
+    for (const { table, effects } of summarizeConflicts(conflicts, plan))
+      this.#completed(run, `accepted the loss in table ${table}, which ${effects}`)
+    return conflicts
   }
 
   #backupUrl(fromBackup: RecoverRequest['fromBackup']): string | null {
@@ -424,6 +421,30 @@ export class RecoveryCoordinator {
 function accepted(plan: RecoveryPlan | RefusedPlan): RecoveryPlan {
   if (plan.kind === 'refused') throw refusalError(plan.refusals)
   return plan
+}
+
+/** Selects the named tables by ID. An interrupted recovery may have forced the control group before it has changed them. */
+function selectTables({ tables }: TableCatalog, names: readonly string[]): ((id: number) => boolean) | null {
+  const named = tables.collections.filter((table) => names.includes(fullName(table))).map(({ id }) => id)
+  return names.length === 0 ? null : (id) => named.includes(id) || names.includes(String(id))
+}
+
+function refuseUnaccepted(
+  conflicts: readonly TableConflict[],
+  plan: RecoveryPlan,
+  { acceptedTables }: RecoverRequest,
+): readonly RecoveryRefusal[] {
+  const unaccepted = conflicts.filter((conflict) => !acceptedTables.includes(nameOfConflict(conflict)))
+  return summarizeConflicts(unaccepted, plan).map((summary) => refuseConflict(summary, plan))
+}
+
+function requireAccepted(
+  conflicts: readonly TableConflict[],
+  plan: RecoveryPlan,
+  request: RecoverRequest,
+): void {
+  const refusals = refuseUnaccepted(conflicts, plan, request)
+  if (refusals.length > 0) throw refusalError(refusals)
 }
 
 function refusalError(refusals: readonly RecoveryRefusal[]): StorageError {

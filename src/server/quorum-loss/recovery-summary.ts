@@ -12,6 +12,9 @@ import type { RecoveryRefusal } from './choose-survivor.ts'
 import type { RecoveryPlan } from './plan-recovery.ts'
 import { lastOf } from './replica-report.ts'
 
+/** A table that disagrees with the catalog. `effects` says what a recovery does to it if the operator accepts the loss. */
+export type ConflictSummary = { readonly table: string; readonly reason: string; readonly effects: string }
+
 export type LostGroupSummary = {
   readonly group: number
   /** Null if the group has no intact replica. Times are in milliseconds since the Unix epoch. */
@@ -32,7 +35,14 @@ export type LostGroupSummary = {
    * Such a table may also lose older rows. The catalog dates only a table's latest change, which may be a later one.
    */
   readonly rebuiltTables: readonly string[]
+  /** The `tables` whose definition has changed since the group's last surviving write. */
+  readonly changedTables: readonly string[]
+  /** The databases whose journal of migrations is in another group, and has recorded a step since then. */
+  readonly migratedDatabases: readonly string[]
 }
+
+/** The journal of a database's migrations. `writtenMs` is the logical time of its last write. */
+export type Journal = { readonly database: string; readonly group: GroupId; readonly writtenMs: number }
 
 export type RecoverySummary = {
   readonly clusterId: string
@@ -45,6 +55,8 @@ export type RecoverySummary = {
   readonly droppedGroups: readonly number[]
   /** The data groups that have a quorum. */
   readonly healthyGroups: readonly number[]
+  /** The tables that disagree with the catalog, and whose loss the operator has accepted. */
+  readonly acceptedTables: readonly ConflictSummary[]
   /** The recovery runs only if this is empty. */
   readonly refusals: readonly RecoveryRefusal[]
 }
@@ -61,6 +73,7 @@ export type RecoveryProgress = {
 export function summarizeGroups(
   { control, groups, recovery }: RecoveryPlan,
   collections: Collections,
+  journals: readonly Journal[],
   backups: ReadonlyMap<GroupId, RestorePlan>,
 ): Pick<RecoverySummary, 'lostNodes' | 'groups' | 'droppedGroups' | 'healthyGroups'> {
   const after = recover(control.catalog, recovery)
@@ -87,6 +100,11 @@ export function summarizeGroups(
       slots: record?.slots ?? [],
       buckets: record?.buckets ?? [],
       tables: tables.map(fullName),
+      changedTables: tables.filter(({ updatedMs }) => updatedMs >= keptUntilMs).map(fullName),
+      migratedDatabases: journals
+        .filter((one) => one.group !== group && one.writtenMs > keptUntilMs)
+        .map(({ database }) => database)
+        .filter((database) => tables.some((table) => table.database === database)),
       rebuiltTables: tables
         .filter(({ copiedNext, restoredNext }) => (copiedNext ?? restoredNext) === undefined)
         .filter(({ rebuildKeys, updatedMs }) => rebuildKeys !== undefined && updatedMs >= keptUntilMs)

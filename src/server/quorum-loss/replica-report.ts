@@ -15,6 +15,9 @@ import type { KeyValue } from '../../base/machine.ts'
 import { FENCE_SHAPE, type NodeFence } from '../../base/node-fence.ts'
 import { allSlotsOf, type Catalog, type GroupRecord, hasBuckets } from '../../cluster/catalog.ts'
 import { CATALOG_KEY, type Configuration } from '../../cluster/cluster-machine.ts'
+import { catalogOf } from '../../collections/catalog/catalog-records.ts'
+import type { Collections } from '../../collections/catalog/collections.ts'
+import { isActive } from '../../collections/jobs/job.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { decodeCommand } from '../../kv/command-codec.ts'
 import { moveProgressRange, readU64 } from '../../kv/record-keys.ts'
@@ -24,6 +27,7 @@ import { isVoter, type Membership } from '../../raft/membership.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
 import { decodePayload, lastVersion, payloadTimeMs } from '../../replica/log/entry-payload.ts'
+import { updateIn } from '../collections/collection-catalog.ts'
 import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
 import { predictCatalog } from '../control/predict-catalog.ts'
 import type { Machines } from '../machines.ts'
@@ -76,6 +80,8 @@ export type NodeReport = {
   readonly replicas: readonly ReplicaReport[]
   /** Null if the replica of the control group is defective, or has no catalog yet. */
   readonly control: ControlReport | null
+  /** Absent in the report of release 0.11, which answers only `checkCopies`. */
+  readonly checksTables?: true
 }
 
 const POSITION_SHAPE = objectWith({ term: isCount, index: isCount })
@@ -197,6 +203,22 @@ async function readInitialSlots(control: AnyGroup, catalog: Catalog): Promise<Co
     const buckets = ofBuckets.groups.find((one) => one.group === group)?.buckets ?? []
     return { group, slots: allSlotsOf({ ...record, slots, buckets }) }
   })
+}
+
+/** The catalog of tables, and the IDs under which restore jobs store rows that it does not list yet. */
+export type TableCatalog = { readonly tables: Collections; readonly restoring: readonly number[] }
+
+/** Reads the jobs first, so that a job which ends meanwhile has its table in the catalog. */
+export async function readTableCatalog(control: AnyGroup | null): Promise<TableCatalog> {
+  if (control === null) throw new Error('it has no replica of the control group')
+  const snapshots = await peekControl(control, { kind: 'readSnapshots', known: -1 })
+  const jobs = snapshots.kind === 'snapshots' ? (snapshots.state?.jobs ?? []) : []
+  const reply = await peekControl(control, { kind: 'readCollections', known: -1, mayScan: true })
+  const { header, entries } = updateIn(reply)
+  return {
+    tables: catalogOf(header, entries),
+    restoring: jobs.filter(isActive).map(({ collectionId }) => collectionId),
+  }
 }
 
 /** Reads the local state of the control group, which needs no quorum. */

@@ -28,7 +28,7 @@ import { refuseNewerBackup } from '../backup/saved-state.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
 import { MOVE_RECORDS, peekControl, type ReplicaReport, takenMovesIn } from './replica-report.ts'
-import { type CopiedShard, headKeyOf, incompleteTables } from './switched-copies.ts'
+import type { GroupState } from './shard-facts.ts'
 
 /** Runs `work` with the backups at `url`. */
 export async function withBackups<Result>(
@@ -117,18 +117,22 @@ export async function loadLostGroup(
   }
 }
 
-/** The IDs of the tables whose copy is incomplete in the scratch engine that `loadLostGroup` has filled. */
-export async function findIncompleteInBackup(
+/** Runs `read` on the scratch engine that `loadLostGroup` has filled. */
+export async function withRestoredState<Result>(
   { world }: NodeContext,
   group: GroupId,
-  shards: readonly CopiedShard[],
-): Promise<readonly number[]> {
+  read: (state: GroupState) => Promise<Result>,
+): Promise<Result> {
   const engine = await world.engines.open(restoreEngineName(group))
   try {
     const applied = await readApplied(engine)
     assert(applied !== null)
     const keys = makeEngineKeys(applied.epochs)
-    return incompleteTables(shards, await engine.getMany(shards.map((shard) => keys.of(headKeyOf(shard)))))
+    const range: GroupState['range'] = async ({ from, to, ...limits }) => {
+      const records = await engine.range({ ...limits, from: keys.of(from), to: keys.of(to) })
+      return records.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value }))
+    }
+    return await read({ range, appliedMs: applied.timeMs, unapplied: () => [] })
   } finally {
     await engine.close()
   }

@@ -1,13 +1,17 @@
-/** Keeps copies of tables from ending up incomplete when a data group loses its newest entries. */
+/** Ends or repeats the background work on tables whose progress a data group has lost with its newest entries. */
 import type { GroupId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import { isActive } from '../../collections/jobs/job.ts'
-import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
+import { parseDropped, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
+import { requestShardErasure } from '../collections/compaction/merge-record.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { submitControl } from '../wiring/submit-control.ts'
+import type { TableConflict } from './check-tables.ts'
 import { shardsIn } from './recovery-summary.ts'
+
+const DROPPED_BATCHES_MAX = 32
 
 export type Tables = Pick<CollectionService, 'catalog' | 'router'>
 
@@ -52,4 +56,26 @@ export async function findIncompleteRestores(
     }
   }
   return [...incomplete]
+}
+
+/**
+ * Erases the values that the catalog no longer describes. A recovered group may have lost the erasure of a dropped field, which only
+ * a loaded shard would repeat by itself, and no task deletes the rows of a table that the catalog does not list.
+ */
+export async function eraseLeftovers(
+  { catalog, router }: Tables,
+  cluster: Catalog,
+  recovered: ReadonlySet<GroupId>,
+  conflicts: readonly TableConflict[],
+): Promise<void> {
+  for (const table of catalog.withDroppedFields)
+    for (const number of [...recovered].flatMap((group) => shardsIn(cluster, table, group)))
+      await requestShardErasure(router, shardId({ collection: table.id, number }))
+  for (const conflict of conflicts) {
+    if (conflict.kind !== 'unlisted') continue
+    const drop = [ShardStep.drop, String(DROPPED_BATCHES_MAX)]
+    let removed: number | null = DROPPED_BATCHES_MAX
+    while (removed !== null && removed >= DROPPED_BATCHES_MAX)
+      removed = parseDropped(await router.ask(shardId(conflict.shard), drop, true))
+  }
 }

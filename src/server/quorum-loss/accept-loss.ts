@@ -1,0 +1,77 @@
+/**
+ * Changes the tables whose loss the operator has accepted, so that their rows break no rule of the catalog.
+ *
+ * Failure model: each conflict remains visible until its last change has applied, so a repeated recovery finishes the rest.
+ */
+import type { CollectionsChange } from '../../collections/catalog/change.ts'
+import { isFixed } from '../../collections/catalog/change-fields.ts'
+import { aliasesOf, type Collection, type SchemaChange } from '../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
+import { isInEffect, type MarkSubject } from '../../collections/catalog/row-marks.ts'
+import type { TableConflict } from './check-tables.ts'
+import { dropsTable } from './table-refusals.ts'
+import type { Tables } from './table-work.ts'
+
+/** Needs only the control group, so that a lost group never serves under the former definitions. */
+export async function relaxTables(
+  { catalog }: Tables,
+  conflicts: readonly TableConflict[],
+  clusterVersion: number,
+): Promise<void> {
+  const dropped = new Map(
+    conflicts.flatMap((one) =>
+      'table' in one && dropsTable(one, clusterVersion) ? [[one.table.id, one.table]] : [],
+    ),
+  )
+  for (const conflict of conflicts)
+    if ('table' in conflict && !dropped.has(conflict.table.id))
+      for (const change of changesFor(conflict)) await catalog.change(change, conflict.table.id)
+  for (const table of dropped.values()) {
+    const { id, database, name } = table
+    for (const alias of aliasesOf(catalog.known, table))
+      await catalog.change({ kind: 'dropAlias', database, alias: alias.name })
+    await catalog.change({ kind: 'dropCollection', database, collection: name }, id)
+  }
+}
+
+function changesFor(conflict: TableConflict): readonly CollectionsChange[] {
+  if (conflict.kind === 'unsupportedChange') return endRule(conflict.table, conflict.change)
+  if (conflict.kind !== 'newerRows') return []
+  const { table, rows } = conflict
+  const { revision, constraintRevision, nextFieldId, hasUnknownPartition, mayBreakRules } = rows
+  return [
+    ...(mayBreakRules ? rulesOf(table).flatMap((rule) => endRule(table, rule)) : []),
+    changeSchema(table, { kind: 'skip', revision, constraintRevision, nextFieldId, hasUnknownPartition }),
+  ]
+}
+
+function rulesOf(table: Collection): readonly MarkSubject[] {
+  const required = table.schema.fields.filter((field) => !isFixed(field))
+  return [
+    ...constraintsOf(table).unique.map(({ id }) => ({ kind: 'unique', id }) as const),
+    ...required.map(({ id }) => ({ kind: 'required', id }) as const),
+    { kind: 'expiry', id: 0 } as const,
+  ].filter((rule) => isInEffect(table, rule))
+}
+
+/** A drop is no rule, and cannot be undone. */
+function endRule(table: Collection, { kind, id }: MarkSubject): readonly CollectionsChange[] {
+  const named = { database: table.database, collection: table.name }
+  if (kind === 'unique') return [{ kind: 'constrain', ...named, id: table.id, change: { kind: 'drop', id } }]
+  if (kind === 'required') return [changeSchema(table, { kind: 'optional', field: id })]
+  if (kind !== 'expiry') return []
+  return [
+    {
+      kind: 'alterCollection',
+      ...named,
+      set: {},
+      remove: [EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY],
+      description: null,
+    },
+  ]
+}
+
+function changeSchema({ id, database, name }: Collection, change: SchemaChange): CollectionsChange {
+  return { kind: 'changeSchema', database, collection: name, id, change }
+}

@@ -1,0 +1,91 @@
+/** Words the conflicts between tables and their catalog for the operator. Pure. */
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { isFenced } from '../../base/node-fence.ts'
+import type { TableConflict } from './check-tables.ts'
+import type { RecoveryRefusal } from './choose-survivor.ts'
+import type { RecoveryPlan } from './plan-recovery.ts'
+import { type ConflictSummary, fullName } from './recovery-summary.ts'
+import { describeChange } from './table-conflicts.ts'
+
+/** The name that `--accept-loss` takes. A table that the catalog does not list has only its ID. */
+export function nameOfConflict(conflict: TableConflict): string {
+  return conflict.kind === 'unlisted' ? String(conflict.shard.collection) : fullName(conflict.table)
+}
+
+/** Whether accepting the conflict drops the table. Below cluster version 12, no change can align a table with newer rows. */
+export function dropsTable(conflict: TableConflict, clusterVersion: number): boolean {
+  return (
+    conflict.kind === 'newerRows' && (conflict.rows.isDropped || clusterVersion < FEATURE_VERSIONS.rowMarks)
+  )
+}
+
+/** Returns one item for each table. */
+export function summarizeConflicts(
+  conflicts: readonly TableConflict[],
+  { control }: RecoveryPlan,
+): readonly ConflictSummary[] {
+  return [...Map.groupBy(conflicts, nameOfConflict)].map(([table, ofTable]) => {
+    const distinct = (describe: (conflict: TableConflict) => string): readonly string[] => [
+      ...new Set(ofTable.map(describe)),
+    ]
+    return {
+      table,
+      reason: `table ${table} ${distinct(describeProblem).join('; it ')}`,
+      effects: distinct((conflict) => describeEffect(conflict, control.clusterVersion)).join(', and '),
+    }
+  })
+}
+
+export function refuseConflict(
+  { table, reason, effects }: ConflictSummary,
+  { control, live, recovery }: RecoveryPlan,
+): RecoveryRefusal {
+  // A lost node can return only while it is a member that no live node has fenced.
+  const canReturn = control.catalog.nodes.some(({ replicaId }) =>
+    live.every((node) => node.replicaId !== replicaId && !isFenced(node.fence, replicaId)),
+  )
+  const safe = canReturn ? 'Bring back one of the lost nodes, or restore' : 'Restore'
+  // A table can be dropped only while the control group has a quorum, and the catalog lists the table.
+  const canDrop = !recovery.isControlLost && !/^\d+$/.test(table)
+  const alternative = [
+    `${safe} the whole cluster from a backup.`,
+    ...(canDrop
+      ? ['Or drop the table, repeat the command, and restore the table from a snapshot or backup.']
+      : []),
+    `Or add --accept-loss ${table}, which ${effects}.`,
+  ]
+  return { reason, alternative: alternative.join(' ') }
+}
+
+function describeProblem(conflict: TableConflict): string {
+  const { holder } = conflict
+  switch (conflict.kind) {
+    case 'incompleteCopy':
+      return `was rebuilt or replaced, and ${holder} lacks rows of its new copy`
+    case 'unsupportedChange':
+      return `${describeChange(conflict.table, conflict.change)}, and ${holder} may lack earlier writes`
+    case 'newerRows':
+      return `was ${conflict.rows.isDropped ? 'dropped or rebuilt' : 'changed'} after the last entry of the control group's survivor, as ${holder} shows`
+    case 'repeatedDrop':
+      return `dropped the field ${conflict.field} and added it again, and the journal of migrations in ${holder} may lack that step`
+    case 'unlisted':
+      return `is not in the catalog, but ${holder} has rows of it: the table was dropped, or its creation is lost`
+  }
+}
+
+function describeEffect(conflict: TableConflict, clusterVersion: number): string {
+  if (dropsTable(conflict, clusterVersion)) return 'drops the table'
+  if (conflict.kind === 'unlisted') return 'deletes those rows'
+  if (conflict.kind === 'repeatedDrop')
+    return 'lets the next migration drop the field again, unless you edit that step first'
+  if (conflict.kind === 'incompleteCopy') return 'keeps only the rows that the new copy has'
+  if (conflict.kind === 'newerRows')
+    return `gives up the values of fields and partitions that the catalog lacks${conflict.rows.mayBreakRules ? ', makes the other fields optional and removes the unique constraints and the expiry rule' : ''}`
+  return {
+    unique: 'removes the unchecked constraint',
+    required: 'makes the unchecked field optional',
+    expiry: 'removes the expiry rule',
+    droppedField: 'erases the dropped values',
+    droppedPartition: "gives up the dropped partition's rows",
+  }[conflict.change.kind]
+}
