@@ -38,6 +38,7 @@ const SWEEPS = [
   'sim/moves/crash-sweep.test.ts',
   'sim/moves/run-moves.test.ts',
   'sim/quorum-loss/crash-sweep.test.ts',
+  'sim/quorum-loss/damaged-backups.test.ts',
   'sim/quorum-loss/loss-scenarios.test.ts',
   'sim/quorum-loss/run-quorum-loss.test.ts',
   'sim/quorum-loss/schema-loss.test.ts',

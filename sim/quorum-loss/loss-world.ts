@@ -204,11 +204,11 @@ export class LossWorld {
   }
 
   /** Takes a backup, and waits until it is stored. */
-  async backUp(): Promise<void> {
+  async backUp(options = ''): Promise<void> {
     const count = (): number =>
       this.bucket.names().filter((name) => name.startsWith(manifestObject(''))).length
     const before = count()
-    await this.call('HOLDFAST.BACKUP CREATE')
+    await this.call(`HOLDFAST.BACKUP CREATE ${options}`.trim())
     await this.until('the backup is stored', () => count() > before)
     await this.cluster.run(500)
   }

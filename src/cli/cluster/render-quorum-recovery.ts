@@ -55,6 +55,11 @@ function describeGroup(summary: LostGroupSummary, nowMs: number): readonly strin
       `writes after ${dated(backup.reachedMs)}; it will be that far behind the other groups`,
     ])
   }
+  if (summary.damagedBackup)
+    rows.push([
+      'skips',
+      `backup ${summary.damagedBackup.backup}, which is damaged: ${summary.damagedBackup.reason}`,
+    ])
   for (const { nodeId, reason } of defective)
     rows.push([backup === null ? 'unusable' : 'deletes', `the replica on ${nodeId}: ${reason}`])
   if (group === CONTROL_GROUP)

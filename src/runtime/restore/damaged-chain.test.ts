@@ -3,7 +3,11 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SharedStore } from '../../../sim/backup/shared-store.ts'
 import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
+import { createMemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
 import { SILENT_LOGGER } from '../../../sim/log/log-workload.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { Standby } from '../../server/archive/standby.ts'
+import { RestoredState } from '../../server/backup/restored-state.ts'
 import { referencedRuns } from '../../storage/backup/manifest.ts'
 import { PROOF_OBJECT, recordFindings } from '../../storage/backup/proof-record.ts'
 import { verifyRuns } from '../../storage/objects/run-reader.ts'
@@ -70,4 +74,27 @@ test('a restore does not fall back to an older state than that of a damaged back
   for (const name of objects.slice(-3)) shared.bucket.lose(name)
   const plan = await findRestore(shared.source, {}, NOW, true)
   assert.deepEqual([plan.manifest.name, plan.bypassed], [backups.at(-1)?.name, undefined])
+})
+
+test('a standby replays the archive on the chain before a damaged one', async () => {
+  const { shared, site, backups, sound } = await damagedChain()
+  const start = (): Standby => {
+    const world = { engines: createMemoryEngineStore(), clock: createSimClock(site.scenario.cluster.scheduler) }
+    return new Standby(shared.source, sound.clusterId, new RestoredState(world, shared.source, () => {}))
+  }
+  const standby = start()
+  await site.scenario.settle('a promotion', standby.catchUp(true))
+  assert.equal(standby.reachedMs, (await shared.plan(sound.clusterId)).reachedMs)
+
+  // Without the end of the archive, the damaged backups have writes that the standby lacks.
+  for (const name of shared.bucket
+    .names()
+    .filter((one) => one.startsWith('log/'))
+    .slice(-3))
+    shared.bucket.lose(name)
+  const behind = start()
+  await assert.rejects(site.scenario.settle('a promotion', behind.catchUp(true)), { name: 'backupDamaged' })
+  assert.ok(
+    sound.madeMs <= Number(behind.reachedMs) && Number(behind.reachedMs) < Number(backups.at(-1)?.madeMs),
+  )
 })

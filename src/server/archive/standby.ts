@@ -7,9 +7,10 @@
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { type StoredHeader, sequenceOf } from '../../storage/archive/archive-object.ts'
-import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
+import { listBackups, manifestObject, readManifest } from '../../storage/backup/backup-objects.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { checkKey } from '../../storage/backup/manifest.ts'
+import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../../storage/backup/proof-record.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { type RunSource, verifyRuns } from '../../storage/objects/run-reader.ts'
 import { newestBackup } from '../backup/backup-order.ts'
@@ -37,6 +38,8 @@ export class Standby {
   #backup: Manifest | null = null
   /** The error of a damaged object that no backup lets the standby skip yet. */
   #damage: StorageError | null = null
+  /** The errors of the backups that could not be loaded. Each rules out every backup that needs the same object. */
+  #backupDamage: readonly (Damage & { readonly error: StorageError })[] = []
   #idlePolls = 0
 
   constructor(source: RunSource, clusterId: string, state: RestoredState) {
@@ -53,13 +56,12 @@ export class Standby {
   async follow(clusterId: string): Promise<void> {
     if (clusterId === this.clusterId) return
     const archive = new Archive(this.#source, clusterId)
-    const plan = await planRestore(
-      archive,
-      manifestsOf(await listBackups(this.#source.store), clusterId),
-      NOW,
-    )
-    if (plan === null) throw storageError('backupNotFound', { message: 'it has no backup' })
-    await this.#load(plan.manifest)
+    const plan = await this.#withSoundBackup(async () => {
+      const found = await planRestore(archive, await this.#backups(clusterId), NOW)
+      if (found === null) throw storageError('backupNotFound', { message: 'it has no intact backup' })
+      await this.#load(found.manifest)
+      return found
+    })
     this.#archive = archive
     this.#damage = null
     if (plan.replay === null) this.#backup = plan.manifest
@@ -86,13 +88,21 @@ export class Standby {
    */
   async catchUp(isFinal = false): Promise<void> {
     const lists = ++this.#idlePolls % POLLS_PER_LISTING === 0 || isFinal
+    // The operator may have put a damaged object back, which matters only while it keeps the standby behind.
+    if (lists && (await this.#findSkippedBackup()) !== null) this.#backupDamage = []
+    await this.#withSoundBackup(() => this.#catchUp(lists, isFinal))
+    const skipped = await this.#findSkippedBackup()
+    if (skipped !== null) throw skipped
+  }
+
+  async #catchUp(lists: boolean, isFinal: boolean): Promise<void> {
     if (this.#damage !== null && !lists) throw this.#damage
     try {
       if (this.#damage === null) await this.#advance(lists)
       if (this.#damage !== null && !(await this.#skipDamage(this.#damage))) throw this.#damage
     } catch (error) {
       if (!(error instanceof StorageError) || error.name !== 'backupDamaged') throw error
-      if (error === this.#damage) throw error
+      if (error === this.#damage || error === this.#backupDamage.at(-1)?.error) throw error
       this.#damage = error
       if (!(await this.#skipDamage(error))) throw error
     }
@@ -180,8 +190,7 @@ export class Standby {
   /** Loads the newest backup if it has writes that the archive could not supply. */
   async #loadNewerBackup(): Promise<void> {
     const newest = newestBackup(await this.#backups(), NOW)
-    if (newest === undefined || newest.madeMs <= (this.reachedMs ?? 0)) return
-    if (this.reachedMs !== null && this.#point !== null && isBaseOf(newest, this.#point)) return
+    if (newest === undefined || !this.#lacksWritesOf(newest)) return
     await this.#load(newest)
     this.#backup = newest
   }
@@ -192,11 +201,56 @@ export class Standby {
     return !followsClockJump && (this.reachedMs ?? 0) > point.timeMs
   }
 
-  async #backups(): Promise<readonly Manifest[]> {
-    return manifestsOf(await listBackups(this.#source.store), this.#archive.clusterId)
+  /** Omits the backups that are known to be damaged. */
+  async #backups(clusterId: string = this.clusterId): Promise<readonly Manifest[]> {
+    const stored = await listBackups(this.#source.store)
+    const damaged = damageByBackup(stored, { ...NO_PROOF, damage: this.#backupDamage })
+    return manifestsOf(stored, clusterId).filter(({ name }) => !damaged.has(name))
   }
 
-  async #load({ name }: Manifest): Promise<void> {
+  /** Repeats `work` for as long as it finds a further damaged backup, which its next run then omits. */
+  async #withSoundBackup<Result>(work: () => Promise<Result>): Promise<Result> {
+    for (;;) {
+      const known = this.#backupDamage.length
+      try {
+        return await work()
+      } catch (error) {
+        if (this.#backupDamage.length === known) throw error
+      }
+    }
+  }
+
+  /** The error of a damaged backup that has writes which the standby lacks. If there is none, forgets all damage. */
+  async #findSkippedBackup(): Promise<StorageError | null> {
+    if (this.#backupDamage.length === 0) return null
+    const stored = await listBackups(this.#source.store)
+    const damaged = damageByBackup(stored, { ...NO_PROOF, damage: this.#backupDamage })
+    const skipped = manifestsOf(stored, this.clusterId).findLast(
+      (one) => damaged.has(one.name) && this.#lacksWritesOf(one),
+    )
+    const error = this.#backupDamage.find((one) => one === damaged.get(skipped?.name ?? ''))?.error ?? null
+    if (error === null) this.#backupDamage = []
+    return error
+  }
+
+  #lacksWritesOf(backup: Manifest): boolean {
+    if (backup.madeMs <= (this.reachedMs ?? 0)) return false
+    return this.reachedMs === null || this.#point === null || !isBaseOf(backup, this.#point)
+  }
+
+  async #load(backup: Manifest): Promise<void> {
+    try {
+      await this.#replaceState(backup)
+    } catch (error) {
+      const damage = damageOf(error, manifestObject(backup.name), 0)
+      // Damage that is already known did not rule this backup out, so another run would fail in the same way.
+      if (!this.#backupDamage.some(({ object }) => object === damage.object))
+        this.#backupDamage = [...this.#backupDamage, { ...damage, error: error as StorageError }]
+      throw error
+    }
+  }
+
+  async #replaceState({ name }: Manifest): Promise<void> {
     const { manifest, bytes } = await readManifest(this.#source.store, name)
     checkKey(manifest, bytes, this.#source.codec.key)
     refuseNewerBackup(manifest)

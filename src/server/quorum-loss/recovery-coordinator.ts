@@ -14,6 +14,8 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
 import type { RecoverRequest } from '../../redis/server-facts.ts'
 import { restoreEngineName } from '../../replica/lifecycle/open-group.ts'
+import { manifestObject } from '../../storage/backup/backup-objects.ts'
+import { type Damage, damageOf } from '../../storage/backup/proof-record.ts'
 import type { RestorePlan } from '../archive/replay-plan.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { submitControl } from '../wiring/submit-control.ts'
@@ -25,7 +27,13 @@ import { type LostGroup, planRecovery, type RecoveryPlan, type RefusedPlan } fro
 import { type AgentRequest, PADDING_MAX, RecoveryAgent } from './recovery-agent.ts'
 import { fullName, type RecoveryProgress, type RecoverySummary, summarizeGroups } from './recovery-summary.ts'
 import { lastOf, type ReplicaReport, type TableCatalog } from './replica-report.ts'
-import { findNewestState, installLostGroup, loadLostGroup, withBackups } from './restore-lost-group.ts'
+import {
+  findNewestState,
+  installLostGroup,
+  loadLostGroup,
+  losesNothing,
+  withBackups,
+} from './restore-lost-group.ts'
 import { nameOfConflict, refuseConflict, summarizeConflicts } from './table-refusals.ts'
 import { cancelTableCopies, eraseLeftovers, findIncompleteRestores, type Tables } from './table-work.ts'
 
@@ -45,6 +53,8 @@ export class RecoveryCoordinator {
   readonly #node: NodeContext
   readonly #tables: Tables
   readonly #agent: RecoveryAgent
+  /** The damage that this node's recoveries have met in backups, until one of them succeeds. */
+  #damage: readonly Damage[] = []
   #run: Run | null = null
   #running: Promise<void> | null = null
 
@@ -103,7 +113,10 @@ export class RecoveryCoordinator {
     this.#run = run
     this.#running = this.#recover(run, request)
       .then(
-        () => Object.assign(run, { state: 'done' }),
+        () => {
+          run.state = 'done'
+          this.#damage = []
+        },
         (thrown: unknown) => Object.assign(run, { state: 'failed', error: this.#explain(run, thrown) }),
       )
       .then(() => {
@@ -290,7 +303,9 @@ export class RecoveryCoordinator {
       else if (isGateway) alternative = 'Send the command to a data node, which then restores the group.'
       const found =
         alternative === null
-          ? await withBackups(node, url as string, (source) => findNewestState(node, source, group))
+          ? await withBackups(node, url as string, (source) =>
+              findNewestState(node, source, group, this.#damage),
+            )
           : { reason, alternative }
       if ('reason' in found) sources.refusals.push(found)
       else sources.backups.set(group, found)
@@ -335,6 +350,7 @@ export class RecoveryCoordinator {
     return world.backups === undefined ? null : (fromBackup?.url ?? options.backup?.to ?? null)
   }
 
+  /** If the backup is damaged, loads an older one instead, but only if the archive then restores as much as the plan has promised. */
   async #load(
     run: Run,
     request: RecoverRequest,
@@ -342,14 +358,35 @@ export class RecoveryCoordinator {
     backup: RestorePlan,
   ): Promise<ReplicaReport> {
     const node = this.#node
-    const report = await withBackups(node, this.#backupUrl(request.fromBackup) as string, (source) =>
-      loadLostGroup(node, source, group, backup, ({ phase, done, total }) => {
-        this.#throwIfStopping()
-        run.activity = `restoring group ${group} from the ${phase}: ${Math.floor((100 * done) / total)}%`
-      }),
-    )
-    this.#completed(run, `loaded group ${group} from backup ${backup.manifest.name}`)
-    return report
+    return await withBackups(node, this.#backupUrl(request.fromBackup) as string, async (source) => {
+      const failed = new Set<string>()
+      for (let plan = backup; ; ) {
+        const { name } = plan.manifest
+        try {
+          const report = await loadLostGroup(node, source, group, plan, ({ phase, done, total }) => {
+            this.#throwIfStopping()
+            run.activity = `restoring group ${group} from the ${phase}: ${Math.floor((100 * done) / total)}%`
+          })
+          this.#completed(run, `loaded group ${group} from backup ${name}`)
+          return report
+        } catch (error) {
+          const damage = damageOf(error, manifestObject(name), node.world.clock.wallMs())
+          this.#damage = [...this.#damage.filter(({ object }) => object !== damage.object), damage]
+          const older = await findNewestState(node, source, group, this.#damage)
+          if ('reason' in older || failed.add(name).has(older.manifest.name)) throw error
+          if (!losesNothing(older, backup))
+            throw refusalError([
+              {
+                reason: `backup ${name} is damaged, and backup ${older.manifest.name} has fewer writes: ${damage.message}`,
+                alternative:
+                  'Repeat the command on this node without --cluster, to see and confirm the plan for the older backup.',
+              },
+            ])
+          this.#completed(run, `backup ${name} is damaged: ${damage.message}`)
+          plan = older
+        }
+      }
+    })
   }
 
   #untilServing(run: Run, group: GroupId): Promise<void> {

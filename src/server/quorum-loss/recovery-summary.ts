@@ -25,6 +25,8 @@ export type LostGroupSummary = {
   } | null
   /** The backup that replaces a group without a survivor. It has every write that was acknowledged before `reachedMs`. */
   readonly backup: { readonly name: string; readonly usesArchive: boolean; readonly reachedMs: number } | null
+  /** A later backup that is not used, because it is damaged. */
+  readonly damagedBackup: RestorePlan['bypassed'] | null
   readonly defective: readonly { readonly nodeId: string; readonly reason: string }[]
   /** What may lose writes. A table is named as `database.table`. */
   readonly slots: GroupRecord['slots']
@@ -94,6 +96,7 @@ export function summarizeGroups(
         backup === undefined
           ? null
           : { name: backup.manifest.name, usesArchive: backup.replay !== null, reachedMs: backup.reachedMs },
+      damagedBackup: backup?.bypassed ?? null,
       defective: replicas.flatMap(({ nodeId, defect }) =>
         defect === null ? [] : { nodeId, reason: defect.reason },
       ),

@@ -19,7 +19,9 @@ import { adoptGroup } from '../../replica/lifecycle/restore-group.ts'
 import { makeEngineKeys } from '../../replica/state/engine-records.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
-import { manifestsOf } from '../../storage/backup/retention.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import { type Damage, damageByBackup, NO_PROOF, readProof } from '../../storage/backup/proof-record.ts'
+import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { planRestore, type RestorePlan } from '../archive/replay-plan.ts'
 import { revisionChange } from '../backup/restore-node.ts'
@@ -48,27 +50,67 @@ export async function withBackups<Result>(
   }
 }
 
-/** Finds the group's newest restorable state in the history that the cluster writes. Another history may hold another past. */
+/**
+ * Finds the group's newest restorable state in the history that the cluster writes. Another history may hold another past. Skips the
+ * backups in which the group's objects are damaged, according to the proof record or to `found`.
+ */
 export async function findNewestState(
   node: NodeContext,
   source: RunSource,
   group: GroupId,
+  found: readonly Damage[],
 ): Promise<RestorePlan | RecoveryRefusal> {
   const control = node.groupHere(CONTROL_GROUP)
   const reply = control && (await peekControl(control, { kind: 'readHistory' }))
   const record = reply?.kind === 'history' ? reply.record : null
   const history = record?.clusterId === node.clusterId ? record.id : (node.clusterId as string)
-  const backups = manifestsOf(await listBackups(source.store), history)
-  const plan = await planRestore(new Archive(source, history), backups, Number.POSITIVE_INFINITY, {
-    nowMs: node.world.clock.wallMs(),
-  })
-  if (plan === null || !(plan.replay?.groups ?? plan.manifest.groups.map((one) => one.group)).includes(group))
+  const stored = await listBackups(source.store)
+  // A restore must work without the record, for example with credentials that cover only the backups and the archive.
+  const { damage } = await readProof(source.store).catch(() => NO_PROOF)
+  const damaged = damageByBackup(
+    stored.map((backup) => withOnly(group, backup)),
+    { ...NO_PROOF, damage: [...damage, ...found] },
+  )
+  const backups = manifestsOf(stored, history)
+  const planFrom = async (candidates: readonly Manifest[]): Promise<RestorePlan | null> => {
+    const options = { nowMs: node.world.clock.wallMs() }
+    const plan = await planRestore(
+      new Archive(source, history),
+      candidates,
+      Number.POSITIVE_INFINITY,
+      options,
+    )
+    const groups = plan?.replay?.groups ?? plan?.manifest.groups.map((one) => one.group)
+    return groups?.includes(group) === true ? plan : null
+  }
+  const newest = await planFrom(backups)
+  const reason = newest && damaged.get(newest.manifest.name)?.message
+  const sound = reason ? await planFrom(backups.filter(({ name }) => !damaged.has(name))) : null
+  // If no backup is sound, try the damaged one, because the operator may have put its object back.
+  const plan =
+    newest && reason && sound ? { ...sound, bypassed: { backup: newest.manifest.name, reason } } : newest
+  if (plan === null)
     return {
       reason: `${source.store.location} has no backup of group ${group} in history ${history}`,
       alternative: 'Name another location with --from-backup URL, or bring back one of the lost nodes.',
     }
   refuseNewerBackup(plan.manifest)
   return plan
+}
+
+function withOnly(group: GroupId, backup: StoredBackup): StoredBackup {
+  const { manifest } = backup
+  return {
+    ...backup,
+    manifest: manifest && { ...manifest, groups: manifest.groups.filter((one) => one.group === group) },
+  }
+}
+
+/** Whether `plan` restores every write that `other` does. */
+export function losesNothing(plan: RestorePlan, other: RestorePlan): boolean {
+  return (
+    plan.reachedMs >= other.reachedMs || (other.replay !== null && plan.replay?.last === other.replay.last)
+  )
 }
 
 /** Loads the group's state into its scratch engine, and describes it as a replica. `onProgress` may throw to cancel. */
