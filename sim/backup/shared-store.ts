@@ -17,6 +17,7 @@ import { connectScenarioClient, type PlainReply } from '../cluster/scenario-clie
 import { createSimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode, SimProgram } from '../cluster/sim-node.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
+import { SIM_SNAPSHOTS } from '../workloads/snapshot-user.ts'
 import { WALL_START_MS } from '../world/clock.ts'
 import { SYNC_COMPRESSION } from './sync-compression.ts'
 
@@ -46,6 +47,7 @@ type Origin = {
   readonly archives?: boolean
   readonly backsUp?: boolean
   readonly backsUpAtStop?: boolean
+  readonly holdClusterVersion?: number | null
 }
 
 export class SharedStore {
@@ -82,6 +84,8 @@ export class SharedStore {
       node: {
         logSegmentBytes: SEGMENT_BYTES,
         dataGroups: 1,
+        snapshots: SIM_SNAPSHOTS,
+        holdClusterVersion: origin.holdClusterVersion ?? null,
         backup: backsUp ? scheduled : NO_SCHEDULE,
       },
     })

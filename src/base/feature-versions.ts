@@ -176,4 +176,6 @@ export const FEATURE_VERSIONS = {
   clusterKey: 12,
   /** A catalog change records the rows that it relies on, and a recovery from quorum loss can align a table with newer rows. */
   rowMarks: 12,
+  /** The record of the folder that the cluster's history writes in a snapshot store. */
+  snapshotFolders: 12,
 } as const

@@ -167,7 +167,7 @@ export class NodeParts implements RunningNode {
     this.#space.watchCollections(this.#collections)
     this.#warmUp = new VoterWarmUp(world, this.#collections.warmth)
     this.#replicaMoves = new ReplicaMoveProgress(world.clock, this.#warmUp)
-    node.snapshots = wireCollectionSnapshots(node, this.#collections, this.#space.monitor)
+    node.snapshots = wireCollectionSnapshots(node, this.#collections, this.#space.monitor, this.#logSource)
     this.snapshots = node.snapshots.api
     this.#recovery = new RecoveryCoordinator(node, this.#collections)
     this.#redis = wireRedis(node, {

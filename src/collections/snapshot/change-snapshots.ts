@@ -63,6 +63,13 @@ export function changeSnapshots(
       return updateRestore(context, change.job, change.update)
     case 'publish':
       return publishRestore(context, change)
+    case 'claimFolder':
+      return {
+        state:
+          change.folder.serial === (state.folder?.serial ?? 0) + 1
+            ? { ...state, folder: change.folder }
+            : state,
+      }
     case 'expire':
       return { state: expire(state, timeMs, change.keepDroppedMs) }
     default: {

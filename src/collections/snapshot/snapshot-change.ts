@@ -1,4 +1,5 @@
 /** The commands that change the snapshot state. Each may be applied more than once, and late. */
+
 import type { ByteString } from '../../base/bytes.ts'
 import type { Refusal } from '../catalog/change.ts'
 import type { Collections } from '../catalog/collections.ts'
@@ -9,6 +10,7 @@ import type {
   CollectionSnapshotState,
   ExportResult,
   RestoreJob,
+  SnapshotFolder,
 } from './snapshot-state.ts'
 
 /** Changes that allocate an id. `request` is unique, and identifies duplicates. */
@@ -58,6 +60,8 @@ export type SnapshotChange =
   | ({ readonly kind: 'publish'; readonly job: number; readonly epoch: number } & RestoredCopy)
   | { readonly kind: 'replace'; readonly job: number; readonly epoch: number; readonly step: ReplacementStep }
   | { readonly kind: 'expire'; readonly keepDroppedMs: number }
+  /** A compare-and-swap: ignored unless the record has the next serial number. */
+  | { readonly kind: 'claimFolder'; readonly folder: SnapshotFolder }
 
 export type ChangeOf<Kind extends SnapshotChange['kind']> = Extract<SnapshotChange, { readonly kind: Kind }>
 

@@ -12,7 +12,7 @@ export type QualifiedName = { readonly database: string; readonly collection: st
 
 /** Identifies the objects of a committed snapshot. */
 export type ExportResult = {
-  /** The cluster that owns the objects. A cluster restored from a backup inherits records, but not ownership. */
+  /** The ID of the folder that has the objects. A restored or copied cluster inherits records, but not the folder. */
   readonly clusterId: string
   /** SHA-256 of the root manifest. */
   readonly digest: string
@@ -93,7 +93,26 @@ export type RestoreJob = Job & {
   readonly clockOffsetMs?: number
 }
 
+/** The folder that one history of a cluster writes in a shared store (docs/internals/formats/collection-snapshots.md#folders). */
+export type SnapshotFolder = {
+  /** The cluster that wrote the record. It differs from the current one after a restore. */
+  readonly clusterId: string
+  readonly id: string
+  /** Rises by one with each claim. */
+  readonly serial: number
+  /** One random token for each of the latest claims, newest first. */
+  readonly tokens: readonly string[]
+  /** The members' data directories. */
+  readonly directories: readonly {
+    readonly replica: number
+    readonly id: string
+    readonly fileIds: readonly string[]
+  }[]
+}
+
 export type CollectionSnapshotState = {
+  /** Absent until the first claim. The folder then has the cluster's ID. */
+  readonly folder?: SnapshotFolder
   /** Increases with every change. */
   readonly version: number
   /** The next id to allocate. Snapshots, pins and jobs share this counter. */

@@ -94,6 +94,12 @@ export class LogSource {
     )
   }
 
+  /** This node's report, and then those of its reachable peers. Empty if this node cannot inspect its directory. */
+  async directories(): Promise<readonly DirectoryReport[]> {
+    const own = await this.#world.directory()
+    return own === null ? [] : [own, ...(await this.peerDirectories())]
+  }
+
   stop(): void {
     this.#isStopped = true
     for (const cancel of this.#pending) cancel()

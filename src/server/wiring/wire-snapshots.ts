@@ -1,5 +1,6 @@
 /** Connects a node's snapshot service to its collections, the control group and the object stores. */
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { LogSource } from '../archive/log-source.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import { countRows } from '../collections/service/row-counts.ts'
 import { SNAPSHOT_DEFAULTS } from '../collections/snapshots/snapshot-options.ts'
@@ -11,6 +12,7 @@ export function wireCollectionSnapshots(
   node: NodeContext,
   collections: CollectionService,
   storage: StorageMonitor,
+  logSource: LogSource,
 ): CollectionSnapshotService {
   const { clock, random, logger, backups, measurements } = node.world
   const { reader, router, clusterVersion } = collections
@@ -24,6 +26,8 @@ export function wireCollectionSnapshots(
     key: node.options.backup?.key ?? null,
     isKeyMissing: node.options.backup?.isKeyMissing === true,
     collections: collections.catalog,
+    members: () => node.cluster.members,
+    directories: () => logSource.directories(),
     cuts: node.cuts,
     router,
     clusterVersion,

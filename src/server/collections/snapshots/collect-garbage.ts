@@ -1,12 +1,11 @@
 /**
- * Deletes the objects in this cluster's snapshot directory that nothing references.
+ * Deletes the objects in this cluster's snapshot folder that nothing references.
  *
  * It lists objects first and then reads the garbage collection roots (the snapshot catalog) linearizably. An export claims
  * its epoch before it writes, so the roots account for every listed object, and an unreferenced object never becomes
  * referenced. Any node may therefore collect at any time.
  *
- * Failure model: fails closed. If a manifest cannot be read, or the store is newer than the roots, the reference index is
- * incomplete and nothing is deleted.
+ * Failure model: fails closed. If a manifest cannot be read, the reference index is incomplete and nothing is deleted.
  */
 
 import { storageError, toStorageError } from '../../../base/errors/errors.ts'
@@ -21,12 +20,13 @@ import { readInOrder, windowsOf } from '../../../storage/objects/pipelining.ts'
 import { type RunSource, readList } from '../../../storage/objects/run-reader.ts'
 import { objectsUnder } from '../../../storage/objects/store-prefix.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
+import { claimFolder, type FolderClaim, listClaims } from './snapshot-folder.ts'
 import type { GarbageReport } from './snapshot-info.ts'
 import {
   asSnapshotError,
   clusterDirectory,
-  epochOfObject,
   manifestObject,
+  parseFolderObject,
   readSnapshotManifest,
   runsOf,
 } from './snapshot-manifest.ts'
@@ -44,18 +44,23 @@ type ReferenceIndex = {
 }
 
 export function collectGarbage(
-  { stores, catalog }: SnapshotContext,
+  context: SnapshotContext,
   isDryRun: boolean,
   signal: AbortSignal,
 ): Promise<GarbageReport> {
+  const { stores, catalog } = context
   return stores.using(stores.requireUrl(), signal, async (root) => {
-    const { clusterId } = stores
-    const source = inDirectory(root, clusterDirectory(clusterId))
+    const folder = await claimFolder(context, root, null)
+    const source = inDirectory(root, clusterDirectory(folder))
     const before = catalog.known
-    const listed = await listObjects(source)
+    const [listed, claims] = [await listObjects(source), await listClaims(source)]
+    // Another history may have begun to write the folder during the listing.
+    if ((await claimFolder(context, root, null)) !== folder)
+      throw storageError('groupUnavailable', {
+        message: 'nothing was deleted, because the cluster has begun a new snapshot folder',
+      })
     const roots = await catalog.read()
-    refuseNewerStore(source, listed, roots)
-    const index = await buildIndex(source, roots, clusterId)
+    const index = await buildIndex(source, roots, folder)
     const garbage = listed.filter(
       ({ name, snapshot, epoch }) =>
         !index.objects.has(name) &&
@@ -65,8 +70,9 @@ export function collectGarbage(
     const names = garbage.map(({ name }) => name)
     if (!isDryRun) {
       // A manifest sorts before its chunks, so a reader never finds a snapshot that is already partly deleted.
-      for (let at = 0; at < names.length; at += OBJECT_LIST_MAX)
-        await source.store.delete(names.slice(at, at + OBJECT_LIST_MAX))
+      const deleted = [...names, ...obsoleteClaims(claims, roots)]
+      for (let at = 0; at < deleted.length; at += OBJECT_LIST_MAX)
+        await source.store.delete(deleted.slice(at, at + OBJECT_LIST_MAX))
       // Forget only snapshots that were dropped before the listing began. One dropped later may have objects that the listing
       // missed.
       for (const { id } of before.snapshots.filter(isCollectable))
@@ -91,28 +97,20 @@ export function isCollectable({ phase, pinsShards }: CollectionSnapshot): boolea
 async function listObjects({ store }: RunSource): Promise<readonly ListedObject[]> {
   const listed: ListedObject[] = []
   for await (const object of objectsUnder(store, '')) {
-    const [, snapshot, name = ''] = /^([1-9]\d*)\/(.*)$/.exec(object.name) ?? []
-    const epoch = epochOfObject(name)
-    if (epoch !== null) listed.push({ ...object, snapshot: Number(snapshot), epoch })
+    const parsed = parseFolderObject(object.name)
+    if (parsed !== null) listed.push({ ...object, ...parsed })
   }
   return listed
 }
 
-/**
- * Throws if the store has a snapshot that this cluster never created. A copied or rolled-back data directory keeps its
- * cluster ID, but has no record of the snapshots created since.
- */
-function refuseNewerStore(
-  { store }: RunSource,
-  listed: readonly ListedObject[],
-  { nextId }: CollectionSnapshotState,
-): void {
-  const unknown = listed.find(({ snapshot }) => snapshot >= nextId)
-  if (unknown === undefined) return
-  throw storageError('invalidConfiguration', {
-    message: `nothing was deleted, because ${store.location} holds snapshot ${unknown.snapshot}, which this cluster never created`,
-    hint: `The data directory was copied or rolled back. Before you create, pin or restore a snapshot, give a copy its own snapshot-store; after a rollback, move the directories numbered ${nextId} and above elsewhere.`,
-  })
+/** Only the newest claim shows a copy of the data that it is behind, and only while the folder has a snapshot to protect. */
+function obsoleteClaims(
+  claims: readonly FolderClaim[],
+  { snapshots }: CollectionSnapshotState,
+): readonly string[] {
+  const newest = Math.max(...claims.map(({ serial }) => serial))
+  const isUsed = snapshots.some((snapshot) => !isCollectable(snapshot))
+  return claims.filter(({ serial }) => !isUsed || serial < newest).map(({ name }) => name)
 }
 
 /**
@@ -122,13 +120,13 @@ function refuseNewerStore(
 async function buildIndex(
   source: RunSource,
   { snapshots }: CollectionSnapshotState,
-  clusterId: string,
+  folder: string,
 ): Promise<ReferenceIndex> {
   const objects = new Set<string>()
   const attempts = new Map<number, number>()
   for (const { id, name, phase, epoch, exported } of snapshots) {
     if (phase === 'PENDING') attempts.set(id, epoch)
-    if (phase !== 'COMMITTED' || exported?.clusterId !== clusterId) continue
+    if (phase !== 'COMMITTED' || exported?.clusterId !== folder) continue
     try {
       for await (const object of objectsOf(inDirectory(source, String(id)), epoch, exported.digest))
         objects.add(`${id}/${object}`)

@@ -26,6 +26,7 @@ import { uploadIndexes } from '../index-copies/copy-indexes.ts'
 import { asOfSequence, type IndexOffer, totalBytes } from '../index-copies/index-offer.ts'
 import { describeFailure, retryTask } from '../jobs/retry-task.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+import { claimFolder } from './snapshot-folder.ts'
 import {
   asSnapshotError,
   encodeSnapshotManifest,
@@ -51,9 +52,10 @@ export async function exportSnapshot(
   const snapshot = visibleSnapshot(await catalog.change({ kind: 'claimExport', snapshot: id }), id)
   if (snapshot?.phase !== 'PENDING') return
   try {
-    await stores.using(stores.requireUrl(), signal, (root) => {
-      const target = inDirectory(root, snapshotDirectory(stores.clusterId, id))
-      return new ExportAttempt(context, snapshot, target, signal).run()
+    await stores.using(stores.requireUrl(), signal, async (root) => {
+      const folder = await claimFolder(context, root, snapshot)
+      const target = inDirectory(root, snapshotDirectory(folder, id))
+      return new ExportAttempt(context, snapshot, target, signal).run(folder)
     })
   } catch (thrown) {
     signal.throwIfAborted()
@@ -96,7 +98,7 @@ class ExportAttempt {
     this.#reportedMs = context.clock.monotonicMs()
   }
 
-  async run(): Promise<void> {
+  async run(folder: string): Promise<void> {
     const { catalog, stores } = this.#context
     const { id, epoch, name, description, createdMs, clockOffsetMs } = this.#snapshot
     const { store, codec } = this.#target
@@ -126,7 +128,7 @@ class ExportAttempt {
     await this.#retry(() => readSnapshotManifest(store, epoch, digest))
     const runs = [...runsOf({ shards }), ...indexFiles.map(({ run }) => run)]
     const storedBytes = runs.reduce((sum, run) => sum + run.storedBytes, bytes.length)
-    const exported = { clusterId, digest, storedBytes }
+    const exported = { clusterId: folder, digest, storedBytes }
     await this.#retry(() => catalog.change({ kind: 'commit', snapshot: id, epoch, exported }))
   }
 

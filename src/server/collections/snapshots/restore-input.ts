@@ -80,14 +80,15 @@ export async function openInput(
   const root = await stores.open(stores.requireUrl(), signal)
   // An inherited snapshot counts as this cluster's own, because a cluster that is restored from a backup continues its source's logical time.
   const { clusterId, digest } = exported
-  return snapshotInput(inDirectory(root, snapshotDirectory(clusterId, id)), epoch, digest, clusterId)
+  return snapshotInput(inDirectory(root, snapshotDirectory(clusterId, id)), epoch, digest, null)
 }
 
+/** A null `ownClusterId` means that the snapshot counts as this cluster's own. */
 async function snapshotInput(
   source: RunSource,
   epoch: number,
   digest: string,
-  ownClusterId: string,
+  ownClusterId: string | null,
 ): Promise<RestoreInput> {
   const stored = await readSnapshotManifest(source.store, epoch, digest)
   checkSnapshotKey(stored, source.codec.key)
@@ -111,7 +112,7 @@ async function snapshotInput(
       hexOfShard(shardId({ collection: descriptor.collection.id, number })),
     )
   return {
-    clock: { createdMs, offsetMs: clockOffsetMs, isOwn: clusterId === ownClusterId },
+    clock: { createdMs, offsetMs: clockOffsetMs, isOwn: clusterId === (ownClusterId ?? clusterId) },
     descriptor,
     rowBytesMax: plainBytesOf(runsOf(stored.manifest)),
     shards: shards.map(({ cut, segments }, at) => ({

@@ -54,6 +54,7 @@ import { awaitedExport, exportProblem } from './restore-jobs.ts'
 import { schemaMismatch } from './schema-differences.ts'
 import { pinAtCut } from './shard-pins.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+import { folderOf } from './snapshot-folder.ts'
 import type { GarbageReport, RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
 import {
   checkSnapshotKey,
@@ -315,9 +316,10 @@ export class SnapshotApi {
   }
 
   #inheritedFrom({ exported }: CollectionSnapshot): string | null {
-    return exported !== null && this.#context.stores.isOwnedElsewhere(exported.clusterId)
-      ? exported.clusterId
-      : null
+    const { options, catalog, stores } = this.#context
+    // No other cluster uses a store in the data directory, so none can delete its objects.
+    if (exported === null || options.store === null) return null
+    return exported.clusterId === folderOf(catalog.known, stores.clusterId) ? null : exported.clusterId
   }
 
   async #read(): Promise<Catalogs> {
@@ -326,8 +328,10 @@ export class SnapshotApi {
   }
 
   #urlOf({ id, exported }: CollectionSnapshot): string {
-    const { stores } = this.#context
-    return stores.urlOf(snapshotDirectory(exported?.clusterId ?? stores.clusterId, id))
+    const { stores, catalog } = this.#context
+    return stores.urlOf(
+      snapshotDirectory(exported?.clusterId ?? folderOf(catalog.known, stores.clusterId), id),
+    )
   }
 
   #infos(catalogs: Catalogs, snapshots: readonly CollectionSnapshot[]): readonly SnapshotInfo[] {

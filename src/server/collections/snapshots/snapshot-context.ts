@@ -5,6 +5,8 @@ import { type Collection } from '../../../collections/catalog/collections.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import type { DirectoryReport } from '../../backup/directory-reports.ts'
 import type { Cuts } from '../../cut/cut-coordinator.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { IndexCopies } from '../index-copies/index-copies.ts'
@@ -16,7 +18,11 @@ import type { SnapshotStores } from './snapshot-stores.ts'
 
 export type SnapshotContext = {
   readonly clock: Clock
+  readonly random: Random
   readonly logger: Logger
+  readonly members: () => readonly number[]
+  /** The reports of this node and its reachable peers on their data directories. */
+  readonly directories: () => Promise<readonly DirectoryReport[]>
   readonly options: SnapshotOptions
   readonly collections: Pick<CollectionCatalog, 'read' | 'known' | 'change'>
   readonly clusterVersion: () => number

@@ -89,6 +89,15 @@ export function epochOfObject(name: string): number | null {
   return match === null ? null : Number.parseInt(match[1] ?? (match[2] as string), 16)
 }
 
+/** Parses the name of an object in a cluster's folder. Null if no export writes such a name. */
+export function parseFolderObject(
+  name: string,
+): { readonly snapshot: number; readonly epoch: number } | null {
+  const [, snapshot, rest = ''] = /^([1-9]\d*)\/(.*)$/.exec(name) ?? []
+  const epoch = epochOfObject(rest)
+  return epoch === null ? null : { snapshot: Number(snapshot), epoch }
+}
+
 function hex(value: number): string {
   return value.toString(16).padStart(8, '0')
 }

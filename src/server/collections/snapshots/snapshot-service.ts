@@ -3,7 +3,6 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { OperationLatencies } from '../../../base/operation-latencies.ts'
 import { NO_SNAPSHOTS } from '../../../collections/snapshot/snapshot-state.ts'
-import type { Random } from '../../../env/random.ts'
 import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import type { ControlRouter } from '../../control/control-machine.ts'
 import type { Metric } from '../../monitoring/metrics-text.ts'
@@ -17,7 +16,6 @@ import { SnapshotStores, type StoreSources } from './snapshot-stores.ts'
 
 export type SnapshotServiceSources = StoreSources &
   Omit<SnapshotContext, 'catalog' | 'stores'> & {
-    readonly random: Random
     readonly latencies: OperationLatencies
     readonly controlRouter: () => ControlRouter | null
     /** This node has a replica of the shard's group. */

@@ -49,14 +49,6 @@ export class SnapshotStores {
     return options.store ?? (cluster()?.nodes.length === 1 ? options.localStore : null)
   }
 
-  /**
-   * Whether `ownerId` is another cluster, which may delete its snapshot objects while this cluster uses them. Always false
-   * if the store is this node's data directory, which no other cluster uses.
-   */
-  isOwnedElsewhere(ownerId: string): boolean {
-    return this.#sources.options.store !== null && ownerId !== this.clusterId
-  }
-
   requireUrl(): string {
     const { url } = this
     if (url !== null) return url
