@@ -38,6 +38,8 @@ export type Request<Host, Result> = {
   readonly kind: 'read' | 'once' | 'idempotent' | 'unsafe'
   readonly send: (host: Host, remainingMs: number) => Promise<Result>
   readonly classify: (result: PromiseSettledResult<Result>) => Verdict
+  /** The size of a write. A large one is not repeated while its host passes it on. */
+  readonly bytes?: number
   /** Absent: calls go to the hosts in turn. */
   readonly route?: Route | undefined
   /** Ends the call and its retries. */
@@ -185,7 +187,7 @@ export class Call<Host extends Endpoint, Result> {
       if (next !== undefined) this.#retryOn(next, host, 'no reply, and another host is healthier')
     }
     const group = this.#request.route?.group ?? null
-    this.#watch = this.#context.pool.health.watch(host, { group, sentMs, leave })
+    this.#watch = this.#context.pool.health.watch(host, { group, sentMs, bytes: this.#request.bytes, leave })
   }
 
   /** Sends a hedge or, from the attempt timeout on, a retry. They cover the faults that a probe cannot see. */
@@ -193,8 +195,9 @@ export class Call<Host extends Endpoint, Result> {
     const { policy, pool, emit } = this.#context
     const timeoutMs = policy.attemptTimeoutMs
     const hasTimedOut = ageMs >= timeoutMs
-    const next =
-      hasTimedOut && pool.isEjected(slow) ? this.#alternativesTo(slow)[0] : this.#takeSpareHost(slow)
+    let next: Host | undefined
+    if (!pool.health.mayBeTransferring(slow, this.#request.bytes))
+      next = hasTimedOut && pool.isEjected(slow) ? this.#alternativesTo(slow)[0] : this.#takeSpareHost(slow)
     if (next === undefined) {
       const delayMs = hasTimedOut ? timeoutMs / CHECKS_PER_TIMEOUT : timeoutMs - ageMs
       this.#schedule(delayMs, () => this.#repeat(slow, timeoutMs))

@@ -6,7 +6,7 @@
  * a linearizable read, so no host is a witness during an election or while the leader stalls. The evidence is counted in
  * probes, so a stall of this process adds none.
  */
-import type { HealthReport } from '../base/health-report.ts'
+import { type HealthReport, LARGE_WRITE_BYTES } from '../base/health-report.ts'
 import { CONTROL_GROUP } from '../base/ids.ts'
 import type { Clock, Timer } from '../env/clock.ts'
 import { startPeriodicTask } from '../env/periodic-task.ts'
@@ -33,6 +33,8 @@ export type Waiter<Host> = {
   readonly sentMs: number | null
   /** The shortest time that the evidence against the host must span. */
   readonly spanMsMin?: number
+  /** The size of the request. A large one delays the probes of its own host, and is costly to send again. */
+  readonly bytes?: number | undefined
   /** Called after each probe while there are witnesses against the host, until the watch is cancelled. */
   readonly leave: (witnesses: readonly Host[]) => void
 }
@@ -165,6 +167,18 @@ export class HostHealth<Host extends Endpoint> {
     )
   }
 
+  /**
+   * Whether a request of this size may only be crossing the links between the nodes. The host says so in its reports, but a report
+   * takes its whole time limit while reads wait behind the request.
+   */
+  mayBeTransferring(host: Host, bytes: number = 0): boolean {
+    if (bytes < LARGE_WRITE_BYTES) return false
+    const { pending, last } = this.#recordOf(host)
+    const pendingMs = pending === null ? 0 : this.#clock.monotonicMs() - pending.missedSinceMs
+    if (pendingMs > 2 * reportLimitMs(this.#policy) || last.report === 'failed') return false
+    return last.report?.isTransferring === true || (pending !== null && faultsIn(last, null) === 0)
+  }
+
   /** Probes the hosts whose last probe is older than `maxAgeMs`. */
   probeAll(maxAgeMs: number = this.#checkMs): void {
     for (const host of this.#records.keys()) this.#probe(host, maxAgeMs)
@@ -251,6 +265,7 @@ export class HostHealth<Host extends Endpoint> {
     for (const waiter of waiters) {
       const { group, sentMs, leave } = waiter
       if (sentMs !== null && nowMs - sentMs < this.#policy.stayMs) continue
+      if (this.mayBeTransferring(host, waiter.bytes)) continue
       const reported = this.#witnesses(host, waiter, faultsIn(last, group), worsenedMs)
       const witnesses = reported.length > 0 ? reported : missed(waiter)
       if (witnesses.length === 0) continue

@@ -70,7 +70,7 @@ export type KeyPipelineOptions = {
   readonly hasBetter: (host: RemoteHost) => boolean
   readonly isUnhealthy: (host: RemoteHost) => boolean
   /** See `HostHealth.watch`. */
-  readonly watchHealth: (host: RemoteHost, sentMs: number, leave: () => void) => Timer
+  readonly watchHealth: (host: RemoteHost, sentMs: number, leave: () => void, bytes: number) => Timer
   /** Asks for the nodes' time, which dates new request IDs. */
   readonly syncClock: () => Promise<void>
   /** Receives the retries. */
@@ -519,12 +519,17 @@ export class KeyPipeline {
       return
     }
     const { sinceMs } = this.#head
-    this.#head.watch ??= watchHealth(link.host, sinceMs, () => {
-      // On a slow link, a large call delays the probes of whichever node receives it, and would keep leaving until its deadline.
-      if (env.clock.monotonicMs() - sinceMs < entry.stayMs) return
-      entry.stayMs = Math.max(policy.attemptTimeoutMs, 2 * entry.stayMs)
-      link.connection.close(new Error(`${link.host.name} does not reply`))
-    })
+    this.#head.watch ??= watchHealth(
+      link.host,
+      sinceMs,
+      () => {
+        // On a slow link, a large call delays the probes of whichever node receives it, and would keep leaving until its deadline.
+        if (env.clock.monotonicMs() - sinceMs < entry.stayMs) return
+        entry.stayMs = Math.max(policy.attemptTimeoutMs, 2 * entry.stayMs)
+        link.connection.close(new Error(`${link.host.name} does not reply`))
+      },
+      this.#sentBytes,
+    )
   }
 
   #forgetHead(): void {

@@ -79,7 +79,10 @@ test('a restore does not fall back to an older state than that of a damaged back
 test('a standby replays the archive on the chain before a damaged one', async () => {
   const { shared, site, backups, sound } = await damagedChain()
   const start = (): Standby => {
-    const world = { engines: createMemoryEngineStore(), clock: createSimClock(site.scenario.cluster.scheduler) }
+    const world = {
+      engines: createMemoryEngineStore(),
+      clock: createSimClock(site.scenario.cluster.scheduler),
+    }
     return new Standby(shared.source, sound.clusterId, new RestoredState(world, shared.source, () => {}))
   }
   const standby = start()

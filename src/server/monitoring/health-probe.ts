@@ -59,7 +59,9 @@ export class HealthProbe {
     )
     // All groups share the WAL, so a slow disk also affects those that happen to be idle.
     const isDiskSlow = this.#node.host?.isDiskSlow === true
+    const isTransferring = !isDiskSlow && this.#node.routers?.keys.isTransferring === true
     return {
+      ...(isTransferring && { isTransferring }),
       unserved: groups.filter((_, at) => isDiskSlow || !served[at]),
       leads: [...this.#node.dataGroups()]
         .filter(({ isLeader }) => isLeader)

@@ -14,6 +14,7 @@
 
 import assert from 'node:assert/strict'
 import { backoff } from '../../base/backoff.ts'
+import { LARGE_WRITE_BYTES } from '../../base/health-report.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
@@ -136,6 +137,17 @@ export class GroupRouter<Command, Reply> {
 
   get openOperations(): number {
     return this.#open.count
+  }
+
+  /** Whether a large write is in flight, on this node as the leader or to the leader that it still follows. */
+  get isTransferring(): boolean {
+    if (this.#open.bytes < LARGE_WRITE_BYTES) return false
+    const { self, transport } = this.#options
+    for (let next = this.#open.first; next !== null; next = next.next) {
+      const leader = isTransfer(next) ? this.#knownLeader(next.group)?.leader : undefined
+      if (leader !== undefined && (leader === self || transport.isConnected(leader))) return true
+    }
+    return false
   }
 
   /** Commands that require a higher version are refused. It never falls while the node runs. */
@@ -548,6 +560,8 @@ export class GroupRouter<Command, Reply> {
     for (const group of new Set(late.map(({ operation }) => operation.group)))
       if (this.#options.localGroup(group) === null) this.#options.askLeader(group)
     const due = this.#openUntil(({ deadlineMs }) => deadlineMs <= nowMs)
+    for (const operation of due.filter(isTransfer))
+      operation.extendTo(operation.deadlineMs + transferAllowanceMs(operation.bytes))
     extendCompactionWaits(due, nowMs, this.#options.operationTimeoutMs)
     this.#expire(
       due.filter(({ isLong, extendedUntilMs }) => !isLong && extendedUntilMs <= nowMs),
@@ -600,6 +614,10 @@ export class GroupRouter<Command, Reply> {
 /** Whether a write is in flight that a leader could accept. */
 function mayTakeEffect<Command, Reply>({ isWrite, state, sentTerm }: Operation<Command, Reply>): boolean {
   return isWrite && (state === 'local' || (state === 'sent' && sentTerm !== NO_TERM))
+}
+
+function isTransfer<Command, Reply>(operation: Operation<Command, Reply>): boolean {
+  return operation.bytes >= LARGE_WRITE_BYTES && mayTakeEffect(operation)
 }
 
 /** Whether the attempt that this timeout belongs to is still the current one. */

@@ -1,4 +1,5 @@
 /** How long a gateway retries a client's request inside the cluster. */
+import { LARGE_WRITE_BYTES } from '../../base/health-report.ts'
 
 export type RetryPolicy = {
   /** The deadline of a request, retries included. */
@@ -22,9 +23,16 @@ export const DEFAULT_RETRY_POLICY: RetryPolicy = {
 export const REQUEST_TIMEOUT_MS_MAX = 15_000
 
 const MIB = 1024 * 1024
-const MS_PER_MIB = 125
+/** A write crosses a link twice, to the leader and to its followers. This allows for links of 0.5 MiB/s. */
+const SLOW_LINK_MS_PER_MIB = 4_000
+const TRANSFER_MS_MAX = 50_000
 
-/** Extends retry timeouts for large commands: a premature retry doubles the work that delayed the reply. */
+/**
+ * Extends the timeouts of a large command that is on its way. A retry would queue a second copy behind the first, and a broken
+ * connection or a new leader ends the attempt without any timeout.
+ */
 export function transferAllowanceMs(bytes: number): number {
-  return Math.floor(bytes / MIB) * MS_PER_MIB
+  return bytes < LARGE_WRITE_BYTES
+    ? 0
+    : Math.min(TRANSFER_MS_MAX, Math.ceil((bytes / MIB) * SLOW_LINK_MS_PER_MIB))
 }

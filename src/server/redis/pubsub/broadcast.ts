@@ -10,8 +10,11 @@
 import type { ReplicaId } from '../../../base/ids.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Reply } from '../../../kv/reply.ts'
-import { transferAllowanceMs } from '../../routing/retry-policy.ts'
 import { asList, asNumber, type GatewayPeers } from '../gateway-peers.ts'
+
+const MIB = 1024 * 1024
+/** A member gets this much longer to receive a large message. */
+const MS_PER_MIB = 125
 
 const RELAY_AFTER_MS_MAX = 250
 const POLL_MS = 25
@@ -67,7 +70,8 @@ export class Broadcast {
     return Promise.all(
       peers.members().map((member) => {
         const dueMs =
-          (this.#dueMs.get(member) ?? clock.monotonicMs() + electionTimeoutMs) + transferAllowanceMs(bytes)
+          (this.#dueMs.get(member) ?? clock.monotonicMs() + electionTimeoutMs) +
+          Math.floor(bytes / MIB) * MS_PER_MIB
         this.#dueMs.set(member, dueMs)
         return this.#sendTo(member, batch, dueMs)
       }),
