@@ -273,9 +273,10 @@ test('an acknowledgement beyond the last position sent is malformed', () => {
 
 test('a large command is retransmitted only after a longer timeout', () => {
   const at = new Hands()
-  at.commandBytes = 60e6
+  at.commandBytes = 8 * 1024 * 1024
   at.send('a')
-  at.pass(7 * ANSWER_TIMEOUT_MS)
+  // Each MiB adds four seconds.
+  at.pass(32_000)
   assert.equal(at.requests.length, 1)
   at.pass(2 * ANSWER_TIMEOUT_MS)
   assert.equal(at.requests.length, 2)
