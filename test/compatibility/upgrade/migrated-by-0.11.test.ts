@@ -177,19 +177,20 @@ describe('a step that follows the rules', () => {
   })
 })
 
+const users = {
+  schema: { role: 'string', until: 'date?' },
+  defaults: { role: 'admin' },
+  expiryField: 'until',
+} as const
+const unique = [{ fields: ['mail'], where: { deleted: null } }] as never
+const schema = { mail: 'string', deleted: 'boolean' } as const
+const lookUp = (db: current.Database, member: string): typeof cents => {
+  const code = `return async (row) => ({ price: row.price * (await db.${member}.get('renamed').count()) })`
+  return (compileFunction(code, ['db']) as (db: unknown) => typeof cents)(db)
+}
+
 test('a directory in which 0.11.0 has rebuilt tables without keys, and changed their settings', async (t) => {
   const dataDir = await temporaryDirectory(t)
-  const users = {
-    schema: { role: 'string', until: 'date?' },
-    defaults: { role: 'admin' },
-    expiryField: 'until',
-  } as const
-  const unique = [{ fields: ['mail'], where: { deleted: null } }] as never
-  const schema = { mail: 'string', deleted: 'boolean' } as const
-  const lookUp = (db: current.Database, member: string): typeof cents => {
-    const code = `return async (row) => ({ price: row.price * (await db.${member}.get('renamed').count()) })`
-    return (compileFunction(code, ['db']) as (db: unknown) => typeof cents)(db)
-  }
   let isBroken = true
   const flaky = (row: current.Row): current.Row => (isBroken ? breaking(cents) : cents)(row)
   {
