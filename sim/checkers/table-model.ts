@@ -55,8 +55,10 @@ function step(state: Tables, call: TableCall, output: unknown): Tables | null {
     isDeepStrictEqual(output, expected) ? next : null
   const found = 'chosen' in call ? select(call.chosen) : []
   switch (call.kind) {
-    case 'upsert':
-      return replace(select([call.row.id]), [call.row])
+    case 'upsert': {
+      const stored = select([call.row.id])
+      return replace(stored, [{ ...stored[0], ...call.row }])
+    }
     case 'insert':
       return select([output as Key]).length > 0 ? null : replace([], [{ id: output as Key, ...call.values }])
     case 'update':
@@ -74,7 +76,9 @@ function step(state: Tables, call: TableCall, output: unknown): Tables | null {
         replace(found, []),
       )
     case 'read':
-      return returning(found)
+      return returning(
+        'field' in call.chosen ? found : [...new Set(call.chosen.flatMap((id) => select([id])))],
+      )
     case 'count':
       return returning(found.length)
     case 'switch':

@@ -136,26 +136,31 @@ export class FieldRounds {
     let id = random.pick(IDS)
     if (random.chance(0.2))
       return [[{ kind: 'get', id }, (await rows.get([id])).map((row) => cellsOf(row, names))[0]]]
-    const drawn = [...names.keys()]
-      .filter((at) => random.chance(this.#state.fields[at]?.isDropped ? 0.1 : 0.8))
-      .map((at) => [at, random.chance(0.15) ? null : random.pick(VALUES)] as const)
-    const values: Row = Object.fromEntries(drawn.map(([at, cell]) => [names[at], cell]))
     const isPartial = random.chance(0.4)
+    const isUpsert = !isPartial && random.chance(2 / 3)
+    // An upsert keeps the fields that it omits, which row-rounds.ts checks. Here it clears them, and so writes a whole row.
+    const drawn = [...names.keys()].flatMap((at) => {
+      if (!random.chance(this.#state.fields[at]?.isDropped ? 0.1 : 0.8))
+        return isUpsert ? [[at, null] as const] : []
+      return [[at, random.chance(0.15) ? null : random.pick(VALUES)] as readonly [number, Cell]]
+    })
+    const values: Row = Object.fromEntries(drawn.map(([at, cell]) => [names[at], cell]))
     const updates = [
       () => rows.update([id], values),
       () => db.transaction((tx) => tx.table(rows).update([id], values)),
     ]
-    const puts: (() => Promise<unknown>)[] = [
+    const upserts: (() => Promise<unknown>)[] = [
       () => rows.upsert([{ id, ...values }]),
       () =>
         db
           .atomic()
           .upsertRows(rows, [{ id, ...values }])
           .commit(),
-      async () => {
-        id = (await rows.insert([values]))[0] as number
-      },
     ]
+    const insert = async (): Promise<void> => {
+      id = (await rows.insert([values]))[0] as number
+    }
+    const puts = isUpsert ? upserts : [insert]
     const result = await random
       .pick(isPartial ? updates : puts)()
       .catch(nullIfInvalid)

@@ -211,10 +211,16 @@ export class RowRounds {
           : rows.update(call.chosen, call.values)
       case 'delete':
         return 'field' in call.chosen ? rows.deleteMany(whereOf(call.chosen)) : rows.delete(call.chosen)
-      case 'read':
+      case 'read': {
+        // A handle returns only its declared fields, and the table may gain one while the read is under way.
+        const next = `note${Object.keys(this.#schema).length}`
+        const reader = db.tables.get(this.#alias, {
+          schema: { ...this.#schema, [next]: 'string?' },
+        }) as unknown as Collection
         return (
-          await ('field' in call.chosen ? rows.query(whereOf(call.chosen)) : rows.get(call.chosen))
+          await ('field' in call.chosen ? reader.query(whereOf(call.chosen)) : reader.get(call.chosen))
         ).map(withoutNulls)
+      }
       case 'count':
         if (this.#random.chance(0.5)) return rows.count(whereOf(call.chosen))
         return (await rows.countBy(Object.keys(this.#schema).at(-1) as string, whereOf(call.chosen))).reduce(

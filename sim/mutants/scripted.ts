@@ -50,8 +50,8 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
     'callback-writes-outside',
     'a handle refuses a write through db in a callback',
     `${LIBRARY}/outside-writes.ts`,
-    'run === undefined || run.hasEnded',
-    'true',
+    'this.#context.getStore()?.hasEnded === false',
+    'false',
   ),
   bug(
     'callback-reads-behind-command',

@@ -1,4 +1,5 @@
 /** The row operations of the Better Auth adapter, on a database or inside one of its transactions. Each write is atomic. */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomUUID } from 'node:crypto'
 import type { CleanedWhere } from 'better-auth/adapters'
 import type { Database, Id, OrderBy, Row, Transaction, Where } from '../connect.ts'
@@ -116,7 +117,11 @@ export class AuthRows {
 
   #atomically<Result>(work: (rows: AuthRows) => Promise<Result>): Promise<Result> {
     if (this.#tx !== undefined) return work(this)
-    return this.#store.db.transaction((tx) => work(new AuthRows(this.#store, tx))).catch(rethrowForAuth)
+    // The first use of a table may read it through `db`, which the library refuses in the context of the callback.
+    const inCallerContext = AsyncLocalStorage.snapshot()
+    return this.#store.db
+      .transaction((tx) => inCallerContext(work, new AuthRows(this.#store, tx)))
+      .catch(rethrowForAuth)
   }
 
   #referencesTo(name: string): (AuthTable['references'][number] & { child: string })[] {

@@ -72,7 +72,7 @@ export interface AtomicOperation {
     options: NoInfer<UpsertUpdate<R>>,
   ): this
   /**
-   * Inserts or replaces whole rows, which must have their primary keys. Pass a collection handle instead of a name to have
+   * Inserts rows, or changes those whose keys exist, as `upsert` does. Pass a collection handle instead of a name to have
    * the rows type-checked.
    *
    * @example
@@ -90,7 +90,7 @@ export interface AtomicOperation {
    * Inserts rows as `insert` does. The result's `inserted` has their keys, including generated ones.
    *
    * @example
-   * await db.atomic().insertRows('users', [{ email: 'ada@example.com' }], { onConflict: 'error' }).enqueue(mail, { to: 'ada' }).commit()
+   * await db.atomic().insertRows('users', [{ email: 'ada@example.com' }]).enqueue(mail, { to: 'ada' }).commit()
    */
   insertRows<R extends object = Row>(
     collection: string | { readonly name: string; readonly insert: (rows: readonly R[]) => unknown },

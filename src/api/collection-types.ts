@@ -59,12 +59,12 @@ export interface Collection<R extends object = Row>
   /** Resolves with the keys of the rows that were not skipped. */
   insert(rows: readonly R[], options: (InsertOptions & WriteOptions) | undefined): Promise<Id[]>
   /**
-   * Resolves with the primary keys. A row replaces any row with the same key.
+   * Adds new rows, and resolves with their primary keys.
    *
    * @example
    * const [id] = await books.insert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', year: 2010 }])
-   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
-   * budget.
+   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `uniqueViolation` if its key or a
+   * unique value is taken; `memoryExhausted` at the memory budget.
    */
   insert(rows: readonly R[]): Promise<Id[]>
   /** Resolves with the stored rows, in the order of `rows`. */
@@ -78,7 +78,8 @@ export interface Collection<R extends object = Row>
     options: (WriteOptions & Partial<UpsertOptions> & UpsertUpdate<R>) | undefined,
   ): Promise<Id[]>
   /**
-   * Like `insert`, but each row must include its primary key, even if the collection assigns keys automatically.
+   * Inserts rows, or changes those whose keys exist. A stored row takes the given fields, and keeps all others. Each row must
+   * be valid as a new row, and must have its key even if the table generates keys.
    *
    * @example
    * await books.upsert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', year: 2010 }])
@@ -129,7 +130,7 @@ export interface Collection<R extends object = Row>
    */
   updateMany(rows: RowCondition<Row>, changes: Changes<R>): Promise<number>
   /**
-   * The rows that exist among `ids`, ordered by key.
+   * The rows that exist among `ids`, in the order of that list.
    *
    * @example
    * const [row] = await books.get([1], { fields: ['year'] })

@@ -4,6 +4,13 @@ import type { Json, WithTextDates } from './schema-types.ts'
 import type { ReadOptions } from './value-types.ts'
 import type { WriteOptions } from './write-types.ts'
 
+/** Makes the compiler report a handler that returns `db.atomic()…` without `commit()`. */
+type Committed<Result> = 0 extends 1 & Awaited<Result>
+  ? unknown
+  : [Extract<Awaited<Result>, { commit(): unknown; complete(job: never): unknown }>] extends [never]
+    ? unknown
+    : 'call commit() on the atomic operation'
+
 /** The job queues of a database: `db.queues`. */
 export interface Queues {
   /**
@@ -60,7 +67,10 @@ export interface Queue<T = Json> {
    * await worker.stop({ graceMs: 5_000 })
    * @throws `parameterInvalid` for a bad option. Later errors go to `onError`.
    */
-  work(handler: (job: Job<WithTextDates<T>>) => unknown, options?: WorkOptions): QueueWorker
+  work<Result>(
+    handler: (job: Job<WithTextDates<T>>) => Result & NoInfer<Committed<Result>>,
+    options?: WorkOptions,
+  ): QueueWorker
   /**
    * Reads a job. Resolves with null once it has completed or was removed.
    *

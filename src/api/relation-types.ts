@@ -170,7 +170,7 @@ type Searching<T, K, Options> = Omit<Options, 'fields'> & Selecting<T, {}, K>
 
 /** The reads of a {@link RelatedTable}. Each works like that of a {@link TypedCollection}. */
 export interface RelatedReads<T, R, K> {
-  /** The rows that exist among `ids`, ordered by key. */
+  /** The rows that exist among `ids`, in the order of that list. */
   get<Field extends FieldAt<T, K> = FieldAt<T, K>, const W extends With<T, R, K> | {} = {}>(
     ids: readonly KeyOf<At<T, K>>[],
     options?: Output<T, R, K, Field, W>,

@@ -316,12 +316,12 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
     options: (InsertOptions & WriteOptions) | undefined,
   ): Promise<IdOf<O>[]>
   /**
-   * Writes rows, replacing any with the same key, and resolves with their keys.
+   * Adds new rows, and resolves with their keys.
    *
    * @example
    * const [id] = await notes.insert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', views: 20 }])
-   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `memoryExhausted` at the memory
-   * budget.
+   * @throws `collectionNotFound`; `parameterInvalid` if a row does not fit the collection; `uniqueViolation` if its key or a
+   * unique value is taken; `memoryExhausted` at the memory budget.
    */
   insert(rows: readonly NewRowOf<O>[]): Promise<IdOf<O>[]>
   /** With `by`, resolves with the inserted or updated rows, in the order of `rows`. */
@@ -344,7 +344,7 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
     options: WriteOptions & UpsertOptions<FieldOf<O>> & UpdateOf<O>,
   ): Promise<IdOf<O>[]>
   /**
-   * With `update`, changes the rows whose keys exist instead of replacing them.
+   * With `update`, a row whose key exists takes those values instead of the given fields.
    *
    * @example
    * await notes.upsert([{ id: 1, vector: [1, 0], text: 'Raft', views: 1 }], { update: { views: increment(1) } })
@@ -354,7 +354,8 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
     options: (WriteOptions & UpdateOf<O>) | undefined,
   ): Promise<IdOf<O>[]>
   /**
-   * Like `insert`, but each row has its key, even with `id: 'auto'`.
+   * Inserts rows, or changes those whose keys exist. A stored row takes the given fields, and keeps all others. Each row must
+   * be valid as a new row, and must have its key even if the table generates keys.
    *
    * @example
    * await notes.upsert([{ id: 1, vector: [1, 0], text: 'Raft elects a leader', views: 20 }])
@@ -404,7 +405,7 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
    */
   updateMany(rows: RowCondition<RowOf<O>>, changes: Changes<Flatten<Content<O>>>): Promise<number>
   /**
-   * The rows that exist among `ids`, ordered by key.
+   * The rows that exist among `ids`, in the order of that list.
    *
    * @example
    * const [row] = await notes.get([1], { fields: ['views'] })

@@ -20,6 +20,8 @@ export const STAGED_ROWS_MAX = 256
 const STAGED_BYTES_MAX = 32 * 1024
 /** A larger increment is previewed, because it is more likely to overflow. */
 const AMOUNT_MAX = 2 ** 32
+/** The handle predicts that an insert meets no conflict. If it does, the commit fails, and the next attempt previews it. */
+const STAGED_CONFLICTS: readonly unknown[] = ['replace', 'error']
 const STAGED_OPTIONS = ['changes', 'increments', 'strictFields', 'onConflict']
 
 /** Whether each ID has the type of the primary key, and the form in which a read returns it. */
@@ -34,7 +36,8 @@ export function stagedIds(change: RowChange, schema: Schema, present?: ReadonlyS
   const { method, rows, required, options } = partsOf(change)
   if (!Array.isArray(rows) || rows.length === 0 || rows.length > STAGED_ROWS_MAX) return null
   if (!Object.keys(options).every((name) => STAGED_OPTIONS.includes(name))) return null
-  if ('onConflict' in options && (method !== 'Insert' || options.onConflict !== 'replace')) return null
+  if ('onConflict' in options && (method !== 'Insert' || !STAGED_CONFLICTS.includes(options.onConflict)))
+    return null
   const key = primaryKeyOf(schema)
   const isPartial = method === 'Update' || method === 'Delete'
   const { changes = {}, increments = [] } = options
@@ -51,6 +54,7 @@ export function stagedIds(change: RowChange, schema: Schema, present?: ReadonlyS
   )
     return null
   if (isPartial && (key.name in changes || !ids.every((id) => present?.has(id)))) return null
+  if (options.onConflict === 'error' && ids.some((id) => present?.has(id))) return null
   if (!increments.every(([name, by]) => name !== key.name && isPlainAmount(schema, name, by))) return null
   try {
     const autoId = method === 'Upsert' ? 'required' : 'refused'

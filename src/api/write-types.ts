@@ -11,9 +11,9 @@ export type WriteOptions = {
 
 export type InsertOptions = {
   /**
-   * What happens to a row whose primary key or unique values are taken. `'error'` rejects the whole call with `uniqueViolation`,
-   * and `'ignore'` skips the row. The default, `'replace'`, replaces the row with the same primary key, and rejects the call if
-   * another row has the unique values.
+   * What happens to a row whose primary key or unique values are taken. The default, `'error'`, rejects the whole call with
+   * `uniqueViolation`, and `'ignore'` skips the row. `'replace'` replaces the row with the same primary key,
+   * and rejects the call if another row has the unique values.
    */
   readonly onConflict?: 'error' | 'ignore' | 'replace' | undefined
 }

@@ -49,15 +49,9 @@ export class DropSignal {
   }
 }
 
-/** Returns the signal in a write's options. It ignores a value of another type, as writes did before release 0.8. */
-export function writeSignalOf(options: unknown): AbortSignal | undefined {
-  const signal = (options as { readonly signal?: unknown } | null | undefined)?.signal
-  return signal instanceof AbortSignal ? signal : undefined
-}
-
 /** Returns a transport that drops its unsent writes when the signal in `options` aborts. */
 export function droppable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
-  const given = writeSignalOf(options)
+  const given = signalOf(options)
   if (given === undefined) return transport
   given.throwIfAborted()
   const send = transport.call.bind(transport) as (...request: unknown[]) => Promise<unknown>

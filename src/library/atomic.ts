@@ -43,9 +43,18 @@ export class AtomicBuilder implements AtomicOperation {
    * as it does for a command that fails.
    */
   #refusal: HoldfastError | null = null
+  readonly #isStandalone: boolean
+  #hasCommitted = false
 
-  constructor(transport: Pick<HandleTransport, 'call' | 'policy'>) {
+  /** A builder `isStandalone` if the application calls its `commit()`. A transaction commits its own builder. */
+  constructor(transport: Pick<HandleTransport, 'call' | 'policy'>, isStandalone = true) {
     this.#transport = transport
+    this.#isStandalone = isStandalone
+  }
+
+  /** Whether `value` is a builder whose `commit()` was never called. */
+  static isUncommitted(value: unknown): boolean {
+    return value instanceof AtomicBuilder && !value.#hasCommitted
   }
 
   check(key: Argument, revision: Revision): this {
@@ -138,7 +147,13 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   #changesTo(collection: Named): RowChanges {
-    return rowChanges(nameOf(collection), declaredFields(collection), copyOf, 'Rows')
+    const name = nameOf(collection)
+    return rowChanges(
+      name,
+      this.#transport.policy.namedRules.forWrite(name, declaredFields(collection)),
+      copyOf,
+      'Rows',
+    )
   }
 
   enqueue(queue: Named, data: unknown, options?: JobOptions): this {
@@ -157,10 +172,12 @@ export class AtomicBuilder implements AtomicOperation {
     const lease = leaseOf(job)
     if (this.#leases.has(lease)) throw invalidArgument('the commit already completes this job')
     this.#leases.add(lease)
+    if (this.#isStandalone) lease.expectsCommit = true
     return this.command('holdfast.qcomplete', lease.queue, job.id, job.token)
   }
 
   async commit(options?: unknown): Promise<CommitResult> {
+    this.#hasCommitted = true
     refuseUnknownOptions('commit()', options, ['signal'])
     const send: Send = (checks, commands) =>
       droppable(this.#transport, options).call('commit', checks, commands, [...this.#changes])

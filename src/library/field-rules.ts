@@ -20,7 +20,7 @@ import { toPlainData } from './tables/row-inputs.ts'
 
 export type HandleOptions = CollectionOptions<Unique> & RuleOptions & { readonly schema?: unknown }
 
-type Write = 'Insert' | 'Upsert' | 'Update'
+type Write = 'Insert' | 'Update'
 type Generators = ReadonlyMap<string, () => unknown>
 type Issue = {
   readonly message: string
@@ -64,7 +64,6 @@ export class FieldRules {
       throw invalidArgument("id: 'auto' cannot be combined with a default for id")
     this.#generators = {
       Insert: new Map([...initial, ...updated.filter(([name]) => !Object.hasOwn(defaults, name))]),
-      Upsert: new Map([...initial.filter(([name]) => name !== 'id'), ...updated]),
       Update: new Map(updated),
     }
     this.#checks = new Map(
@@ -103,7 +102,7 @@ export class FieldRules {
    * which have been through their validator before. A second pass must not damage them, so this method keeps the JSON keys that
    * a validator strips, and refuses a value that it converts on every pass, as a hash or a change of unit does.
    */
-  applyToStored(write: 'Insert' | 'Update', result: Row, what: string, stored: Row): Row {
+  applyToStored(write: Write, result: Row, what: string, stored: Row): Row {
     const row = this.apply(write, result, what, write === 'Insert' ? stored : undefined)
     // The function may have moved a value to another field. One from a field without a validator is still raw input.
     const isStored = ({ input }: Conversion): boolean =>

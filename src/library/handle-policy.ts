@@ -1,6 +1,7 @@
-/** The options that belong to one `Database` handle and are not stored: `maxWaitMs` and the receiver of its warnings. */
+/** What belongs to one `Database` and is not stored: `maxWaitMs`, the receiver of its warnings and the rules of its tables. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
+import { NamedRules } from './tables/named-rules.ts'
 import type { Transport } from './transport.ts'
 
 /** A message can contain names from a request, so a handle logs only this many different warnings. */
@@ -9,6 +10,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 
 export type HandlePolicy = {
   readonly maxWaitMs?: number | undefined
+  readonly namedRules: NamedRules
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
@@ -33,6 +35,7 @@ export function createPolicy({
   const logged = new Set<string>()
   return {
     maxWaitMs,
+    namedRules: new NamedRules(),
     onLog,
     warnOnce(message, fields = {}) {
       if (logged.has(message) || logged.size >= WARNINGS_MAX) return

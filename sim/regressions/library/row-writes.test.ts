@@ -10,11 +10,14 @@ import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { RESERVED_KEYS_HEADER } from '../../../src/server/collections/statements/auto-ids.ts'
 import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { StoredCounts } from '../../../src/server/collections/stored-counts.ts'
+import { outside } from '../../../test/integration/api/outside.ts'
 import { createRequest, updateRequest } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 const COUNTERS = { schema: { n: 'integer' } } as const
+/** Such a write reads no rows, so it does not queue behind another write of its row. */
+const REPLACE = { onConflict: 'replace' } as const
 const VIOLATION = { code: 'uniqueViolation' }
 
 /** Runs `interfere` after the next write has been planned, and before it is proposed. */
@@ -65,7 +68,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
     await db.transaction(async (tx) => {
       const [row] = await tx.table(rows).get([id])
       await tx.table(rows).update([id], { n: (row?.n ?? 0) + 1 })
-      await lost(async () => assert.equal(tx.attempt, 1))
+      await outside(() => lost(async () => assert.equal(tx.attempt, 1)))
     })
     assert.deepEqual(await rows.get([id]), [{ id, n: 3 }])
 
@@ -169,10 +172,10 @@ test('every read-modify-write keeps a field that is added and set during its att
       await rows.insert([{ id: 1, serial: 0 }])
       beforeNextWrite(t, async () => {
         const wider = await other.tables.create(name, { schema: { serial: 'integer', note: 'string?' } })
-        await wider.upsert([{ id: 1, serial: 1, note: 'kept' }])
+        await wider.insert([{ id: 1, serial: 1, note: 'kept' }], REPLACE)
       })
       await write(name)
-      assert.deepEqual(await rows.get([1]), [{ id: 1, serial: 2, note: 'kept' }], name)
+      assert.deepEqual(await db.tables.get(name).get([1]), [{ id: 1, serial: 2, note: 'kept' }], name)
     }
   }))
 
@@ -183,7 +186,7 @@ test('an update keeps a field that is added and set just before it reads the row
     const spy = mock.method(ShardAttempt.prototype, 'begin', async function (this: ShardAttempt) {
       spy.mock.restore()
       const wider = await other.tables.create('rows', { schema: { n: 'integer', note: 'string?' } })
-      await wider.upsert([{ id: 1, n: 1, note: 'set' }])
+      await wider.insert([{ id: 1, n: 1, note: 'set' }], REPLACE)
       return this.begin()
     })
     await rows.update([1], { n: 2 })
@@ -382,8 +385,8 @@ test('a slow transaction commits while pipelined commits keep writing its row an
     })
     writer.isStopped = true
     await writing
-    // One commit bypasses the first reservation.
-    assert.equal(attempts, 5)
+    // The third conflict reserves the row.
+    assert.equal(attempts, 4)
   }))
 
 test('a slow transaction commits while commands, commits and transactions keep writing its key', () =>

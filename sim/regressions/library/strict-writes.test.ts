@@ -27,7 +27,7 @@ test('a stalled strict upsert keeps a field that is added and set meanwhile', ({
     const written = older.upsert([{ id: 1, email: 'b' }])
     await wait(100)
     const newer = await tables.create('users', NEWER)
-    await newer.upsert([{ id: 1, email: 'a', secret: 's' }])
+    await newer.insert([{ id: 1, email: 'a', secret: 's' }], { onConflict: 'replace' })
     resumed.resolve()
     await written
     assert.deepEqual(await newer.get([1]), [{ id: 1, email: 'b', secret: 's' }])

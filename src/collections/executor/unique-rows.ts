@@ -77,6 +77,11 @@ export function* conflictingRows(
   onConflict: 'error' | 'ignore',
 ): Task<ReadonlySet<RowVersion>> {
   const { table } = draft
+  if (!table.isLoaded && table.unique.length === 0)
+    throw new RequestError(
+      'collectionNotLoaded',
+      `table '${table.name}' is not loaded, so an insert cannot check whether its IDs are taken; call load() first, or pass onConflict: 'replace'`,
+    )
   const checks: { readonly rule: UniqueRule; readonly taken: Set<Tuple> }[] = []
   for (const rule of [keyRuleOf(table), ...table.unique]) {
     const rivals = yield* rivalsOf(draft, rows, rule)

@@ -28,6 +28,7 @@ import {
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { declaredFields } from '../tables/collections.ts'
+import { WHOLE_ROWS } from '../tables/row-changes.ts'
 import { historyOf } from '../tables/table-history.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
 import { entryOf } from './named-changes.ts'
@@ -322,7 +323,7 @@ class Backfill {
     if (hasNamedPartitions)
       for (const row of changed)
         await untyped.update([keyOf(row)], { ...row, id: undefined, [shardBy]: undefined })
-    else await untyped.upsert(changed)
+    else await untyped.upsert(changed, WHOLE_ROWS)
   }
 
   /**

@@ -24,6 +24,7 @@ import type { FieldRules } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { splitOptions } from '../tables/declaration.ts'
+import { WHOLE_ROWS } from '../tables/row-changes.ts'
 import { requireBackfilled } from './backfill-checks.ts'
 import { entryOf } from './named-changes.ts'
 import {
@@ -396,7 +397,7 @@ function describeRow({ shardBy = 'id' }: RebuildPlan, row: Row = {}): string {
 async function writeRows(copy: Copy, rows: readonly Row[]): Promise<void> {
   try {
     await refuseCollisions(copy, rows)
-    await copy.target.upsert(rows)
+    await copy.target.upsert(rows, WHOLE_ROWS)
   } catch (error) {
     if (
       !(error instanceof HoldfastError && (error.isTooLarge || /^(parameter|field|schema)/.test(error.code)))

@@ -30,6 +30,8 @@ export class Lease {
   isLost: boolean = false
   /** A commit, `defer` or `fail` has succeeded. */
   isSettled: boolean = false
+  /** The handler has passed the job to `complete()` of an atomic commit, so its return must not complete the job. */
+  expectsCommit: boolean = false
   /** The error of the latest commit, `defer` or `fail` that did not succeed. */
   failure: Error | null = null
   /** Resolves when the commits, `defer` and `fail` calls in flight have ended. Null if there are none. */
@@ -123,6 +125,12 @@ export function batchesOf(leases: readonly Lease[]): Lease[][] {
 
 export function tokensOf(leases: readonly Lease[]): (string | number)[] {
   return leases.flatMap(({ job }) => [job.id, job.token])
+}
+
+export function notCommitted(): HoldfastError {
+  return invalidArgument(
+    'the handler built an atomic commit but did not send it, so nothing was written; end it with .commit(), as in db.atomic().complete(job).commit()',
+  )
 }
 
 export function leaseLost(): HoldfastError {

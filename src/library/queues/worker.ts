@@ -17,13 +17,14 @@ import { backoff } from '../../base/backoff.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
 import { HANDLER_TIMEOUT } from '../../kv/types/queue/queue-stats.ts'
+import { AtomicBuilder } from '../atomic.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
 import type { Isolation } from './isolation.ts'
 import { isShortage, printError, ShortageBackoff } from './job-errors.ts'
 import { JobSource, type Risk } from './job-source.ts'
-import { batchesOf, describeError, Lease, leaseLost, tokensOf } from './lease.ts'
+import { batchesOf, describeError, Lease, leaseLost, notCommitted, tokensOf } from './lease.ts'
 import { LeaseRenewer } from './lease-renewer.ts'
 import { BATCH_JOBS, checkDuration, checkInteger, hasCode, type QueueCall, queueCall } from './queue-calls.ts'
 
@@ -275,12 +276,12 @@ export class JobWorker implements QueueWorker {
         },
       )
     try {
-      await trace(
+      const result = await trace(
         'queue.process',
         this.#name,
         () => this.#handler.call(undefined, lease.job) as Promise<unknown>,
       )
-      this.#end(lease, 'returned')
+      this.#end(lease, AtomicBuilder.isUncommitted(result) ? { error: notCommitted() } : 'returned')
     } catch (error) {
       this.#end(lease, { error })
     } finally {
@@ -297,9 +298,10 @@ export class JobWorker implements QueueWorker {
 
   async #settle(lease: Lease, ended: Outcome): Promise<void> {
     while (lease.settling !== null) await lease.settling
-    const { failure, isSettled, job } = lease
-    // Treat a handler that returns after an unsuccessful commit as failed. Completing the job would lose the commit's
-    // effects.
+    const { isSettled, job } = lease
+    const failure = lease.failure ?? (lease.expectsCommit && !isSettled ? notCommitted() : null)
+    // Treat a handler that returns after an unsuccessful or unsent commit as failed. Completing the job would lose the
+    // commit's effects.
     const outcome = ended === 'returned' && !isSettled && failure !== null ? { error: failure } : ended
     if (typeof outcome === 'object') this.#report(outcome.error, job)
     if (isSettled) this.#drop(lease)

@@ -111,7 +111,11 @@ function parseNonEmpty(table: Table, given: unknown, what: string): Condition {
 function parseOperators(relation: Relation, operators: unknown, parent: string): Test[] {
   const { isMany, target } = relation
   checkOptions(parent, operators, isMany ? ['some', 'none', 'every'] : ['is', 'isNot'])
-  const exists = (condition: Condition): Test => ({ kind: 'exists', relation, condition })
+  const exists = (condition: Condition): Test => ({
+    kind: 'exists',
+    relation,
+    condition: and(condition, relation.covered),
+  })
   const none = (condition: Condition): Test => ({
     kind: 'not',
     condition: { where: [], tests: [exists(condition)] },
@@ -158,7 +162,7 @@ function parseAttachments(table: Table, given: unknown, parent: string, known?: 
     checkOptions(what, options, known ?? (relation.isMany ? MANY_OPTIONS : ONE_OPTIONS))
     return {
       relation,
-      condition: parseCondition(relation.target, options, `${what}.`),
+      condition: and(parseCondition(relation.target, options, `${what}.`), relation.covered),
       output: parseOutput(relation.target, options, `${what}.`),
       orderBy: Object.fromEntries(
         entriesOf(options['orderBy'] ?? {}, `${what}.orderBy`).filter(([, order]) => order !== undefined),

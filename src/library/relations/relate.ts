@@ -14,6 +14,7 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { createCollection, declaredFields, withDeclaration } from '../tables/collections.ts'
 import type { ReadScope } from '../tables/declaration.ts'
 import { trace } from '../tracing.ts'
+import type { Callbacks } from '../transactions/outside-writes.ts'
 import type { Transport } from '../transport.ts'
 import { Matcher, type Source } from './matcher.ts'
 import { linkReferences } from './references.ts'
@@ -36,6 +37,7 @@ const BACKOFF_MS_MAX = 1_000
 export function createRelate(
   transport: HandleTransport,
   transact: Database['transaction'],
+  outsideCallback: Callbacks['outside'],
   calls: RelatedCalls,
 ): DeclaresRelations['relate'] {
   const { policy } = transport
@@ -91,7 +93,10 @@ export function createRelate(
     linkReferences([...tables.values()])
     const context = { transport, transact, calls }
     return Object.fromEntries(
-      Array.from(tables, ([key, table]) => [key, relatedHandle(context, table, runAlone, runnerIn)]),
+      Array.from(tables, ([key, table]) => [
+        key,
+        relatedHandle(context, table, { run: runAlone, outsideCallback }, runnerIn),
+      ]),
     ) as never
   }
 }
@@ -99,12 +104,16 @@ export function createRelate(
 function relatedHandle(
   context: WriteContext,
   table: Table,
-  run: Runner['run'],
+  { run, outsideCallback }: Pick<Runner, 'run'> & { readonly outsideCallback: Callbacks['outside'] },
   runnerIn: (scope: ReadScope) => Runner,
 ): Collection {
   const { handle, declaration } = table
-  const observe: Runner['observe'] = (method, call) =>
-    trace(`collection.${method}`, handle.name, () => context.calls.track(call))
+  const observe: Runner['observe'] = (method, call) => {
+    const tracked = (): Promise<unknown> =>
+      trace(`collection.${method}`, handle.name, () => context.calls.track(call))
+    // A transaction's callback may search, so it may also read the related rows of the hits.
+    return /search$/i.test(method) ? outsideCallback(tracked) : tracked()
+  }
   const alone = withRelatedReads(table, handle, { run, observe })
   const enforcer = enforcerOf(context.transport, table)
   if (enforcer !== undefined) Object.assign(alone, relatedWrites(context, table, enforcer))

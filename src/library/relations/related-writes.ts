@@ -6,7 +6,7 @@
 import type { Collection, Database } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
-import { droppable, writeSignalOf } from '../abortable.ts'
+import { droppable, signalOf } from '../abortable.ts'
 import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { awaitedByStep } from '../migrations/running-step.ts'
@@ -68,7 +68,7 @@ export function relatedWrites(
 ): Partial<Collection> {
   const send = async (change: RowChange, options: unknown): Promise<ChangeResult> => {
     if (!enforcer.concerns(change)) return sendChange(droppable(transport, options), change)
-    const signal = writeSignalOf(options)
+    const signal = signalOf(options)
     const result = calls.track(() =>
       transact((tx) => (tx as Enforcing)[ENFORCE](enforcer, change), { signal }),
     )

@@ -5,9 +5,11 @@
 
 import type { Collection } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { Where } from '../../api/where-types.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createCollection, declaredFields, withDeclaration } from '../tables/collections.ts'
 import { type Declaration, UNTYPED } from '../tables/declaration.ts'
+import { coveringTests } from '../tables/unique-options.ts'
 
 export type Table = {
   readonly handle: Collection
@@ -35,6 +37,8 @@ export type Relation = {
   readonly isMany: boolean
   readonly from: readonly string[]
   readonly to: readonly string[]
+  /** If a constraint with `where` makes `to` unique, a `one` relation leads only to the row that passes these tests. */
+  readonly covered: readonly Where[]
   /** The shard key of the referenced table, if the relation cannot join by it; see tenants.ts. */
   readonly missingShardKey?: string
   /** As declared. references.ts validates it. */
@@ -102,6 +106,7 @@ export function linkTables(
         isMany: one === undefined,
         from: [from].flat(),
         to: [to].flat(),
+        covered: one === undefined ? [] : coveringTests(target.declaration.unique, [to].flat()),
         onDelete,
       }
       checkRelation(relation)

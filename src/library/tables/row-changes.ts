@@ -24,6 +24,18 @@ export type RowChanges = {
 }
 
 type Convert = (rows: readonly object[]) => Row[]
+type Target = {
+  readonly name: string
+  readonly declaration: Declaration
+  readonly required: readonly string[]
+  readonly converted: Convert
+}
+
+/**
+ * The options with which a migration's `upsert` replaces whole rows and applies no rules. A migration has validated its
+ * rows, and cannot use `insert`, which refuses given IDs in a table that generates them.
+ */
+export const WHOLE_ROWS: Readonly<Record<string, never>> = Object.freeze({})
 
 const withGeneratedIds = new WeakSet<object>()
 
@@ -42,7 +54,7 @@ export function rowChanges(
   copy?: (value: unknown) => unknown,
   suffix: '' | 'Rows' = '',
 ): RowChanges {
-  const { fields, strictFields, rules } = declaration
+  const { fields, strictFields } = declaration
   const required = requiredNames(fields)
   const selected = (method: SelectingMethod, rows: unknown): Selection => {
     const plain = toPlainData(rows, 'IDs and filter values')
@@ -61,40 +73,80 @@ export function rowChanges(
     return ['Update', name, rows, checked, { changes, increments, ...withLimit(options) }]
   }
   return {
-    put(method, given, options) {
-      if (method === 'Upsert') refuseUndefinedUpdate(options)
-      if (
-        method === 'Upsert' &&
-        isPlainObject(options) &&
-        (options['by'] !== undefined || options['update'] !== undefined)
-      ) {
-        const { rows, generated } = withInsertDefaults(given, rules)
-        const plain = converted(rows)
-        const matched =
-          options['update'] === undefined
-            ? { generated }
-            : { update: updatesOf(options['update'], given, declaration, converted) }
-        return [method, name, plain, required, { ...optionsOf(options), by: byOf(options['by']), ...matched }]
-      }
-      const rows = converted(
-        rules === null || !Array.isArray(given)
-          ? given
-          : given.map((row, at) => rules.apply(method, row, `row ${at}`)),
-      )
-      if (rules !== null && (given as readonly Row[]).some(({ id }) => (id ?? null) === null))
-        withGeneratedIds.add(rows)
-      const own =
-        method === 'Upsert' && strictFields !== null
-          ? { strictFields, ...optionsOf(options) }
-          : optionsOf(options)
-      // Send the names of the required fields only if a row lacks one. The node needs them for nothing else.
-      return [method, name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, own]
-    },
+    put: (method, given, options) =>
+      (method === 'Insert' ? insertOf : upsertOf)({ name, declaration, required, converted }, given, options),
     update: (ids, input, options) => update(selected('update', ids), input, options),
     updateMany: (rows, input, options) => update(selected('updateMany', rows), input, options),
     delete: (ids, options) => ['Delete', name, selected('delete', ids), [], withLimit(options)],
     deleteMany: (rows, options) => ['Delete', name, selected('deleteMany', rows), [], withLimit(options)],
   }
+}
+
+function insertOf(
+  { name, declaration, required, converted }: Target,
+  given: readonly object[],
+  options: unknown,
+): RowChange {
+  const { rules, strictFields } = declaration
+  const rows = converted(
+    rules === null || !Array.isArray(given)
+      ? given
+      : given.map((row, at) => rules.apply('Insert', row, `row ${at}`)),
+  )
+  if (rules !== null && (given as readonly Row[]).some(({ id }) => (id ?? null) === null))
+    withGeneratedIds.add(rows)
+  const own = optionsOf(options)
+  // Without the option, a node replaces the row with the same key. An ID that the node generates is never taken, but only
+  // a handle with a schema knows that `id` is the key.
+  const isGenerated = strictFields !== null && rows.every(({ id }) => id === undefined)
+  const checked = isGenerated || own.onConflict !== undefined ? own : { ...own, onConflict: 'error' as const }
+  // Send the names of the required fields only if a row lacks one. The node needs them for nothing else.
+  return ['Insert', name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, checked]
+}
+
+function upsertOf(
+  { name, declaration, required, converted }: Target,
+  given: readonly object[],
+  options: unknown,
+): RowChange {
+  if (options === WHOLE_ROWS) return ['Upsert', name, converted(given), required, {}]
+  refuseUndefinedUpdate(options)
+  const { by, update } = isPlainObject(options) ? options : {}
+  const isPlain = by === undefined && update === undefined
+  const { rows: completed, generated } = withInsertDefaults(given, declaration.rules, isPlain)
+  const [rows, own] = [converted(completed), optionsOf(options)]
+  if (!isPlain) {
+    const matched =
+      update === undefined ? { generated } : { update: updatesOf(update, given, declaration, converted) }
+    return ['Upsert', name, rows, required, { ...own, by: byOf(by), ...matched }]
+  }
+  // If all rows set the same fields, the node can replace those fields. That needs no read if the table has no others, and
+  // a transaction can stage it.
+  const isComplete =
+    generated.every(({ length }) => length === 0) && rows.every((row) => hasValues(row, required))
+  // Only a match by key returns the final row for each of several rows with one ID.
+  const mayRepeat =
+    own.returning !== undefined && new Set(rows.map(({ id }) => String(id))).size < rows.length
+  const shared = isComplete && !mayRepeat ? sharedFields(rows) : null
+  if (shared !== null) return ['Upsert', name, rows, [], { ...own, strictFields: shared }]
+  const { shardBy = 'id' } = declaration
+  return [
+    'Upsert',
+    name,
+    rows,
+    required,
+    { ...own, by: [...new Set([shardBy, 'id'])], generated, strictFields: [] },
+  ]
+}
+
+/** The fields to which each of the rows gives a value. Null if the rows differ in that. */
+function sharedFields(rows: readonly Row[]): string[] | null {
+  const namesIn = (row: Row = {}): string[] => Object.keys(row).filter((name) => row[name] !== undefined)
+  const names = namesIn(rows[0])
+  const hasSame = (row: Row): boolean =>
+    namesIn(row).length === names.length &&
+    names.every((name) => Object.hasOwn(row, name) && row[name] !== undefined)
+  return rows.every(hasSame) ? names : null
 }
 
 /** An undefined `update` may stand for "change nothing" or for "take the given fields", so the handle does not guess. */
@@ -155,16 +207,21 @@ function byOf(by: unknown): string[] {
   return by === undefined ? [] : ([by].flat() as string[])
 }
 
-/** Applies the rules to the rows of an upsert with `by`, and lists the fields of each that only an insert may set. */
+/**
+ * Applies the rules to the rows of an upsert, and lists the fields of each that only an insert may set. With `needsIds`, a
+ * missing ID stays missing, so that the node refuses the row.
+ */
 function withInsertDefaults(
   given: readonly object[],
   rules: Declaration['rules'],
+  needsIds: boolean,
 ): { readonly rows: readonly object[]; readonly generated: readonly string[][] } {
   const generated: string[][] = []
   if (rules === null || !Array.isArray(given)) return { rows: given, generated }
   const rows = given.map((row, at) => {
     const changes = rules.apply('Update', row, `row ${at}`)
     const defaults = rules.apply('Insert', {}, `row ${at}`, changes)
+    if (needsIds) delete defaults['id']
     generated.push(Object.keys(defaults))
     return { ...changes, ...defaults }
   })
@@ -201,8 +258,7 @@ function optionsOf(options: unknown): ChangeOptions {
 }
 
 /**
- * Sends a write to the node. It uses the operations that every release has, unless an increment or an option requires
- * `change`.
+ * Sends a write to the node. Only the operation `change` takes increments and options.
  */
 export async function sendChange(
   transport: Pick<Transport, 'call'>,
@@ -222,6 +278,5 @@ export async function sendChange(
     return transport.call('change', change)
   if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)
   if (method === 'Update') return transport.call('update', name, rows, changes, required)
-  // A node of release 0.4 returns no count.
-  return (await transport.call('delete', name, rows as Selection)) ?? null
+  return transport.call('delete', name, rows as Selection)
 }

@@ -59,17 +59,30 @@ export function identifiedBy(
 ): Where {
   const exact = equalTo(values)
   if (unique === undefined) return exact
-  const names = Object.keys(exact)
-  const rule = identifyingRule(
-    unique.filter(
-      ({ fields }) => fields.length === names.length && names.every((name) => fields.includes(name)),
-    ),
-  )
+  const rule = ruleOn(unique, Object.keys(exact))
   if (rule === undefined) return exact
   const equalities = Object.entries(exact).map(([name, eq]) => ({
     [name]: rule.folded.includes(name) ? { eq, ignoreCase: true } : eq,
   }))
-  return {
-    and: [...equalities, ...(rule.where ?? []).map(({ field, test }) => ({ [field]: test }))],
-  } as Where
+  return { and: [...equalities, ...testsOf(rule)] } as Where
+}
+
+/** The tests that a row must pass to be the one that its values in `names` identify. Empty unless a constraint has `where`. */
+export function coveringTests(
+  unique: readonly DeclaredUnique[] | undefined,
+  names: readonly string[],
+): Where[] {
+  return testsOf(unique && ruleOn(unique, names))
+}
+
+function ruleOn(unique: readonly DeclaredUnique[], names: readonly string[]): DeclaredUnique | undefined {
+  return identifyingRule(
+    unique.filter(
+      ({ fields }) => fields.length === names.length && names.every((name) => fields.includes(name)),
+    ),
+  )
+}
+
+function testsOf(rule: DeclaredUnique | undefined): Where[] {
+  return (rule?.where ?? []).map(({ field, test }) => ({ [field]: test }) as Where)
 }

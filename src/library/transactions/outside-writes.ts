@@ -1,6 +1,10 @@
-/** Detects the writes that a transaction's callback makes through its `Database` instead of `tx`. Every attempt would repeat them. */
+/**
+ * Refuses the calls that a transaction's callback makes through its `Database` instead of `tx`. Every attempt would repeat
+ * such a write. The commit would not check such a read, so a write that depends on it could overwrite a concurrent one.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Transaction } from '../../api/api.ts'
+import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { HandleTransport } from '../handle-policy.ts'
@@ -8,7 +12,15 @@ import type { BatchingTransport } from '../queues/add-batches.ts'
 import type { Attempt } from './attempt.ts'
 import { CallbackRun } from './callback-run.ts'
 
+const OUTSIDE_READ =
+  'a read through db inside a transaction callback is not part of the transaction, so a concurrent write could be lost; use tx.table(table) or tx.keys, or read before the transaction'
 const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change', 'commit'])
+/** The reads of rows and keys. A transaction cannot search, so searches are not listed. */
+const READ_OPERATIONS: ReadonlySet<string> = new Set(
+  'get query page scan count countBy aggregate openRead revision transaction'.split(' '),
+)
+/** Of the commands that write no key, those that read none either, or only a queue, which `tx` cannot read. */
+const UNRELATED_COMMAND = /^(?:cluster|function|script|s?publish|holdfast\..*)$/i
 /**
  * The commands that write no key. They are listed here, because `holdfast/connect` does not contain the command table.
  * A test compares the two.
@@ -34,6 +46,12 @@ export function isWrite(operation: string, first: unknown): boolean {
     : WRITE_OPERATIONS.has(operation)
 }
 
+function isRead(operation: string, first: unknown): boolean {
+  return operation === 'command'
+    ? !UNRELATED_COMMAND.test((first as ByteString[])[0] ?? '')
+    : READ_OPERATIONS.has(operation)
+}
+
 export class OutsideWriteError extends HoldfastError {}
 
 /** The running callbacks of one handle. */
@@ -42,12 +60,15 @@ export class Callbacks {
   readonly #transport: HandleTransport
   #count = 0
 
-  /** Replaces the methods of `transport` with ones that check each write. */
+  /** Replaces the methods of `transport` with ones that check each call. */
   constructor(transport: HandleTransport & BatchingTransport) {
     this.#transport = transport
     const inner = { ...transport } as Required<BatchingTransport>
-    const check = (operation: string, first: unknown): Promise<never> | null =>
-      this.#count > 0 && isWrite(operation, first) ? this.refusal('a write through db') : null
+    const check = (operation: string, first: unknown): Promise<never> | null => {
+      if (this.#count === 0 || !this.#isInCallback()) return null
+      if (isWrite(operation, first)) return this.refusal('a write through db')
+      return isRead(operation, first) ? Promise.reject(invalidArgument(OUTSIDE_READ)) : null
+    }
     transport.call = (operation, ...args) =>
       (check(operation, args[0]) ?? inner.call(operation, ...args)) as never
     transport.attempt = (args, keepsWaiting) => check('command', args) ?? inner.attempt(args, keepsWaiting)
@@ -56,14 +77,23 @@ export class Callbacks {
 
   /** Checks a write that bypasses `tx`. Returns a rejection inside a callback, and otherwise null. */
   refusal(what: string): Promise<never> | null {
-    const run = this.#context.getStore()
-    if (run === undefined || run.hasEnded) return null
+    if (!this.#isInCallback()) return null
     return Promise.reject(
       new OutsideWriteError({
         code: 'parameterInvalid',
-        message: `${what} inside a transaction callback is not part of the transaction; use tx, or move it out of the callback`,
+        message: `${what} inside a transaction callback is not part of the transaction; use tx.table(table), tx.keys or tx.enqueue(), or move it out of the callback`,
       }),
     )
+  }
+
+  /** Work that a callback has started keeps its context, but no longer belongs to it once the callback has ended. */
+  #isInCallback(): boolean {
+    return this.#context.getStore()?.hasEnded === false
+  }
+
+  /** Runs `work` as if no callback had called it. */
+  outside<Result>(work: () => Result): Result {
+    return this.#count === 0 ? work() : this.#context.run(undefined, work)
   }
 
   async run<Result>(

@@ -12,7 +12,7 @@ import { narrow } from '../../collections/values/exact-json.ts'
 import type { AtomicBuilder } from '../atomic.ts'
 import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
-import { createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
+import { checkWrittenKey, createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
 import type { Touched } from './touched-rows.ts'
 
 /**
@@ -95,7 +95,7 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     if (!isPlainObject(given)) throw invalidArgument('setFields() takes an object of fields')
     const entries = Object.entries(given)
     if (entries.length === 0) return
-    this.#commit.command('hset', key, ...entries.flat())
+    this.#commit.command('hset', checkWrittenKey(key), ...entries.flat())
     const own = this.#own.get(encodeArgument(key))
     const fields = own?.fields ?? new Map<string, string>()
     for (const [name, value] of entries) fields.set(name, bytesToUtf8(encodeArgument(value)))
@@ -114,7 +114,7 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     if (!operands.every((text) => /^-?\d{1,19}$/.test(text)))
       throw new HoldfastError({ code: 'ERR', message: 'the value or the increment is not an integer' })
     const sum = operands.reduce((total, text) => total + BigInt(text), 0n)
-    this.#commit.command('incrby', key, by)
+    this.#commit.command('incrby', checkWrittenKey(key), by)
     this.#write(key, { text: String(sum) })
     return narrow(sum)
   }

@@ -1,6 +1,7 @@
 /**
  * Runs the same random statements in every call form on a node of this build and on one of the previous release, and compares the results,
- * the error codes and the stored rows. `SEED` is the first seed, `SEEDS` their number, and `STEPS` the length of each run.
+ * the error codes and the stored rows. statement-runner.ts translates the calls whose meaning has changed.
+ * `SEED` is the first seed, `SEEDS` their number, and `STEPS` the length of each run.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

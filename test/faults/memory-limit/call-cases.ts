@@ -147,10 +147,14 @@ export const CASES: Readonly<Record<string, Case>> = {
       documents(c).update(range(n, DOCUMENTS + 2_048 * c.number), { body: 'u'.repeat(DOCUMENT_BYTES) }),
   ],
   'library upsert': [1_024, 40_000, ({ db }, n) => db.tables.get('released').upsert(copies(n))],
-  'library upsert of small rows': [
+  'library insert of small rows': [
     16_384,
     1_000_000,
-    ({ db }, n) => db.tables.get('narrow').upsert(range(n).map((id) => ({ id, a: 1 }))),
+    ({ db }, n) =>
+      db.tables.get('narrow').insert(
+        range(n).map((id) => ({ id, a: 1 })),
+        { onConflict: 'replace' },
+      ),
   ],
   'library delete by IDs': [16_384, 1_000_000, (c, n) => rows(c).delete(range(n, 1e6))],
   'library commit': [

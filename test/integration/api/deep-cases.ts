@@ -31,7 +31,7 @@ export const DEEP_CASES: Cases = {
       await db.atomic().upsertRows(rows, [row]).commit()
       for (const [found] of [
         await rows.query({ limit: 1 }),
-        await rows.insert([row], { returning: true }),
+        await rows.insert([row], { onConflict: 'replace', returning: true }),
         await rows.update([1], { n: 1 }, { returning: true }),
         (await rows.search([1, 0])).map((hit) => hit.row),
         (await rows.hybridSearch([[1, 0]])).map((hit) => hit.row),

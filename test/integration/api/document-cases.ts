@@ -70,11 +70,14 @@ export const DOCUMENT_CASES: Cases = {
     await assert.rejects(tables.create('d_none', { optionalVector: true }), INVALID)
   },
 
-  async 'a released collection accepts inserts, and has all rows after load()'({ tables }) {
+  async 'a released collection accepts inserts that need no check, and has all rows after load()'({
+    tables,
+  }) {
     const rows = await tables.create('d_released', {})
     await rows.insert([{ id: 1 }])
     await rows.release()
-    await rows.insert([{ id: 2 }])
+    await assert.rejects(rows.insert([{ id: 1 }]), { code: 'collectionNotLoaded' })
+    await rows.insert([{ id: 2 }], { onConflict: 'replace' })
     await assert.rejects(rows.get([1]), { code: 'collectionNotLoaded' })
     await rows.load()
     assert.equal(await rows.count(), 2)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { Cases } from './suite.ts'
 
 export const ROW_CASES: Cases = {
-  async 'get() returns each row once in key order, and results of any size have the same form'({ tables }) {
+  async 'get() returns each row once, and results of any size have the same form'({ tables }) {
     const schema = { at: 'date', text: 'string' } as const
     const texts = await tables.create('r_texts', { id: 'string', dimension: 2, metric: 'L2', schema })
     // Keys sort by their UTF-8 bytes, which put an emoji after U+FF21.
@@ -11,7 +11,8 @@ export const ROW_CASES: Cases = {
     for (const length of [1, 1_000, 20_000]) {
       const rows = ids.map((id, at) => ({ id, vector: [at, 0], at: new Date(at), text: id.repeat(length) }))
       await texts.upsert(rows.toReversed())
-      assert.deepEqual(await texts.get([...ids.toReversed(), 'absent', ...ids]), rows)
+      assert.deepEqual(await texts.get([...ids.toReversed(), 'absent', ...ids]), rows.toReversed())
+      assert.deepEqual(await texts.query({ limit: 9 }), rows)
       assert.deepEqual(
         await texts.query({ orderBy: { at: 'asc' }, offset: 1, limit: 9, fields: ['text'] }),
         rows.slice(1).map(({ id, text }) => ({ id, text })),

@@ -33,8 +33,7 @@ export const TRANSACTION_CASES: Cases = {
       )
       assert.deepEqual(
         await own.get([id, two, one], { fields: ['at'] }),
-        // Each node generates IDs from its own block, so a later ID can be lower.
-        [one, id].sort((left, right) => left - right).map((each) => ({ id: each, at: new Date(7) })),
+        [id, one].map((each) => ({ id: each, at: new Date(7) })),
       )
       assert.deepEqual(
         await Promise.all([

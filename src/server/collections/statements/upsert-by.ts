@@ -36,8 +36,9 @@ import {
 type Names = readonly string[]
 
 export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
-  /** Empty for the key. */
   readonly by: Names
+  /** Rows match by the table's key, whatever `by` names. */
+  readonly isByKey: boolean
   /** What a matched row takes instead of the given fields: one assignment for each row, or one for all. The request tag covers `digest`. */
   readonly update?: { readonly assignments: readonly Assignment[]; readonly digest: () => string } | undefined
   /** The fields that each row has. */
@@ -54,7 +55,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     if (update !== undefined) requireVersion(call, FEATURE_VERSIONS.upsertUpdates, 'an upsert with update')
     requireVersion(call, FEATURE_VERSIONS.upsertBy, 'an upsert with by')
     const { schema, hasPartitionKey, partitions } = collection
-    const names = options.by.length > 0 ? options.by : keyFieldsOf(schema).map(({ name }) => name)
+    const names = options.isByKey ? keyFieldsOf(schema).map(({ name }) => name) : options.by
     const fields = names.map(
       (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
     )

@@ -1,7 +1,6 @@
 /**
- * During a rolling deployment, a table can have fields that an older handle does not know, and a whole-row upsert would
- * erase them. The upsert of a strict handle therefore replaces only the fields that it declares. It reads the stored
- * rows only if the collection has other fields.
+ * The library's upsert keeps the stored values of the fields that its rows omit. If all rows have the same fields, the handle
+ * lists them, and this plan replaces only those. It reads the stored rows only if the collection has other fields.
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'

@@ -103,8 +103,10 @@ export function insertRows(source: RowSource, options: InsertOptions = {}): Plan
     const parameters = onConflict === 'replace' ? ['Insert', partition] : ['Insert', partition, onConflict]
     const insertion = { collection, rows, partition, options, parameters }
     if (hasField(rows, tableOf(collection).key)) return withGivenKeys(insertion, false)
+    // A generated key is never taken, so only a unique constraint can conflict.
+    const isFree = constraintsOf(collection).unique.length === 0
     return shardCount === 1 || hasCompositeKey(schema)
-      ? withIdsByShard(insertion)
+      ? withIdsByShard(isFree ? { ...insertion, options: { ...options, onConflict: 'replace' } } : insertion)
       : withSharedKeys(call, insertion)
   }
 }

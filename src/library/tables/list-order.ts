@@ -1,0 +1,61 @@
+/**
+ * A node returns the rows of a `get` in key order. The application expects the order of its list, as in
+ * `const [payer, payee] = await get([from, to])`, so the handle sorts them.
+ *
+ * A result does not say which of its fields form the key. Usually the handle's schema or the values show it. Otherwise one
+ * more read asks for the key alone.
+ */
+
+import { isDate } from 'node:util/types'
+import type { Row } from '../../api/api.ts'
+import { isPlainObject } from '../../api/arguments.ts'
+import { type Declaration, UNTYPED } from './declaration.ts'
+
+/** Sorts `rows` by the first position of their keys in `ids`. `readKeys` repeats the read with `fields: []`. */
+export async function inListOrder(
+  ids: readonly unknown[],
+  rows: Row[],
+  declaration: Declaration,
+  readKeys: () => Promise<Row[]>,
+): Promise<Row[]> {
+  const names = keyNamesOf(ids, rows, declaration) ?? Object.keys((await readKeys())[0] ?? {})
+  const textIn = (key: unknown): string =>
+    isPlainObject(key) ? JSON.stringify(names.map((name) => textOf(key[name]))) : textOf(key)
+  const positions = new Map<string, number>()
+  for (let at = ids.length - 1; at >= 0; at--) positions.set(textIn(ids[at]), at)
+  const isComposite = isPlainObject(ids[0])
+  return rows
+    .map((row) => ({ row, at: positions.get(textIn(isComposite ? row : row[names[0] as string])) ?? 0 }))
+    .sort((left, right) => left.at - right.at)
+    .map(({ row }) => row)
+}
+
+/** The fields of the key, or null if the arguments do not show them. */
+function keyNamesOf(
+  ids: readonly unknown[],
+  rows: readonly Row[],
+  declaration: Declaration,
+): string[] | null {
+  const [first] = ids
+  if (isPlainObject(first)) {
+    if (declaration.shardBy !== undefined) return [declaration.shardBy, 'id']
+    // A key of a sharded table has two fields, but the application may pass a whole row as one.
+    return Object.keys(first).length === 2 ? Object.keys(first) : null
+  }
+  if (declaration !== UNTYPED) return ['id']
+  // A Milvus client may have given the primary key any name, but each row has a listed value in it.
+  const listed = new Set(ids.map(textOf))
+  const [name, ...others] = Object.keys(rows[0] as Row).filter((field) =>
+    rows.every((row) => listed.has(textOf(row[field]))),
+  )
+  const agrees = (other: string): boolean =>
+    rows.every((row) => textOf(row[other]) === textOf(row[name as string]))
+  return name !== undefined && others.every(agrees) ? [name] : null
+}
+
+/** Equal for a number and the bigint of the same value, and for a Date and the string that it is stored as. */
+function textOf(value: unknown): string {
+  if (typeof value === 'string') return `"${value}`
+  if (isDate(value)) return `"${value.toJSON()}`
+  return typeof value === 'bigint' || Number.isInteger(value) ? String(BigInt(value as number)) : ''
+}
