@@ -178,4 +178,6 @@ export const FEATURE_VERSIONS = {
   rowMarks: 12,
   /** The record of the folder that the cluster's history writes in a snapshot store. */
   snapshotFolders: 12,
+  /** The argument with which SET and PEXPIRE refuse a queue. */
+  queueGuard: 12,
 } as const

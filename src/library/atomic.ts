@@ -66,9 +66,10 @@ export class AtomicBuilder implements AtomicOperation {
   set(key: Argument, value: Argument, options: Expiry = {}): this {
     checkOptions('set() of an atomic commit', options, ['ttlMs'])
     checkWrittenKey(key)
-    if (options.ttlMs === undefined) return this.command('set', key, value)
+    const { queueGuard } = this.#transport.policy
+    if (options.ttlMs === undefined) return this.command('set', key, value, ...queueGuard)
     this.#refusal ??= refuseTtl(options.ttlMs)
-    return this.command('set', key, value, 'px', options.ttlMs)
+    return this.command('set', key, value, 'px', options.ttlMs, ...queueGuard)
   }
 
   setJson(key: Argument, value: unknown, options?: Expiry): this {

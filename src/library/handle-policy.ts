@@ -1,6 +1,7 @@
 /** What belongs to one `Database` and is not stored: `maxWaitMs`, the receiver of its warnings and the rules of its tables. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
+import { QUEUE_GUARD } from '../kv/types/queue/queue-limits.ts'
 import { NamedRules } from './tables/named-rules.ts'
 import type { Transport } from './transport.ts'
 
@@ -11,6 +12,8 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 export type HandlePolicy = {
   readonly maxWaitMs?: number | undefined
   readonly namedRules: NamedRules
+  /** The last arguments of the commands that must not destroy a queue. Empty if a node might not know them. */
+  readonly queueGuard: readonly string[]
   readonly onLog: (entry: LogEntry) => void
   /** Logs a warning, unless the handle has already logged the same message. */
   readonly warnOnce: (message: string, fields?: LogEntry['fields']) => void
@@ -36,6 +39,7 @@ export function createPolicy({
   return {
     maxWaitMs,
     namedRules: new NamedRules(),
+    queueGuard: [QUEUE_GUARD],
     onLog,
     warnOnce(message, fields = {}) {
       if (logged.has(message) || logged.size >= WARNINGS_MAX) return

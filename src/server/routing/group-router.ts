@@ -157,7 +157,8 @@ export class GroupRouter<Command, Reply> {
 
   submit(request: OperationRequest<Command>, responder: OperationResponder<Reply>): void {
     const { gate, stamp } = this.#options
-    const error = gate.refusal(request.command)
+    const command = request.isWrite && stamp !== undefined ? stamp(request.command) : request.command
+    const error = gate.refusal(command)
     if (error !== null) {
       responder.fail({ kind: 'storage', error })
       return
@@ -173,7 +174,7 @@ export class GroupRouter<Command, Reply> {
     this.#lastSerial += 1
     const deadlineMs = this.#options.clock.monotonicMs() + this.#options.operationTimeoutMs
     const operation = new Operation<Command, Reply>(request, deadlineMs, this.#lastSerial, this, responder)
-    if (request.isWrite && stamp !== undefined) operation.command = stamp(request.command)
+    operation.command = command
     this.#open.add(operation)
     operation.lane?.add(operation)
     this.#scheduleSweep()

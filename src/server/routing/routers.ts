@@ -8,6 +8,7 @@ import type { Random } from '../../env/random.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
+import { withSupportedGuards } from '../../kv/types/queue/queue-guard.ts'
 import { withValueLimit } from '../../kv/value-limit.ts'
 import type { Group } from '../../replica/group/group.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
@@ -115,7 +116,7 @@ export class Routers {
       ...common,
       forwarder: keysForwarder,
       gate: versionGate(machines.keys.machine, clusterVersion),
-      stamp: (command) => withValueLimit(command, maxValueBytes),
+      stamp: (command) => withValueLimit(withSupportedGuards(command, clusterVersion()), maxValueBytes),
       proposals: this.#keysProposals,
       tagForRetry: (command) => tag(session, command),
       releaseTag: (command, reply) => release(session, command, reply),

@@ -21,6 +21,7 @@ import {
   WRITE,
   WRITE_FAST,
 } from '../aggregate/define-command.ts'
+import { acceptingQueueGuard } from '../queue/queue-guard.ts'
 import { persist, setKeyExpiry, ttl } from './expire.ts'
 import { countExisting, deleteKeys, objectStatistic, typeOfKey } from './generic.ts'
 import { encodingOf } from './object-encoding.ts'
@@ -162,12 +163,14 @@ export const GENERIC_COMMANDS: readonly KvCommandSpec[] = [
     keysAt(2, 2),
   ),
   define('persist', 2, WRITE_FAST, ['2.2.0', REWRITE, 'Removes the expiry of a key.'], persist),
-  define(
-    'pexpire',
-    -3,
-    WRITE_FAST,
-    ['2.6.0', REWRITE, 'Sets the time to live of a key in milliseconds.'],
-    (transaction, args) => setKeyExpiry(transaction, args, { isSeconds: false, isAbsolute: false }),
+  acceptingQueueGuard(
+    define(
+      'pexpire',
+      -3,
+      WRITE_FAST,
+      ['2.6.0', REWRITE, 'Sets the time to live of a key in milliseconds.'],
+      (transaction, args) => setKeyExpiry(transaction, args, { isSeconds: false, isAbsolute: false }),
+    ),
   ),
   define(
     'pexpireat',

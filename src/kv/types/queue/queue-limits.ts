@@ -20,3 +20,6 @@ export const LEASE_GRACE_MS = 3_000
 export const PROMPT_CLAIM_MS = 100
 /** The message with which QFIRE refuses a next time. Workers recognize it. */
 export const NEXT_TIME_TOO_EARLY = 'the next time of a schedule must be after the tick that is fired'
+
+/** As the last argument of SET or PEXPIRE, makes the command refuse a queue (queue-guard.ts). */
+export const QUEUE_GUARD = 'holdfast.noqueue'

@@ -9,6 +9,7 @@ import {
   READ_FAST,
   WRITE_FAST,
 } from '../aggregate/define-command.ts'
+import { acceptingQueueGuard } from '../queue/queue-guard.ts'
 import { getex } from './getex.ts'
 import { answerLcs } from './longest-common-subsequence.ts'
 import { setString } from './set.ts'
@@ -145,12 +146,14 @@ export const STRING_COMMANDS: readonly KvCommandSpec[] = [
     ['2.6.0', 'O(1)', 'Sets a string value with a time to live in milliseconds.'],
     (transaction, args) => setWithExpiry(transaction, args, { isSeconds: false, isAbsolute: false }),
   ),
-  define(
-    'set',
-    -3,
-    GROW,
-    ['1.0.0', 'O(1)', 'Sets a key to a string, replacing a value of any type.'],
-    setString,
+  acceptingQueueGuard(
+    define(
+      'set',
+      -3,
+      GROW,
+      ['1.0.0', 'O(1)', 'Sets a key to a string, replacing a value of any type.'],
+      setString,
+    ),
   ),
   define(
     'setex',
