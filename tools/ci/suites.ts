@@ -176,7 +176,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   },
   {
     name: 'previous_release',
-    summary: "The last release's guide and API suite on the new package",
+    summary: "The last release's guide on the new package",
     needs: 'Git history',
     stages: RELEASE,
     load: 'alone',
