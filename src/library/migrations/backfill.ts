@@ -322,7 +322,7 @@ class Backfill {
     // An upsert is faster, but would move the rows to the default partition.
     if (hasNamedPartitions)
       for (const row of changed)
-        await untyped.update([keyOf(row)], { ...row, id: undefined, [shardBy]: undefined })
+        await untyped.update([keyOf(row)], { ...row, id: undefined, [shardBy]: undefined }, WHOLE_ROWS)
     else await untyped.upsert(changed, WHOLE_ROWS)
   }
 

@@ -32,17 +32,10 @@ type Target = {
 }
 
 /**
- * The options with which a migration's `upsert` replaces whole rows and applies no rules. A migration has validated its
+ * The options with which a migration's write applies no rules, and its `upsert` replaces whole rows. A migration has validated its
  * rows, and cannot use `insert`, which refuses given IDs in a table that generates them.
  */
 export const WHOLE_ROWS: Readonly<Record<string, never>> = Object.freeze({})
-
-const withGeneratedIds = new WeakSet<object>()
-
-/** Whether a handle has generated an ID in the rows of this change. A repetition of the call would have other IDs. */
-export function hasGeneratedIds(rows: object): boolean {
-  return withGeneratedIds.has(rows)
-}
 
 /**
  * Returns the builders for one table. A caller that keeps a change after the call has returned passes `copy`, which is
@@ -93,8 +86,6 @@ function insertOf(
       ? given
       : given.map((row, at) => rules.apply('Insert', row, `row ${at}`)),
   )
-  if (rules !== null && (given as readonly Row[]).some(({ id }) => (id ?? null) === null))
-    withGeneratedIds.add(rows)
   const own = optionsOf(options)
   // Without the option, a node replaces the row with the same key. An ID that the node generates is never taken, but only
   // a handle with a schema knows that `id` is the key.

@@ -5,7 +5,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Transaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
-import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import type { BatchingTransport } from '../queues/add-batches.ts'
@@ -52,8 +51,6 @@ function isRead(operation: string, first: unknown): boolean {
     : READ_OPERATIONS.has(operation)
 }
 
-export class OutsideWriteError extends HoldfastError {}
-
 /** The running callbacks of one handle. */
 export class Callbacks {
   readonly #context = new AsyncLocalStorage<CallbackRun | undefined>()
@@ -79,10 +76,9 @@ export class Callbacks {
   refusal(what: string): Promise<never> | null {
     if (!this.#isInCallback()) return null
     return Promise.reject(
-      new OutsideWriteError({
-        code: 'parameterInvalid',
-        message: `${what} inside a transaction callback is not part of the transaction; use tx.table(table), tx.keys or tx.enqueue(), or move it out of the callback`,
-      }),
+      invalidArgument(
+        `${what} inside a transaction callback is not part of the transaction; use tx.table(table), tx.keys or tx.enqueue(), or move it out of the callback`,
+      ),
     )
   }
 

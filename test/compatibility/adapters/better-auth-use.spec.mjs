@@ -172,3 +172,17 @@ test('names can have hyphens, and the values of a form are converted', async () 
   await renamed.delete(query)
   expect([await count('app_user'), await count('app_session')]).toEqual([0, 0])
 })
+
+test('a secondaryStorage and a hook can use the database of the adapter during a sign-up', async () => {
+  const secondaryStorage = {
+    get: (key) => db.keys.get(key),
+    set: (key, value, ttl) => db.keys.set(key, value, ttl ? { ttlMs: 1_000 * ttl } : {}),
+    delete: async (key) => void (await db.keys.delete(key)),
+  }
+  const databaseHooks = { user: { create: { before: async () => void (await db.keys.increment('hooked')) } } }
+  const { api } = authOn(db, [], { secondaryStorage, databaseHooks })
+  const { token } = await api.signUpEmail({
+    body: { name: 'Ada', email: 'stored@example.com', password: 'long enough' },
+  })
+  expect([await db.keys.has(token), await db.keys.has('hooked')]).toEqual([true, true])
+})
