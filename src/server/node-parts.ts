@@ -234,7 +234,7 @@ export class NodeParts implements RunningNode {
     const { host, peerPort, redisPort } = this.#node.options
     await this.upgrade.loadHold()
     await this.#node.fence.load()
-    await this.#node.peerAccess.load()
+    if (this.#node.options.isStandalone !== true) await this.#node.peerAccess.load()
     this.#peerAddress = await this.transport.listen({ host, port: peerPort })
     await this.#redis.service.listen({ host, port: redisPort })
     this.transport.identify(this.#node.transportIdentity(this.#advertised(this.#peerAddress)))

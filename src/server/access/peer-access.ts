@@ -90,7 +90,10 @@ export class PeerAccess implements PeerCredentials {
     return this.#known?.clusterId === this.#sources.clusterId() ? this.#known.key : null
   }
 
-  /** Call before the peer port opens. */
+  /**
+   * Call before the peer port opens. It also hashes the password, because a starting node gives its peers only a second to say
+   * whether its data directory is stale. A node that has the key needs the hash only to answer others, so it does not wait.
+   */
   async load(): Promise<void> {
     const { disk, logger } = this.#sources
     this.#stored = await readClusterKey(disk).catch((error: unknown) => {
@@ -100,6 +103,10 @@ export class PeerAccess implements PeerCredentials {
       return null
     })
     this.#known = this.#stored
+    const hashed = this.passwordSecret().catch((error: unknown) =>
+      logger.warning('hashing the password failed; the next peer connection tries again', { error }),
+    )
+    if (this.clusterKey === null) await hashed
   }
 
   isProofRequired(direction: Direction): boolean {

@@ -7,7 +7,7 @@ import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { NodeOptions } from '../node-options.ts'
 
-export const PASSWORD_REQUIRED_FILE = 'password.required'
+const PASSWORD_REQUIRED_FILE = 'password.required'
 export const BACKUP_KEY_REQUIRED_FILE = 'backup-key.required'
 
 type SecretsWorld = { readonly disk: Disk; readonly logger: Logger }

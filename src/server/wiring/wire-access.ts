@@ -2,14 +2,17 @@
 import { ACCESS_KEY, type AccessReply, decodeAccess } from '../../auth/access-machine.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Logger } from '../../env/logger.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { Transport } from '../../replica/transport/transport.ts'
+import type { Identity } from '../../storage/identity.ts'
 import { AccessService } from '../access/access-service.ts'
 import { PeerAccess } from '../access/peer-access.ts'
 import { RecordWatcher } from '../control/record-watcher.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
-import type { NodeContext } from './node-context.ts'
+import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import { submitControl } from './submit-control.ts'
 
 type AccessNode = {
@@ -19,6 +22,17 @@ type AccessNode = {
   readonly upgrade: { readonly clusterVersion: number }
   readonly routers: Routers | null
   readonly isServing: boolean
+}
+
+type PeerAccessNode = AccessNode & {
+  readonly upgrade: { readonly clusterVersion: number; status(): UpgradeStatus }
+  readonly identity: Identity
+  readonly clusterId: string | null
+  readonly self: ReplicaId | null
+  readonly transport: Transport
+  readonly cluster: { readonly members: readonly ReplicaId[] }
+  readonly control: { readonly isCatalogCurrent: boolean } | null
+  groupHere(id: GroupId): AnyGroup | null
 }
 
 /**
@@ -45,7 +59,7 @@ export function wireAccess(node: AccessNode): AccessService {
   })
 }
 
-export function wirePeerAccess(node: NodeContext): PeerAccess {
+export function wirePeerAccess(node: PeerAccessNode): PeerAccess {
   return new PeerAccess({
     ...node.world,
     password: () => node.configuration.password,

@@ -55,7 +55,12 @@ async function startCluster(t: TestContext) {
     ...flags: readonly string[]
   ) => {
     await node.start(release, members, `--password=${password}`, ...flags)
-    await until(`${node.id} has caught up`, () => isFormed(node))
+    // A node that finds its disk stale closes its ports while it rebuilds itself.
+    const isRefused = (error: Error): false | Promise<never> =>
+      (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ECONNREFUSED'
+        ? false
+        : Promise.reject(error)
+    await until(`${node.id} has caught up`, () => isFormed(node).catch(isRefused))
   }
   await Promise.all(nodes.map((node) => start(node, 'previous')))
   const load = await startLoad(nodes)
@@ -105,6 +110,7 @@ test('a rolling upgrade from 0.11.0 closes the peer ports, and an old disk retur
     }
     await start(node, 'current', NEW_PASSWORD)
   }
+  assert.match(n3.log, /the data directory is an old copy/)
   assert.equal(readFileSync(keyFileOf(n3), 'utf8'), readFileSync(keyFileOf(n1), 'utf8'))
   assert.equal(await answersWithoutProof(n3.ports.peer), false)
   await verify(n3, NEW_PASSWORD, written)
