@@ -44,7 +44,7 @@ function transportTo({ scheduler, network, random, nodes }: SimCluster): RemoteT
 async function writeBetweenRuns(db: Database, name: string): Promise<string[] | null> {
   const fields = Object.keys((await db.tables.describe(name)).fields)
   const values = fields.flatMap((field) =>
-    /^price/.test(field) ? [[field, 3]] : /^currency/.test(field) ? [[field, 'EUR']] : [],
+    field.startsWith('price') ? [[field, 3]] : field.startsWith('currency') ? [[field, 'EUR']] : [],
   )
   try {
     await db.tables
