@@ -33,6 +33,7 @@ export type CompactionMemoryOptions = {
 export class CompactionMemory {
   readonly #database: RocksDB
   readonly #options: CompactionMemoryOptions
+  #startedCount = 0
 
   constructor(database: RocksDB, options: CompactionMemoryOptions) {
     this.#database = database
@@ -53,14 +54,16 @@ export class CompactionMemory {
 
   /**
    * Reserves the memory of a compaction, and then calls `start`, which may cause one. `started` settles as `start` does, and
-   * `ended` once the compactions are over and the memory is released.
+   * `ended` once the memory is released.
    */
   reserveFor(start: () => Promise<void>): { readonly started: Promise<void>; readonly ended: Promise<void> } {
     const reservation = this.#compactionBytes().then(this.#options.reserve)
     const started = reservation.then(start)
     const ended = started
       .then(async () => {
-        while (await this.#isCompacting()) await sleep(POLL_MS)
+        // A later reservation covers the same files, so reservations do not accumulate while compactions follow each other.
+        const number = ++this.#startedCount
+        while (number === this.#startedCount && (await this.#isCompacting())) await sleep(POLL_MS)
       })
       .finally(async () => (await reservation)())
     return { started, ended }
@@ -68,9 +71,13 @@ export class CompactionMemory {
 
   /** Whether level 0 must be compacted before it gets another large value. */
   async isLevelZeroFull(): Promise<boolean> {
+    const { largest, levelZeroBytesMax } = this.#options
+    // Listing the files takes time in proportion to the size of the engine.
+    const fileCount = (await readCounter(this.#database, 'num-files-at-level0')) + 1
+    if (fileCount * largest.bytesMax <= levelZeroBytesMax) return false
     const blocks = (await this.#levelZeroBlocks()).filter((bytes) => bytes >= CHECKED_BYTES_MIN)
     // A compaction may merge level 0 into a single file of that level, so one file is always allowed.
-    return blocks.length > 1 && sum(blocks) > this.#options.levelZeroBytesMax
+    return blocks.length > 1 && sum(blocks) > levelZeroBytesMax
   }
 
   /**

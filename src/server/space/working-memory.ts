@@ -10,11 +10,9 @@
 import assert from 'node:assert/strict'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import {
-  CALL_TOO_LARGE,
   type MemoryCosts,
   type MemoryLease,
   type MemoryLeases,
-  NO_MEMORY_FOR_CALL,
   REQUEST_PARTS,
   type ReplicationMemory,
 } from '../../base/memory-lease.ts'
@@ -32,8 +30,9 @@ import {
   workingBytes,
 } from '../../base/memory-plan.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
-import { type Memory, memoryAdvice, type ProcessMemory, UNLIMITED_MEMORY } from '../../env/memory.ts'
+import { type Memory, type ProcessMemory, UNLIMITED_MEMORY } from '../../env/memory.ts'
 import { GarbageMeter } from './garbage-meter.ts'
+import { heapRefusal, refusal } from './memory-refusals.ts'
 
 const MIB = 1024 * 1024
 /** A measurement reads several files, so it is reused for this long, less the memory granted since. */
@@ -248,8 +247,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   untilAvailable(bytes: number): Promise<void> | null {
     if (bytes <= this.#spareBytes()) return null
     const fits = (): boolean => bytes <= this.#workingBytes
+    // A long wait may cost the leadership, which only a compaction that exceeds the general reserve justifies.
     return this.#waitAheadOfLeases(bytes, fits, () =>
-      this.#reservedBytes > 0 ? STALLED_MS : APPLY_WAIT_MS_MAX,
+      this.#reservedBytes > reserveBytesFor('write', this.#sample) ? STALLED_MS : APPLY_WAIT_MS_MAX,
     )
   }
 
@@ -576,27 +576,4 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       if (this.#reclaimingUntilMs === untilMs) this.#reclaimingUntilMs = Number.NEGATIVE_INFINITY
     })
   }
-}
-
-function heapRefusal(isTooLarge: boolean, { limitBytes, usedBytes }: HeapSizes): StorageError {
-  const sizes = `the JavaScript heap holds ${Math.round(usedBytes / MIB)} of at most ${Math.round(limitBytes / MIB)} MiB`
-  return exhausted(isTooLarge, sizes, 'raise --max-old-space-size in NODE_OPTIONS')
-}
-
-/** The size of the call is not the cause if other calls may hold the missing memory, or if a node without a shortage could run it. */
-function refusal(neededBytes: number, stoppedBytes: number, memory: Memory): StorageError {
-  const healthyBytes = reserveBytesFor('insert', memory) - reserveBytesFor('write', memory)
-  const loneBytes = loneCallBytes(memory)
-  const isTooLarge =
-    neededBytes > Math.min(memory.limitBytes, Math.max(healthyBytes, loneBytes + stoppedBytes))
-  const sizes = `it needs at least ${Math.ceil(neededBytes / MIB)} MiB of working memory, and ${Math.floor(loneBytes / MIB)} MiB are available`
-  return exhausted(isTooLarge, sizes, memoryAdvice(memory))
-}
-
-function exhausted(isTooLarge: boolean, sizes: string, advice: string): StorageError {
-  return storageError('memoryExhausted', {
-    message: `${isTooLarge ? CALL_TOO_LARGE : NO_MEMORY_FOR_CALL}: ${sizes}`,
-    hint: `${isTooLarge ? 'Read' : 'Retry, read'} or write fewer rows, fields or keys at a time, or ${advice}.`,
-    healsByItself: !isTooLarge,
-  })
 }
