@@ -115,10 +115,8 @@ function upsertOf(
   // a transaction can stage it.
   const isComplete =
     generated.every(({ length }) => length === 0) && rows.every((row) => hasValues(row, required))
-  // Only a match by key returns the final row for each of several rows with one ID.
-  const mayRepeat =
-    own.returning !== undefined && new Set(rows.map(({ id }) => String(id))).size < rows.length
-  const shared = isComplete && !mayRepeat ? sharedFields(rows) : null
+  // That plan would return the given rows, without the fields that they have kept.
+  const shared = isComplete && own.returning === undefined ? sharedFields(rows) : null
   if (shared !== null) return ['Upsert', name, rows, [], { ...own, strictFields: shared }]
   const { shardBy = 'id' } = declaration
   return [

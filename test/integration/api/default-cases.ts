@@ -117,6 +117,7 @@ export const DEFAULT_CASES: Cases = {
     const table = await db.tables.create('kept_dynamic', {})
     await table.insert([1, 2].map((id) => ({ id, a: 1, b: 1 })))
     await table.upsert([{ id: 1, a: 2 }])
+    assert.deepEqual(await table.upsert([{ id: 1, a: 2 }], { returning: true }), [{ id: 1, a: 2, b: 1 }])
     await table.upsert([
       { id: 1, c: 3 },
       { id: 2, b: 2 },
