@@ -1,6 +1,8 @@
 /** With a password and no other option, no port of a cluster gives data to a process that lacks it. */
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { existsSync, mkdirSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { connect } from '../../../src/index.ts'
@@ -9,7 +11,6 @@ import { HTTP_ROUTES } from '../../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { withMilvus, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { waitFor } from '../../compatibility/fixtures/wait-for.ts'
-import { untilArchived } from '../../support/until-archived.ts'
 import {
   type EndpointsJson,
   readEndpointsJson,
@@ -36,8 +37,12 @@ async function get({ http }: Node, path: string): Promise<string> {
   return (await fetch(`http://${http.host}:${http.port}${path}`)).text()
 }
 
+async function statusOf(node: Node): Promise<NodeStatus> {
+  return JSON.parse(await get(node, '/status')) as NodeStatus
+}
+
 async function membersOf(node: Node): Promise<readonly string[]> {
-  return (JSON.parse(await get(node, '/status')) as NodeStatus).nodes.map(({ id }) => id).sort()
+  return (await statusOf(node)).nodes.map(({ id }) => id).sort()
 }
 
 async function keyOf({ directory }: Node): Promise<string> {
@@ -73,13 +78,13 @@ async function assertClosed(node: Node): Promise<void> {
     assert.deepEqual(new Set(listeningPorts(pid)), new Set([redis.port, milvus?.port, http.port, peer.port]))
 
   assert.equal(await answersWithoutProof(peer.port), false)
-  await withRedis(directory, { enableReadyCheck: false } as object, async (client) => {
-    client.on('error', () => {})
-    for (const line of [`GET ${DATA}`, 'KEYS *', 'INFO', 'CLUSTER NODES', 'SUBSCRIBE news', 'MONITOR']) {
-      const [command = '', ...args] = line.split(' ')
-      await assert.rejects(client.call(command, ...args), /NOAUTH/, line)
-    }
-  })
+  for (const line of [`GET ${DATA}`, 'KEYS *', 'INFO', 'CLUSTER NODES', 'SUBSCRIBE news', 'MONITOR']) {
+    const socket = createConnection(redis).setEncoding('latin1')
+    socket.write(`${line}\r\n`)
+    const [reply] = (await once(socket, 'data')) as [string]
+    socket.destroy()
+    assert.match(reply, /^-NOAUTH/, line)
+  }
   await assert.rejects(connect(`holdfast://${redis.host}:${redis.port}`), /password|authenticat/i)
   await withMilvus(directory, {}, async (client) => {
     const { status, data } = await client.showCollections()
@@ -127,7 +132,11 @@ test('a restored cluster and a promoted standby get keys of their own, and admit
     { password: PASSWORD },
     async (redis) => void (await redis.set(DATA, DATA)),
   )
-  await untilArchived(original.directory)
+  const writtenMs = Date.now()
+  await waitFor(
+    'the archive',
+    async () => ((await statusOf(original)).backup?.archive?.restorableUntilMs ?? 0) > writtenMs,
+  )
   const [restored, standby] = [join(root, 'restored'), join(root, 'standby')]
   const follower = startHoldfast(t, ['backup', 'restore', '--follow', '--from', store, '--data-dir', standby])
   await cli('backup', 'restore', '--from', store, '--data-dir', restored)
