@@ -137,7 +137,7 @@ const RELEASE_TESTS = [
   /^test\/integration\/\w+\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
   /^test\/integration\/\w+\/(inherited-snapshots|large-commands|limits|limits-under-load|migration-replay|open-files|overload|point-in-time|proof)\./,
   /^test\/integration\/backups\/(library-fallback|restore-drill|restore-if-empty)\./,
-  /^sim\/(snapshots\/|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
+  /^sim\/(snapshots\/|backup\/run-handover|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
 ]
 
 /** Whether CI runs the check or the test file for every change. */

@@ -46,7 +46,6 @@ type Origin = {
   readonly isAdaptive?: boolean
   readonly archives?: boolean
   readonly backsUp?: boolean
-  readonly backsUpAtStop?: boolean
   readonly holdClusterVersion?: number | null
 }
 
@@ -73,7 +72,6 @@ export class SharedStore {
       keepMs,
       intervalMs,
       isAdaptive: origin.isAdaptive === true,
-      backsUpAtStop: origin.backsUpAtStop === true,
       ...(archives && { archive: { intervalMs: 200 } }),
     }
     const cluster = createSimCluster({

@@ -1,4 +1,4 @@
-/** Bugs in the chains and the standing proof of backups. */
+/** Bugs in the chains and the standing proof of backups, and in the writer's lease. */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
 const PROOF = { file: 'sim/backup/run-proof.test.ts', title: 'reports a sound backup only if it restores' }
@@ -37,7 +37,53 @@ const BUGS: readonly Bug[] = [
     { file: CHAINS, title: 'each backup restores its own state' },
     edit('src/storage/objects/run-reader.ts', 'value === null && !keepsTombstones', 'value === null'),
   ],
+  [
+    'reply-without-lease',
+    'a frozen instance acknowledges nothing after a takeover',
+    handover('a write that a frozen instance had accepted'),
+    edit(
+      'src/replica/write/proposer.ts',
+      'if (gate === null) responder.reply(reply)',
+      'if (gate === null || true) responder.reply(reply)',
+    ),
+  ],
+  [
+    'archive-not-sealed',
+    'a late upload cannot follow the state that the successor restored',
+    handover('an upload that arrives after the takeover'),
+    edit(
+      'src/server/handover/staged-restore.ts',
+      'const head = await archive.header(last)',
+      'const head = await archive.header(last)\n      if (last > 0) return head',
+    ),
+  ],
+  [
+    'ahead-of-archive',
+    'under the lease, the archive has every write of a backup',
+    handover('a crash right after a backup'),
+    edit('src/server/backup/backup-service.ts', 'await this.#awaitArchive()', 'await null'),
+  ],
+  [
+    'skip-not-stored',
+    'the skip of IDs is stored before an ID is generated',
+    handover('successive crashes before an upload'),
+    edit(
+      'src/server/handover/sole-writer.ts',
+      '!takeover.isStored || takeover.mayHaveLostIds',
+      '!takeover.isStored',
+    ),
+  ],
+  [
+    'stores-not-fenced',
+    'a replaced instance stores no manifest',
+    handover('a backup that a frozen instance completes'),
+    edit('src/server/handover/fenced-stores.ts', 'if (!CHUNK.test(name)) await lease.confirm()', ''),
+  ],
 ]
+
+function handover(title: string): typeof PROOF {
+  return { file: 'sim/backup/handover-scenarios.test.ts', title }
+}
 
 export const BACKUP_MUTANTS: readonly Mutant[] = BUGS.map(([name, source, , one]) => ({
   name: `backup-${name}`,

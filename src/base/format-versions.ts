@@ -70,6 +70,8 @@ export const FORMAT_VERSIONS = {
   backupManifest: 1,
   /** A backup location's record of readings and damage. Earlier releases ignore it, and other versions count as empty. */
   backupProof: 1,
+  /** A backup location's `writer` record, and the `writer.json` that refers to it. Earlier releases ignore both. */
+  backupWriter: 1,
   /** Backup chunks: the last character of their magic string. */
   backupChunk: 1,
   /** An object of the log archive. Written from cluster version 4. */

@@ -7,12 +7,16 @@ import { nodeMemory } from '../env-node/available-memory.ts'
 import { parseObjectUrl } from '../env-node/object-store/object-url.ts'
 import { processMemory } from '../env-node/process-memory.ts'
 import { type BackupOptions, NO_SCHEDULE } from '../server/backup/backup-options.ts'
+import type { Takeover } from '../server/handover/take-over.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import type { NodeOptions } from '../server/node-options.ts'
 import type { BackupKey } from '../storage/objects/backup-key.ts'
 import { findOwnHost, nodeIdOfAddress } from './member-defaults.ts'
 import { DEFAULT_MAX_MEMORY_BYTES, type OptionValues } from './options/option-table.ts'
 import { isLoopback } from './options/validate-options.ts'
+
+/** The default of `archive-interval` with `restore-if-empty`, whose instances pass their last writes on through the archive. */
+const HANDOVER_ARCHIVE_MS = 1_000
 
 /** How long a starting node waits for former peers to connect. Peers redial a member at least every 500 ms. */
 const REDIAL_WAIT_MS = 600
@@ -30,6 +34,8 @@ export type Bound = {
   readonly password: string | null
   readonly processMetrics: () => readonly Metric[]
   readonly backupKey: BackupKey | null
+  /** Set with `restore-if-empty`. */
+  readonly takeover?: Takeover | null
 }
 
 export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions {
@@ -92,11 +98,16 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
       keepDroppedMs: values['snapshot-keep-dropped'],
       restoreTimeoutMs: values['restore-timeout'],
     },
-    backup: backupOptionsFrom(values, bound.backupKey),
+    backup: backupOptionsFrom(values, bound.backupKey, bound.takeover ?? null),
   }
 }
 
-function backupOptionsFrom(values: OptionValues, key: BackupKey | null): BackupOptions {
+function backupOptionsFrom(
+  values: OptionValues,
+  key: BackupKey | null,
+  takeover: Takeover | null,
+): BackupOptions {
+  const archiveMs = values['archive-interval'] ?? (takeover === null ? null : HANDOVER_ARCHIVE_MS)
   return {
     to: values['backup-to'],
     intervalMs: values['backup-interval'] ?? NO_SCHEDULE.intervalMs,
@@ -104,10 +115,10 @@ function backupOptionsFrom(values: OptionValues, key: BackupKey | null): BackupO
     keepMs: values['backup-keep'],
     verifies: values['backup-verify'],
     omitsIndexes: values['backup-skip-indexes'],
-    backsUpAtStop: values['restore-if-empty'],
     key,
     allowsUnencrypted: values['allow-unencrypted-backups'],
-    ...(values['archive-interval'] !== null && { archive: { intervalMs: values['archive-interval'] } }),
+    ...(takeover !== null && { takeover }),
+    ...(archiveMs !== null && { archive: { intervalMs: archiveMs } }),
   }
 }
 

@@ -8,6 +8,7 @@
 import { resolve } from 'node:path'
 import { servePage } from '../api/browse/serve-page.ts'
 import { serveCalls } from '../api/wire/serve-calls.ts'
+import { toStorageError } from '../base/errors/errors.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
@@ -21,6 +22,7 @@ import { HTTP_LIMITS, listenHttp } from '../env-node/network/http-server.ts'
 import { searchKernel } from '../env-node/vector-index/native-kernels.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
+import type { Takeover } from '../server/handover/take-over.ts'
 import { findNotReady, makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
 import { countingLogger, createMeasurements } from '../server/monitoring/measurements.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
@@ -126,7 +128,7 @@ async function start(
   const closeMilvus = deferOnce(defer, () => milvus?.close(drainMs))
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
-  await restoreIfAsked({ resolved, directory: fence.directory, processId, logger })
+  const takeover = await restoreIfAsked({ resolved, fence, processId, logger, defer })
   const composed = composeWorld({
     fence,
     isTemporary: host.isTemporary === true,
@@ -150,6 +152,7 @@ async function start(
     password,
     processMetrics,
     backupKey,
+    takeover,
   })
   const publish = async (started: RunningNode, file?: string): Promise<Endpoints> => {
     const endpoints = { ...endpointsOf(started, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
@@ -218,10 +221,10 @@ async function finishReplacement(directory: string, processId: number, logger: L
 }
 
 /** Call once the probes are answered, so that a supervisor does not kill a long restore. */
-async function restoreIfAsked(request: StartupRestore): Promise<void> {
-  if (!request.resolved.values['restore-if-empty']) return
+async function restoreIfAsked(request: StartupRestore): Promise<Takeover | null> {
+  if (!request.resolved.values['restore-if-empty']) return null
   const { restoreIfEmpty } = await import('./restore/restore-if-empty.ts')
-  await restoreIfEmpty(request)
+  return restoreIfEmpty(request)
 }
 
 async function lockDirectory(
@@ -243,12 +246,12 @@ async function lockDirectory(
   return lock.fence
 }
 
-/** A node that has lost its directory cannot flush to it. `node.failed` reports that, so the stop does not fail as well. */
+/** A node that has lost its directory cannot flush to it. `node.failed` reports that, so the stop fails only if writes are lost with it. */
 async function awaitStop(stopping: Promise<void>, fence: DirectoryFence, logger: Logger): Promise<void> {
   try {
     await stopping
   } catch (error) {
-    if ((await fence.check()) === null) throw error
+    if (toStorageError(error).name === 'writesNotStored' || (await fence.check()) === null) throw error
     logger.info('the node stopped without flushing, because it lost its data directory', { error })
   }
 }

@@ -67,7 +67,7 @@ import { SpaceService } from './space/space-service.ts'
 import { StartupUpgrade } from './upgrade/startup-upgrade.ts'
 import type { UpgradeService } from './upgrade/upgrade-service.ts'
 import { NodeContext, type NodeWorld } from './wiring/node-context.ts'
-import { wireArchive, wireBackups, wireFrozenStates } from './wiring/wire-backups.ts'
+import { wireArchive, wireBackups, wireFrozenStates, wireWriter } from './wiring/wire-backups.ts'
 import { wireCollections } from './wiring/wire-collections.ts'
 import { startBootstrap, wireControl, wireMoves } from './wiring/wire-control.ts'
 import { wireEraft } from './wiring/wire-eraft.ts'
@@ -165,6 +165,7 @@ export class NodeParts implements RunningNode {
     this.eraft = wireEraft(node)
     this.#collections = wireCollections(node, this.#space)
     this.#space.watchCollections(this.#collections)
+    node.writer = wireWriter(node, this.#backups, this.#collections)
     this.#warmUp = new VoterWarmUp(world, this.#collections.warmth)
     this.#replicaMoves = new ReplicaMoveProgress(world.clock, this.#warmUp)
     node.snapshots = wireCollectionSnapshots(node, this.#collections, this.#space.monitor, this.#logSource)
@@ -322,6 +323,11 @@ export class NodeParts implements RunningNode {
     await this.upgrade.start()
   }
 
+  /** With `restore-if-empty`, resolves once the backup location protects the node's first write. */
+  async startWriter(): Promise<void> {
+    await this.#node.writer?.start()
+  }
+
   serve(): void {
     this.#state = 'serving'
     this.#maintenance = new Maintenance(this.#node.world.clock, () => this.#node.dataGroups())
@@ -384,6 +390,7 @@ export class NodeParts implements RunningNode {
       space: this.#space.monitor.space,
       shortage: this.#space.shortage,
       rows: this.#space.rows,
+      storeFault: this.#node.writer?.gate.fault ?? null,
       viewFault: this.#collections.feeds.crashes.fault,
       workingMemory: this.#node.measuredMemory?.usage,
       availableBytes: this.#space.availableForDataBytes,
@@ -456,6 +463,7 @@ export class NodeParts implements RunningNode {
   async close(): Promise<void> {
     this.#node.isStopping = true
     this.#stopping ??= Promise.resolve()
+    this.#node.writer?.close()
     const spaceStopped = this.#space.stop()
     this.#monitor.stop()
     this.#queues.stop()
@@ -499,7 +507,7 @@ export class NodeParts implements RunningNode {
   async #stop(otherPorts: Promise<unknown> | undefined): Promise<void> {
     this.#state = 'draining'
     const drained = await Promise.allSettled([this.#handOverAndDrain(), otherPorts])
-    const stored = await Promise.allSettled([storeLastWrites(this.#node, this.#backups)])
+    const stored = await Promise.allSettled([storeLastWrites(this.#node)])
     await this.close()
     for (const result of [...stored, ...drained]) if (result.status === 'rejected') throw result.reason
   }
@@ -557,8 +565,10 @@ export class NodeParts implements RunningNode {
  * A node without a peer listener cannot reach a quorum with other members, so it refuses to start as one of several.
  * `catalog` is null if the node has none yet.
  */
-function requireSoleMember({ nodeId, origin }: Identity, catalog: Catalog | null): void {
-  if (catalog === null ? origin === 'created' : catalog.nodes.every((node) => node.nodeId === nodeId)) return
+function requireSoleMember({ nodeId, directoryId, origin }: Identity, catalog: Catalog | null): void {
+  // After a handover, the catalog has the predecessor's node ID until this node has announced its own.
+  const isSelf = (node: NodeFacts): boolean => node.nodeId === nodeId || node.joinToken === directoryId
+  if (catalog === null ? origin === 'created' : catalog.nodes.every(isSelf)) return
   throw storageError('invalidConfiguration', {
     message: `the data directory belongs to ${nodeId}, a member of a cluster of several nodes`,
     hint: 'Start it with holdfast start, and connect with a Redis or Milvus client.',

@@ -17,6 +17,7 @@ import { prepareStart } from '../storage/space/prepare-start.ts'
 import { requireSecrets } from './access/required-secrets.ts'
 import type { Joined } from './control/join-request.ts'
 import { discoverCluster, isAskedToJoin } from './discovery/discover-cluster.ts'
+import { fenceStores } from './handover/fenced-stores.ts'
 import { refuseLostLog } from './lost-log.ts'
 import { countingLogger, createMeasurements } from './monitoring/measurements.ts'
 import type { NodeOptions, RunningNode, World } from './node-options.ts'
@@ -56,7 +57,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     segmentBytes: logSegmentBytes,
   })
   const parts = new NodeParts(
-    { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },
+    { ...fenceBackups(world, options), clock: new ClusterClock(world.clock, logger), logger, measurements },
     { ...checked, v1MaxValueBytes },
     identity,
     log,
@@ -68,12 +69,19 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     await untilCatalogKnown(parts, world)
     await parts.refuseCorruption()
     await parts.raiseVersion()
+    await parts.startWriter()
   } catch (error) {
     await parts.close()
     throw error
   }
   parts.serve()
   return parts
+}
+
+function fenceBackups(world: World, { backup }: NodeOptions): World {
+  const { backups } = world
+  if (backups === undefined || backup?.takeover === undefined) return world
+  return { ...world, backups: { ...backups, stores: fenceStores(backups.stores, backup.takeover.lease) } }
 }
 
 async function enterCluster(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {

@@ -23,6 +23,8 @@ export const IDENTITY_FORMAT = FORMAT_VERSIONS.identity
 const TEMPORARY_FILE = 'identity.tmp'
 /** The identity of a node that is being restored from a backup: `restored-identity.ts`. */
 export const RESTORING_FILE = 'identity.restoring'
+/** Relates the directory to a backup location: `server/handover/directory-marker.ts`. */
+export const WRITER_MARKER_FILE = 'writer.json'
 const IDENTITY_BYTES_MAX = 4_096
 const HEX_32_PATTERN = /^[0-9a-f]{32}$/
 const FRAME_PATTERN = /^(\{[^\n]*\}\n)crc32 ([0-9a-f]{8})\n$/
@@ -30,6 +32,7 @@ const FRAME_PATTERN = /^(\{[^\n]*\}\n)crc32 ([0-9a-f]{8})\n$/
 /** Files that hold no stored data. A directory with only these counts as empty. */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([
   TEMPORARY_FILE,
+  WRITER_MARKER_FILE,
   'LOCK',
   'lost+found',
   'endpoints.json',

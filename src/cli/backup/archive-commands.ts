@@ -1,7 +1,7 @@
 /** `holdfast backup history`, and the log archive checks of `backup verify`. */
 import { storageError } from '../../base/errors/errors.ts'
-import { describeLineage, type Lineage, lineageOf } from '../../runtime/restore/lineage.ts'
 import { listDestructive, listPeriods, type Period } from '../../server/archive/restorable-periods.ts'
+import { describeLineage, type Lineage, lineageOf } from '../../server/backup/lineage.ts'
 import {
   Archive,
   type Bounds,

@@ -81,7 +81,7 @@ test('history and the audit check every object since the newest backup', async (
     begin: () => assert.fail(),
     manifests: new ManifestCache(),
   })
-  assert(await base.covers(writer, head))
+  assert(await base.findBase(writer, head))
   assert.equal(await base.audit(writer, head), null)
   const list = t.mock.method(store, 'list')
   for (let audits = 0; audits < 2; audits++) assert.equal(await base.audit(writer, head), null)

@@ -1,7 +1,7 @@
 /** Keeps a standby on its primary's history while that history branches (docs/internals/design/backups.md#succession). */
 import { toStorageError } from '../../base/errors/errors.ts'
-import { describeChoices, successorWarnings } from '../../runtime/restore/lineage.ts'
 import type { Standby } from '../../server/archive/standby.ts'
+import { describeChoices, successorWarnings } from '../../server/backup/lineage.ts'
 import { headsOf, primaryOf, readFamily } from '../../server/backup/succession.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'

@@ -1,9 +1,9 @@
 /** Tells the operator what a restore will contain, and shows its progress. */
 
 import { STEP_TOLERANCE_MS } from '../../replica/transport/logical-clock.ts'
-import { successorWarnings } from '../../runtime/restore/lineage.ts'
 import { planLacksCut, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import { listDestructive } from '../../server/archive/restorable-periods.ts'
+import { successorWarnings } from '../../server/backup/lineage.ts'
 import type { RestoreProgress } from '../../server/backup/restored-state.ts'
 import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
 import { Archive } from '../../storage/archive/archive.ts'

@@ -19,12 +19,14 @@ import { makeDirectory } from '../../runtime/make-directory.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
 import { chooseRestore } from '../../runtime/restore/find-restore.ts'
 import { inDataDirectory } from '../../runtime/restore/in-data-directory.ts'
-import { findSkippedArchive, findUnreadableManifests } from '../../runtime/restore/plan-damage.ts'
 import type { Runtime } from '../../runtime/start-runtime.ts'
 import type { RestorePlan } from '../../server/archive/replay-plan.ts'
+import { findSkippedArchive, findUnreadableManifests } from '../../server/backup/plan-damage.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
+import { findLoss } from '../../server/handover/newest-state.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import { indexFilesOf, type Manifest } from '../../storage/backup/manifest.ts'
+import { readWriter } from '../../storage/backup/writer-record.ts'
 import { type RunSource, verifyRuns } from '../../storage/objects/run-reader.ts'
 import type { RestoreDrillFlags } from '../backup/backup-flags.ts'
 import { withBackups } from '../backup/open-backups.ts'
@@ -117,8 +119,14 @@ async function restore(
   const cancel = (): void => void Promise.allSettled([store.close()])
   interrupt.addEventListener('abort', cancel)
   const atMs = readTime(flags.at, context)
+  // Read the record first, because it may name a backup that is newer than the listing.
+  const { record } = await readWriter(store)
   const backups = await listBackups(store)
   const damage = flags.name === undefined ? [...findUnreadableManifests(source, backups, 0)] : []
+  if ((flags.name ?? flags.at ?? flags.cluster) === undefined) {
+    const loss = await findLoss(source, { backups, record })
+    if (loss !== null && !damage.some(({ message }) => message === loss.message)) damage.push(loss)
+  }
   const plan = await chooseRestore(source, flags, atMs, true).catch((error: unknown) => {
     throw toStorageError(error).name === 'backupNotFound' ? (damage.at(-1) ?? error) : error
   })

@@ -42,6 +42,9 @@ export type AdmissionFacts = SpaceFacts & {
   readonly servesReads: () => boolean
   /** Why the WAL rejects writes, or null if it accepts them. */
   readonly logFailure: () => Error | null
+  /** See `WriteGate`. */
+  readonly writeRefusal: (command: unknown) => Failure | null
+  readonly readRefusal: () => Failure | null
 }
 
 /** A method that returns `true` has accepted the command, and the caller must schedule the group. */
@@ -55,7 +58,8 @@ export class Admission<Command, Reply> {
   }
 
   propose(command: Command, bytes: number, responder: Responder<Reply>): boolean {
-    const refusal = this.#writeRefusal() ?? this.#growthRefusal(command, bytes)
+    const refusal =
+      this.#writeRefusal() ?? this.#facts.writeRefusal(command) ?? this.#growthRefusal(command, bytes)
     if (refusal !== null) return this.#refuse(responder, refusal)
     return (
       this.#parts.proposer.add(command, bytes, responder) || this.#refuse(responder, { kind: 'overloaded' })
@@ -82,6 +86,8 @@ export class Admission<Command, Reply> {
   query(command: Command, responder: Responder<Reply>): boolean {
     const { raft, reader } = this.#parts
     if (!this.#facts.servesReads()) return this.#refuse(responder, this.unhealthy())
+    const refusal = this.#facts.readRefusal()
+    if (refusal !== null) return this.#refuse(responder, refusal)
     // Redirect the read: a follower whose WAL has failed applies no new entries, so it would never reach the read index.
     if (this.#facts.logFailure() !== null && raft.role !== 'leader') {
       return this.#refuse(responder, { kind: 'notLeader', leader: raft.leader })

@@ -16,6 +16,7 @@ import type { EventListener } from '../apply/applier.ts'
 import type { Preparer } from '../apply/preparation.ts'
 import type { ReplicaFault } from '../common/replica-fault.ts'
 import type { SpaceGate } from '../common/space-gate.ts'
+import type { WriteGate } from '../common/write-gate.ts'
 import type { SlowDisks } from '../health/disk-watch.ts'
 import type { GroupHealth } from '../health/replica-health.ts'
 import type { LogRetention } from '../log/log-holds.ts'
@@ -39,6 +40,7 @@ export type GroupWorld = {
   readonly disks?: SlowDisks
   readonly space?: SpaceGate
   readonly retention?: LogRetention
+  readonly writeGate?: WriteGate
   /** Without it, a replica that needs compacted entries always gets a snapshot. */
   readonly logHistory?: LogHistory
   readonly pacer?: CopyPacer

@@ -129,6 +129,8 @@ export function makeGroupParts<Command, Reply>(
       health: hooks.health,
       servesReads: hooks.servesReads,
       logFailure: () => persister.failure,
+      writeRefusal: (command) => world.writeGate?.writeRefusal(command) ?? null,
+      readRefusal: () => world.writeGate?.readRefusal(id) ?? null,
       ...spaceFacts(world, id),
     },
   )

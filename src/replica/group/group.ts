@@ -204,6 +204,11 @@ export class Group<Command, Reply> {
     return this.#parts.proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
   }
 
+  /** Whether a command that was proposed here has not reached the applier yet. */
+  get hasProposals(): boolean {
+    return this.#parts.proposer.pendingCommands + this.#parts.proposer.inflightEntries > 0
+  }
+
   get latestCheck(): StateCheck['latest'] {
     return this.#parts.stateCheck.latest
   }
@@ -294,6 +299,7 @@ export class Group<Command, Reply> {
 
   /** Returns null if reads cannot be answered synchronously now. */
   beginImmediateReads(): ImmediateReads<Command, Reply> | null {
+    if (this.#world.writeGate?.readRefusal(this.id)) return null
     return this.#isFit && this.#parts.immediateReads.begin() ? this.#parts.immediateReads : null
   }
 

@@ -61,15 +61,15 @@ export async function adoptGroup(
   engine: Engine,
   group: GroupId,
   members: Membership,
-  record: RecordChange,
+  ...records: readonly RecordChange[]
 ): Promise<readonly LogRecord[]> {
   const applied = await readApplied(engine)
   assert(applied !== null, 'the restored engine has no applied record')
   const membership = encodeMembership(members)
   // The new log has a different entry after the applied index.
   const value = encodeApplied({ ...applied, commandsAhead: 0, membership })
-  const changes = await changeRecord(engine, applied, record)
-  await engine.write([...changes, { kind: 'put', key: APPLIED_KEY, value }])
+  for (const record of records) await engine.write(await changeRecord(engine, applied, record))
+  await engine.write([{ kind: 'put', key: APPLIED_KEY, value }])
   await engine.persist()
   const { position } = applied
   const hardState = { term: position.term, vote: null, commit: position.index }
@@ -99,6 +99,13 @@ export async function installGroup(
     log.append(records, (error) => (error === undefined ? resolve() : reject(error))),
   )
   await engines.rename(successor, groupEngineName(group))
+}
+
+/** Reads a state machine record from an engine that no replica has opened. */
+export async function readRestoredRecord(engine: Engine, key: ByteString): Promise<ByteString | null> {
+  const { epochs } = (await readApplied(engine)) ?? assert.fail('the restored engine has no applied record')
+  const [value = null] = await engine.getMany([makeEngineKeys(epochs).of(key)])
+  return value
 }
 
 async function changeRecord(

@@ -29,6 +29,7 @@ export async function checkFiles(resolved: ResolvedOptions): Promise<Omit<Resolu
     )
   })
   await check('backup-key-file', problems, () => loadBackupKey(resolved))
+  await check('backup-previous-key-file', problems, () => loadBackupKey(resolved, 'backup-previous-key'))
   await check('peer-tls-dir', problems, () => new PeerCertificates(values['peer-tls-dir'], () => undefined))
   await check('client-tls-dir', problems, () =>
     ClientCertificates.load({ directory: values['client-tls-dir'], clientCaFile: null }),

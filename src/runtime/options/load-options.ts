@@ -53,9 +53,12 @@ export async function loadPassword(resolved: ResolvedOptions): Promise<string | 
 }
 
 /** The backup key, from the option or its file; null if backups are not encrypted. */
-export async function loadBackupKey(resolved: ResolvedOptions): Promise<BackupKey | null> {
-  const path = resolved.values['backup-key-file']
-  const text = resolved.values['backup-key']
+export async function loadBackupKey(
+  resolved: ResolvedOptions,
+  option: 'backup-key' | 'backup-previous-key' = 'backup-key',
+): Promise<BackupKey | null> {
+  const path = resolved.values[`${option}-file`]
+  const text = resolved.values[option]
   return path === null ? (text === null ? null : BackupKey.parse(text)) : readBackupKey(path)
 }
 

@@ -41,6 +41,7 @@ type OptionInput = { readonly text: string; readonly source: OptionSource }
 const SECRET_PAIRS = [
   ['password', 'password-file'],
   ['backup-key', 'backup-key-file'],
+  ['backup-previous-key', 'backup-previous-key-file'],
 ] as const
 const PRECEDENCE: readonly OptionSource['kind'][] = ['default', 'file', 'environment', 'flag']
 

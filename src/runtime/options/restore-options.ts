@@ -1,22 +1,37 @@
 /** The rows of the option table that let a single node restore itself (docs/operations/restore.md). */
-import { clusterIdKind, switchKind } from './value-kinds.ts'
+import { backupKeyKind, clusterIdKind, pathKind, switchKind } from './value-kinds.ts'
 
 export const RESTORE_OPTIONS = {
   'restore-if-empty': {
     kind: switchKind,
     default: false,
-    summary: 'On a single node, fill an empty data directory from `backup-to` before serving',
+    summary:
+      'Run a single node without a persistent volume: restore from `backup-to`, and take over from the previous instance',
     detail:
-      'The node starts empty only if the location has no backup. A graceful stop stores the last writes there. ' +
-      'See [Restoring](../operations/restore.md#restore-at-startup).',
+      'The node archives its log, every second unless `archive-interval` is set, and pauses writes while the store is unreachable. ' +
+      'See [Deploying without a volume](../guide/without-a-volume.md).',
     section: 'Backups',
   },
   'restore-cluster': {
     kind: clusterIdKind,
     default: null,
-    summary: 'Branch that `restore-if-empty` restores if the history in `backup-to` has branched',
+    summary: 'History that `restore-if-empty` serves if several may have the newest data',
     detail:
-      'It has no effect while the history has one branch. See [Restoring](../operations/restore.md#when-two-instances-overlap).',
+      'A refused start names the choices. See [Deploying without a volume](../guide/without-a-volume.md#when-a-start-is-refused).',
+    section: 'Backups',
+  },
+  'backup-previous-key': {
+    kind: backupKeyKind,
+    default: null,
+    summary: 'Key with which `restore-if-empty` reads the backups from before a change of `backup-key`',
+    detail: 'See [Deploying without a volume](../guide/without-a-volume.md#change-the-backup-key).',
+    section: 'Backups',
+    secret: true,
+  },
+  'backup-previous-key-file': {
+    kind: pathKind,
+    default: null,
+    summary: 'File whose first line is the previous backup encryption key',
     section: 'Backups',
   },
   'restore-on-corruption': {

@@ -76,9 +76,11 @@ function checkClientCa(resolved: ResolvedOptions): readonly OptionProblem[] {
 }
 
 function checkBackupKey(resolved: ResolvedOptions): readonly OptionProblem[] {
-  if (resolved.values['backup-key'] === null || resolved.values['backup-key-file'] === null) return []
-  const message = `option backup-key-file: conflicts with backup-key (${describe(resolved, 'backup-key')})`
-  return [problem(resolved, 'backup-key-file', message, 'set only one of them')]
+  return (['backup-key', 'backup-previous-key'] as const).flatMap((name) => {
+    if (resolved.values[name] === null || resolved.values[`${name}-file`] === null) return []
+    const message = `option ${name}-file: conflicts with ${name} (${describe(resolved, name)})`
+    return [problem(resolved, `${name}-file`, message, 'set only one of them')]
+  })
 }
 
 function checkArchive(resolved: ResolvedOptions): readonly OptionProblem[] {
@@ -180,6 +182,13 @@ function checkStartupRestore(resolved: ResolvedOptions): readonly OptionProblem[
     problem(resolved, 'restore-if-empty', `option restore-if-empty: ${reason}`, allowed),
   ]
   if (values['backup-to'] === null) return refuse('no backup location is set', 'set backup-to')
+  const isSet = (key: 'backup-key' | 'backup-previous-key'): boolean =>
+    (values[key] ?? values[`${key}-file`]) !== null
+  if (isSet('backup-previous-key') && !isSet('backup-key') && !values['allow-unencrypted-backups'])
+    return refuse(
+      'backup-previous-key is set, but no new key',
+      'set backup-key, or allow-unencrypted-backups',
+    )
   const peers = (['join', 'members'] as const).find((name) => (values[name] ?? []).length > 0)
   if (peers === undefined) return []
   return refuse(

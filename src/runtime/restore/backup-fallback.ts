@@ -14,10 +14,12 @@ import { readHistoryId } from '../../server/backup/backup-history-owner.ts'
 import { type RestoreWorld, restoreNode } from '../../server/backup/restore-node.ts'
 import { isSoleMember } from '../../server/backup/sole-corruption.ts'
 import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
+import { readMarker } from '../../server/handover/directory-marker.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
+import { readWriter } from '../../storage/backup/writer-record.ts'
 import { type Identity, readIdentity } from '../../storage/identity.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { loadBackupKey } from '../options/load-options.ts'
@@ -42,7 +44,11 @@ export type FallbackRequest = {
   readonly corruption: StorageError
 }
 
-type Owner = { readonly identity: Identity; readonly clusterIds: readonly unknown[] }
+type Owner = {
+  readonly identity: Identity
+  readonly clusterIds: readonly unknown[]
+  readonly epoch?: number | undefined
+}
 
 /** Restores the newest backup in place of the corrupt data. If that fails, it logs the reason and leaves the data unchanged. */
 export function fallBackToBackup(request: FallbackRequest): Promise<void> {
@@ -61,7 +67,8 @@ async function replaceCorruptData(request: FallbackRequest): Promise<void> {
       await loadBackupKey(resolved),
       async (source) => {
         try {
-          const loss = await restoreNewest(request, source, owner, directory)
+          const epoch = resolved.values['restore-if-empty'] ? await heldEpoch(world, source) : undefined
+          const loss = await restoreNewest(request, source, { ...owner, epoch }, directory)
           await commitReplacement(directory)
           const quarantine = await settleReplacement(directory)
           logger.error('restored a backup after corruption; later writes are lost', { ...loss, quarantine })
@@ -93,11 +100,22 @@ async function identify(world: RestoreWorld): Promise<Owner> {
   }
 }
 
+/**
+ * The epoch in which this directory held the writer's lease. Throws if another instance has taken over, because the restored data would
+ * replace that instance's later writes. The start then restores the newest state instead.
+ */
+async function heldEpoch({ disk }: RestoreWorld, { store }: RunSource): Promise<number> {
+  const { record } = await readWriter(store)
+  if (record === null || record.directory === (await readMarker(disk, store.location))?.token)
+    return record?.epoch ?? 0
+  throw storageError('instanceReplaced')
+}
+
 /** Tries the node's verified backups, newest first, and leaves the first intact one staged. */
 async function restoreNewest(
   request: FallbackRequest,
   source: RunSource,
-  { identity, clusterIds }: Owner,
+  { identity, clusterIds, epoch }: Owner,
   directory: string,
 ): Promise<{ readonly backup: string; readonly lostFrom: string; readonly lostUntil: string }> {
   const { logger, corruption } = request
@@ -115,6 +133,7 @@ async function restoreNewest(
         manifest,
         replay,
         nodeId: identity.nodeId,
+        epoch,
         onProgress: logProgress(logger),
       })
       await writeAdvice(world.disk, LINEAGE_FILE, clusterIds)

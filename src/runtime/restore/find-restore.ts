@@ -1,15 +1,15 @@
 /** Selects what to restore from a backup location: a history, a backup, and the part of the archive to replay on it. */
 import { storageError } from '../../base/errors/errors.ts'
-import { planReplay, planRestore, type RestorePlan } from '../../server/archive/replay-plan.ts'
-import { newestBackup } from '../../server/backup/backup-order.ts'
+import type { RestorePlan } from '../../server/archive/replay-plan.ts'
+import { describeChoices, lineageOf } from '../../server/backup/lineage.ts'
+import { planHistory } from '../../server/backup/plan-history.ts'
 import { headsOf, readFamily } from '../../server/backup/succession.ts'
-import { Archive } from '../../storage/archive/archive.ts'
+import { findCandidates } from '../../server/handover/newest-state.ts'
 import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
 import { checkKey, type Manifest } from '../../storage/backup/manifest.ts'
-import { damageByBackup, NO_PROOF, readProof } from '../../storage/backup/proof-record.ts'
-import { byCluster, manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
+import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
+import { readWriter } from '../../storage/backup/writer-record.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { describeChoices, lineageOf } from './lineage.ts'
 
 /** What the operator chose with `--name`, `--cluster` and `--ignore-clock-skew`. */
 export type RestoreChoice = {
@@ -42,47 +42,7 @@ export async function findRestore(
 ): Promise<RestorePlan> {
   const stored = await listBackups(source.store)
   const clusterId = await chooseCluster(source, stored, atMs, cluster)
-  return planHistory(source, stored, clusterId, { atMs, usesArchive, ignoreClockSkew })
-}
-
-type Target = Pick<RestoreChoice, 'ignoreClockSkew'> & {
-  readonly atMs: number
-  readonly usesArchive: boolean
-}
-
-/**
- * Plans the restore of one history, which must have a backup at or before `atMs`. If the proof record marks the chosen backup as
- * damaged, it replays the archive on an earlier one instead, but only if that loses no write.
- */
-export async function planHistory(
-  source: RunSource,
-  stored: readonly StoredBackup[],
-  clusterId: string,
-  { atMs, usesArchive, ignoreClockSkew }: Target,
-): Promise<RestorePlan> {
-  const backups = manifestsOf(stored, clusterId)
-  const options = { ignoresSkew: ignoreClockSkew, nowMs: Date.now() }
-  const archive = new Archive(source, clusterId)
-  const plan = usesArchive ? await planRestore(archive, backups, atMs, options) : null
-  if (plan === null) {
-    const manifest = newestBackup(backups, atMs) as Manifest
-    return { manifest, replay: null, reachedMs: manifest.madeMs }
-  }
-  // A restore must work without the record, for example with credentials that cover only the backups and the archive.
-  const damaged = damageByBackup(stored, await readProof(source.store).catch(() => NO_PROOF))
-  const damage = damaged.get(plan.manifest.name)
-  if (damage === undefined) return plan
-  const sound = backups.filter(({ name }) => !damaged.has(name))
-  const other = await planReplay(archive, sound, atMs, options)
-  if (other === null || !reachesAsFar(other, plan)) return plan
-  const reachedMs = Math.max(other.reachedMs, plan.reachedMs)
-  return { ...other, reachedMs, bypassed: { backup: plan.manifest.name, reason: damage.message } }
-}
-
-/** Whether `plan` restores every write that `other` does. */
-function reachesAsFar(plan: RestorePlan, other: RestorePlan): boolean {
-  if (other.replay === null) return plan.reachedMs >= other.reachedMs
-  return plan.replay?.last === other.replay.last && plan.replay.untilMs === other.replay.untilMs
+  return planHistory(source, stored, clusterId, { atMs, nowMs: Date.now(), usesArchive, ignoreClockSkew })
 }
 
 /**
@@ -114,6 +74,8 @@ export async function chooseCluster(
     for (const head of headsOf(family)) ids.add(head.id)
   }
   if (ids.size === 1) return [...ids][0] as string
+  const candidates = findCandidates(backups, [...ids], (await readWriter(store)).record)
+  if (candidates.length === 1 && ids.has(candidates[0] as string)) return candidates[0] as string
   throw storageError('invalidConfiguration', {
     message: `several clusters have backups in ${store.location}; choose ${describeChoices(backups, [...ids])}`,
     hint: 'holdfast backup history shows what each can restore. --name restores one backup alone.',

@@ -27,7 +27,7 @@ const WORK = 'fallback.tmp'
  * operator's own files.
  */
 const NODE_DATA =
-  /^(log|log-history|engines|indexes|backup|(peers|scrub|erasures|v1-value-limit|fallback|history)\.json|replica-\d+\.tombstone|history-\d+\.pin)$/
+  /^(log|log-history|engines|indexes|backup|(peers|scrub|erasures|v1-value-limit|fallback|history|writer)\.json|replica-\d+\.tombstone|history-\d+\.pin)$/
 
 export type Staging = {
   /** The empty data directory to restore into. */

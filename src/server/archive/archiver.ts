@@ -50,7 +50,20 @@ export type ArchiverParts = {
   readonly history: HistoryOwner
   /** Why no round can run now, or null. */
   readonly blocker: () => string | null
+  /** Suspends the scheduled rounds without reporting a problem. */
+  readonly isSuspended: () => boolean
 }
+
+/** The restore point at which a round has ended. It has every write that was committed before `startedMs`, a monotonic time. */
+type ArchivedPoint = {
+  readonly history: string
+  readonly sequence: number
+  readonly startedMs: number
+  /** The newest backup on which it can be replayed, or null. */
+  readonly backup: string | null
+}
+
+export type RestorablePoint = ArchivedPoint & { readonly backup: string }
 
 /** The archiver's state during one term as the control leader. */
 type Tenure = {
@@ -89,6 +102,9 @@ export class Archiver {
   readonly #totals = { gaps: 0, objects: 0, storedBytes: 0 }
   /** The number of rounds since the last restore point that lacked only a consistent cut. */
   #cutRetries = 0
+  /** The result of the last round; null if it ended without a restore point. */
+  #point: ArchivedPoint | null = null
+  #restorable: RestorablePoint | null = null
   #isStopped = false
 
   constructor(parts: ArchiverParts) {
@@ -115,6 +131,22 @@ export class Archiver {
       ...this.#totals,
       unarchivedBytes,
     }
+  }
+
+  get unarchivedBytes(): number {
+    return this.#parts.hold.unarchivedBytes
+  }
+
+  /** The last restore point that had a backup to replay it on. */
+  get restorable(): RestorablePoint | null {
+    return this.#restorable
+  }
+
+  /** Runs a round that begins after the call. Resolves to null if it ends without a restore point. */
+  async archiveNow(): Promise<ArchivedPoint | null> {
+    while (this.#running !== null) await this.#running
+    await this.#run()
+    return this.#point
   }
 
   start(): void {
@@ -162,9 +194,10 @@ export class Archiver {
   }
 
   #isDue(): boolean {
-    const { clock, hold, control } = this.#parts
+    const { clock, hold, control, isSuspended } = this.#parts
     const group = control()
     const tenure = this.#tenure
+    if (isSuspended()) return false
     if (group?.isLeader !== true) return tenure !== null
     if (tenure?.term !== group.raft.term || clock.monotonicMs() >= this.#dueMs) return true
     return !tenure.hasFailed && (tenure.base.isOutdated || hold.unarchivedBytes >= EARLY_ROUND_BYTES)
@@ -181,6 +214,7 @@ export class Archiver {
     const { clock, logger, options, backups, control } = this.#parts
     const group = control()
     const term = group?.isLeader === true ? group.raft.term : null
+    this.#point = null
     if (this.#tenure?.term !== term) await this.#endTenure()
     if (group === null || term === null || this.#isStopped) return
     this.#tenure ??= newTenure(term, new ChainBase(clock, backups), clock.wallMs())
@@ -209,7 +243,8 @@ export class Archiver {
     this.#reportGap(tenure, head.header)
     await this.#audit(tenure, writer, head.header)
     const timeMs = clock.wallMs()
-    const originMs = timeMs - clock.monotonicMs()
+    const startedMs = clock.monotonicMs()
+    const originMs = timeMs - startedMs
     const onPacked = options.archive.onRound?.()
     const { round, chainReason } = await this.#collect(tenure, head, control)
     this.#parts.history.assertSamePast(tenure)
@@ -241,9 +276,12 @@ export class Archiver {
     tenure.clockOriginMs = originMs
     source.release(new Map(header.groups.map(({ group, last }) => [group, last])))
     if (round.hasMore) this.#dueMs = Number.NEGATIVE_INFINITY
-    const hasBase = await tenure.base.covers(writer, header)
+    const backup = await tenure.base.findBase(writer, header)
     if (tenure.base.isMissing) tenure.restorableUntilMs = null
-    if (round.obstacle !== null || !hasBase) return round.obstacle ?? NO_BASE
+    if (round.obstacle !== null) return round.obstacle
+    this.#point = { history: header.clusterId, sequence: header.sequence, startedMs, backup }
+    if (backup === null) return NO_BASE
+    this.#restorable = { ...this.#point, backup }
     tenure.restorableUntilMs = timeMs
     tenure.uncoveredSinceMs = null
     return null

@@ -21,6 +21,8 @@ export class ChainBase {
   #manifests: readonly Manifest[] = []
   /** The latest backup that this node had completed when the backups were last listed; undefined before the first listing. */
   #listedAfter: string | null | undefined
+  /** The chain for which `#manifests` were chosen. After the clock was set back, their dates also fit the next chain. */
+  #listedChain = 0
   /** The first object that the audited backup needs, and the newest one that the current pass has not checked. */
   #audited: { readonly backup: string; readonly first: number; readonly resumeAt: number } | null = null
   #attempts = 0
@@ -31,7 +33,7 @@ export class ChainBase {
     this.#backups = backups
   }
 
-  /** A backup has completed on this node since the last call of `covers`. */
+  /** A backup has completed on this node since the last call of `findBase`. */
   get isOutdated(): boolean {
     return this.#listedAfter !== undefined && this.#listedAfter !== this.#lastBackup
   }
@@ -42,7 +44,7 @@ export class ChainBase {
 
   /**
    * Returns a damaged object between the newest backup and `head`, or null. If that backup was deleted, the next call of
-   * `covers` finds or starts another. A pass over more than `CHECKED_OBJECTS_MAX` objects takes several calls.
+   * `findBase` finds or starts another. A pass over more than `CHECKED_OBJECTS_MAX` objects takes several calls.
    */
   async audit({ store, archive }: ArchiveWriter, head: ArchiveHeader): Promise<number | null> {
     const backup = this.#manifests.find((one) => isBaseOf(one, head))
@@ -70,25 +72,27 @@ export class ChainBase {
     return this.#backups.status().last?.name ?? null
   }
 
-  /** Whether a backup and the archive together restore the state at `head`. */
-  async covers({ store, archive }: ArchiveWriter, head: ArchiveHeader): Promise<boolean> {
+  /** The name of the newest backup on which the archive restores the state at `head`, or null. */
+  async findBase({ store, archive }: ArchiveWriter, head: ArchiveHeader): Promise<string | null> {
     const hasBackup = (): boolean => this.#manifests.some((backup) => isInChain(backup, head))
     const mayStart = (): boolean =>
       !hasBackup() && this.#backups.status().running === null && this.#clock.monotonicMs() >= this.#retryMs
     // The previous archiver may have completed a backup meanwhile, so list again before starting one.
-    if (this.#listedAfter === undefined || this.isOutdated || mayStart()) {
+    const isListed = this.#listedAfter !== undefined && this.#listedChain === head.chain.sequence
+    if (!isListed || this.isOutdated || mayStart()) {
       this.#listedAfter = undefined
       const last = this.#lastBackup
       const stored = await listBackups(store, this.#backups.manifests)
       this.#manifests = await replayable(archive, manifestsOf(stored, head.clusterId), head)
       this.#listedAfter = last
+      this.#listedChain = head.chain.sequence
     }
     if (hasBackup()) this.#attempts = 0
     else if (mayStart()) {
       this.#retryMs = this.#clock.monotonicMs() + backoff(RETRY_MS, RETRY_MS_MAX, this.#attempts++)
       this.#backups.begin(null, false)
     }
-    return this.#manifests.some((backup) => isBaseOf(backup, head))
+    return this.#manifests.find((backup) => isBaseOf(backup, head))?.name ?? null
   }
 }
 

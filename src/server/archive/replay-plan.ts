@@ -258,7 +258,7 @@ export function isBaseOf(backup: Manifest, header: ArchiveHeader): boolean {
 }
 
 /** Whether the backup has an entry, or a part of one, that follows the header. */
-function isBefore({ groups }: ArchiveHeader, backup: Manifest): boolean {
+export function isBefore({ groups }: ArchiveHeader, backup: Manifest): boolean {
   return backup.groups.some((saved) => {
     const { position, commandsAhead } = appliedOf(saved)
     const last = groups.find(({ group }) => group === saved.group)?.last

@@ -64,6 +64,8 @@ type OwnerParts = {
   readonly manifests?: ManifestCache
   readonly encryption?: Pick<BackupOptions, 'allowsUnencrypted' | 'isKeyMissing'> | undefined
   readonly clusterId: () => string
+  /** The writer's lease makes this node the history's only writer, so its directory may be a copy or a restore. */
+  readonly holdsLease?: boolean
   readonly submit: (command: HistoryCommand) => Promise<HistoryRecord | null>
   /** Whether the group's log is known to lack the entry `after`, or to have another in its place. Null if it is unavailable. */
   readonly hasDiverged: (request: FetchRequest) => Promise<boolean | null>
@@ -167,7 +169,7 @@ export class HistoryOwner {
     if (source.codec.key === null)
       this.#refuseClearText(own.at(-1) ?? manifestsOf(backups, current.parent?.id ?? current.id).at(-1))
     const isCopied = current.stamp === null ? areNewerThanBackup(own, reports) : areCopies(recorded, reports)
-    let reason: string | null = isCopied ? BRANCH_REASONS.copied : null
+    let reason: string | null = isCopied && this.#parts.holdsLease !== true ? BRANCH_REASONS.copied : null
     if (recovery > recordedRecovery) {
       // Branch only after the recovery, which may need the current history to restore a group.
       if (!(await this.#parts.areGroupsAvailable()))

@@ -6,6 +6,7 @@ import type { StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { Verification } from '../../storage/backup/manifest.ts'
 import { backupError } from '../../storage/objects/backup-error.ts'
 import type { BackupKey } from '../../storage/objects/backup-key.ts'
+import type { Takeover } from '../handover/take-over.ts'
 
 /** The dependencies of backups, in addition to a node's `World`. */
 export type BackupWorld = {
@@ -35,8 +36,8 @@ export type BackupOptions = {
   readonly isKeyMissing?: boolean
   /** Backups and snapshots leave out the index files. */
   readonly omitsIndexes?: boolean
-  /** A single node that stops takes a final backup, unless the archive has all its writes. */
-  readonly backsUpAtStop?: boolean
+  /** Set with `restore-if-empty`: the node holds the writer's lease of `to`. It needs `archive`. */
+  readonly takeover?: Takeover
   /** Absent: the log is not archived. */
   readonly archive?: ArchiveOptions
 }

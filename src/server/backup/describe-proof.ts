@@ -4,6 +4,9 @@ import type { ProofStatus } from './backup-status.ts'
 
 export type ProofState = 'sound' | 'overdue' | 'damaged'
 
+/** Names the damage that affects no retained backup, by the folder of its object. */
+const SUBJECTS: Readonly<Record<string, string>> = { runs: 'an index file is', backups: 'a backup is' }
+
 export function proofStateOf({ isDamaged, isOverdue }: ProofStatus): ProofState {
   if (isDamaged) return 'damaged'
   return isOverdue ? 'overdue' : 'sound'
@@ -13,7 +16,7 @@ export function proofStateOf({ isDamaged, isOverdue }: ProofStatus): ProofState 
 export function describeProof(proof: ProofStatus): readonly string[] {
   const { backup, isDamaged, damagedBackups, damage, problem } = proof
   const count = damagedBackups === 1 ? '1 retained backup is' : `${damagedBackups} retained backups are`
-  const other = damage?.object.startsWith('runs/') === true ? 'an index file is' : 'the archive is'
+  const other = SUBJECTS[damage?.object.split('/')[0] ?? ''] ?? 'the archive is'
   const subject = damagedBackups === 0 ? other : count
   return [
     isDamaged ? `the newest backup, ${backup}, or what follows it is DAMAGED` : describeAge(proof),

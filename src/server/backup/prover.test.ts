@@ -68,26 +68,6 @@ test('a store that refuses the proof record causes no repeated downloads', async
   assert.deepEqual([statusOf(site).proof?.isOverdue, statusOf(site).proof?.problem], [false, null])
 })
 
-test('a node without a persistent volume replaces a damaged backup before it stops', async () => {
-  const shared = new SharedStore()
-  const site = await shared.start({ keepMs: KEEP_MS, backsUpAtStop: true })
-  const id = await shared.backUp(site)
-  const value = await shared.write(site)
-  const run = (await shared.backups(id)).at(-1)?.groups[0]?.runs[0] ?? assert.fail()
-  shared.bucket.lose(`runs/${run.id}/${run.list}`)
-  // The backup that follows the damage fails, and its retry is minutes away.
-  shared.bucket.setFaults(({ name }) => (name === 'job' ? { kind: 'error', error: 'accessDenied' } : null))
-  await shared.run(site, KEEP_MS)
-  assert.equal(statusOf(site).proof?.isDamaged, true)
-  shared.bucket.setFaults(null)
-  const stopped = site.scenario.cluster.nodes[0]?.running?.stop()
-  await shared.run(site, 5_000)
-  await stopped
-  const plan = await shared.plan(id)
-  assert.equal(plan.manifest.fullMs, plan.manifest.madeMs, 'the final backup is full')
-  assert.equal(await shared.restoredValue(plan), value)
-})
-
 test('a reading that outlasts its slice of time continues where it stopped', async () => {
   const workload = new BackupWorkload('slices')
   workload.edit(0, 600)

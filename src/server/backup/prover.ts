@@ -11,7 +11,7 @@ import { toStorageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { ObjectStore } from '../../env/object-store.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
+import { listBackups, manifestObject } from '../../storage/backup/backup-objects.ts'
 import type { ManifestCache } from '../../storage/backup/manifest-cache.ts'
 import {
   type Findings,
@@ -21,6 +21,7 @@ import {
   recordFindings,
 } from '../../storage/backup/proof-record.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { findLoss } from '../handover/newest-state.ts'
 import { type Assessment, assessHistory } from './assess-backup-history.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { ProofStatus } from './backup-status.ts'
@@ -34,7 +35,7 @@ const DUE_SHARE = 0.6
 /** The prover assesses the store at least this often, and at least once in this share of `backup-keep`. */
 const ASSESS_MS_MAX = 10 * 60_000
 const ASSESS_SHARE = 0.1
-/** How often it checks in between whether another process has changed the proof record. */
+/** How often it checks in between whether another process has changed the proof record, and whether the newest manifest exists. */
 const WATCH_MS = 60_000
 const SLICE_MS = 60_000
 const RECENT_DAMAGE_MS = 86_400_000
@@ -162,16 +163,32 @@ export class Prover {
   async #isOutdated(store: ObjectStore): Promise<boolean> {
     const previous = this.#version
     this.#version = (await store.head(PROOF_OBJECT))?.version ?? null
-    return this.#version !== previous || this.#parts.clock.monotonicMs() >= this.#dueMs
+    if (this.#version !== previous || this.#parts.clock.monotonicMs() >= this.#dueMs) return true
+    return (
+      this.#assessment !== null && (await store.head(manifestObject(this.#assessment.newest.name))) === null
+    )
   }
 
   /** Updates the status, and returns the proof record on which it rests. */
   async #assess(source: RunSource, id: string): Promise<ProofRecord> {
     const { clock, manifests } = this.#parts
     if (this.#assessment !== null) manifests.forget(this.#assessment.newest.name)
+    // Take the writer record first, because it may later name a backup that is newer than the listing.
+    const writer = this.#parts.options.takeover?.lease.record
     const record = await readProof(source.store)
     const backups = await listBackups(source.store, manifests)
-    this.#report(await assessHistory(source, { backups, record }, id, clock.wallMs()))
+    const assessment = await assessHistory(source, { backups, record }, id, clock.wallMs())
+    const loss = writer?.watermark ? await findLoss(source, { record: writer, backups }) : null
+    const known = assessment ?? this.#assessment
+    if (loss === null || known === null) this.#report(assessment)
+    else {
+      const damage = {
+        object: loss.context['object'] as string,
+        message: loss.message,
+        foundMs: clock.wallMs(),
+      }
+      this.#report({ ...known, isDamaged: true, damage })
+    }
     return record
   }
 

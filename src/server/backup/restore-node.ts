@@ -1,37 +1,39 @@
 /**
  * Creates a node's data directory from a backup and the log archive. The node bootstraps a new cluster with the old
- * cluster's state (docs/internals/formats/backup.md), and other nodes then join it.
+ * cluster's state (docs/internals/formats/backup.md), and other nodes then join it. Only `finishResume` continues the old cluster.
  *
  * Failure model: until the last step, no node starts on the directory, and a second restore can reuse it.
  */
 import assert from 'node:assert/strict'
-import { CONTROL_GROUP, makeReplicaId, type NodeId } from '../../base/ids.ts'
+import { CONTROL_GROUP, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import { META_PARTITION } from '../../base/machine.ts'
 import { decodeCatalog, encodeCatalog, type NodeRecord, rebootstrapCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
+import { COLLECTIONS_KEY } from '../../collections/catalog/catalog-records.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
-import type { EngineStore } from '../../env/engine.ts'
+import type { Engine, EngineStore } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { readU64, u64Bytes, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
-import { adoptGroup, type RecordChange } from '../../replica/lifecycle/restore-group.ts'
-import type { HistoryParent, Manifest } from '../../storage/backup/manifest.ts'
-import type { Identity } from '../../storage/identity.ts'
+import type { Membership } from '../../raft/membership.ts'
+import { adoptGroup, type RecordChange, readRestoredRecord } from '../../replica/lifecycle/restore-group.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import { type Identity, RESTORING_FILE, writeIdentity } from '../../storage/identity.ts'
 import { LOG_DIRECTORY, openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { LogRecord, SharedLog } from '../../storage/log/shared-log.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { beginRestoredIdentity, finishRestoredIdentity } from '../../storage/restored-identity.ts'
 import type { ReplayPlan } from '../archive/replay-plan.ts'
+import { skipRowIds } from '../control/skip-ids.ts'
+import { markRestored } from '../handover/directory-marker.ts'
 import { partitionerOf } from '../machines.ts'
-import { writeParent } from './backup-history-owner.ts'
 import { RestoredState, type RestoreProgress } from './restored-state.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
 const BOOTSTRAP_REPLICA = makeReplicaId(1)
 /** Exceeds the sustained write rate of a group, and keeps revisions below 2^53 until the year 2255. */
 const REVISIONS_PER_MS = 1_000
-const MEMBERS = { voters: [BOOTSTRAP_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
 
 export type RestoreWorld = {
   readonly disk: Disk
@@ -50,8 +52,8 @@ export type RestoreRequest = {
   readonly replay?: ReplayPlan | null
   /** Null generates a random ID. */
   readonly nodeId: NodeId | null
-  /** The parent link of the new history. By default the node derives one at its first claim. */
-  readonly parent?: HistoryParent
+  /** The epoch of the writer's lease in which the restore was decided. Default: the location's present one. */
+  readonly epoch?: number | undefined
   readonly onProgress: (progress: RestoreProgress) => void
   /** Called if an index file of the backup was not copied, so that the node will build that index. */
   readonly onIndexesMissing?: () => void
@@ -62,13 +64,13 @@ export async function restoreNode(world: RestoreWorld, request: RestoreRequest):
   const { source, manifest, replay = null, onProgress } = request
   refuseNewerBackup(manifest)
   const identity = await beginRestore(world, request.nodeId)
+  await markRestored(world, source, manifest.clusterId, request.epoch)
   const state = new RestoredState(world, source, onProgress)
   try {
     await state.load(manifest)
     if (replay !== null) await state.replay(replay)
     // The index files come last, because they must not take the space of any record.
     if (!(await state.loadIndexes(manifest, world))) request.onIndexesMissing?.()
-    if (request.parent) await writeParent(world.disk, identity.clusterId as string, request.parent)
     await finishRestore(world, state, identity, request.logSegmentBytes)
   } finally {
     await state.close()
@@ -92,9 +94,55 @@ export async function finishRestore(
 ): Promise<void> {
   const records: LogRecord[] = []
   for (const [group, engine] of await state.flush()) {
-    const change = group === CONTROL_GROUP ? catalogChange(identity) : revisionChange(world.clock.wallMs())
-    records.push(...(await adoptGroup(engine, group, MEMBERS, change)))
+    const changes =
+      group === CONTROL_GROUP
+        ? [catalogChange(identity), ...(await rowIdChanges(engine))]
+        : [revisionChange(world.clock.wallMs())]
+    records.push(...(await adoptGroup(engine, group, soleVoter(BOOTSTRAP_REPLICA), ...changes)))
   }
+  await commit(world, state, records, logSegmentBytes)
+}
+
+/**
+ * Makes the directory that of the only member of the restored cluster, and changes no record. The node then continues that member's log as
+ * after a restart. The caller must hold the writer's lease, and the state must be at the end of the archive.
+ */
+export async function finishResume(
+  world: RestoreWorld,
+  state: RestoredState,
+  nodeId: NodeId | null,
+  logSegmentBytes?: number,
+): Promise<void> {
+  const engines = new Map(await state.flush())
+  const stored = await readRestoredRecord(engines.get(CONTROL_GROUP) as Engine, CATALOG_KEY)
+  const { clusterId, nodes } = decodeCatalog(stored ?? assert.fail('the backup has no catalog'))
+  assert(nodes.length === 1, "the holder of the writer's lease is the only member")
+  const { replicaId, joinToken: directoryId, nodeId: formerId } = nodes[0] as NodeRecord
+  const identity = {
+    clusterId,
+    nodeId: nodeId ?? formerId,
+    origin: 'created',
+    replicaId,
+    directoryId,
+    incarnation: 1,
+  } as const
+  await writeIdentity(world.disk, identity, RESTORING_FILE)
+  const records: LogRecord[] = []
+  for (const [group, engine] of engines)
+    records.push(...(await adoptGroup(engine, group, soleVoter(replicaId))))
+  await commit(world, state, records, logSegmentBytes)
+}
+
+function soleVoter(replica: ReplicaId): Membership {
+  return { voters: [replica], votersOutgoing: [], learners: [], learnersNext: [] }
+}
+
+async function commit(
+  world: RestoreWorld,
+  state: RestoredState,
+  records: readonly LogRecord[],
+  logSegmentBytes: number | undefined,
+): Promise<void> {
   await state.close()
   const log = await openSharedLog({
     ...world,
@@ -123,6 +171,13 @@ export function revisionChange(nowMs: number): RecordChange {
 /** A revision above all that any group can have assigned until now. */
 export function revisionFloor(nowMs: number): number {
   return Math.floor(nowMs) * REVISIONS_PER_MS
+}
+
+/** Skips the row IDs that the old cluster may have generated after the restored state, because a client may still hold one. */
+async function rowIdChanges(control: Engine): Promise<readonly RecordChange[]> {
+  // The record does not exist before the first table.
+  if ((await readRestoredRecord(control, COLLECTIONS_KEY)) === null) return []
+  return [{ key: COLLECTIONS_KEY, partition: META_PARTITION, change: skipRowIds }]
 }
 
 /** Rewrites the catalog without the nodes of the old cluster. */

@@ -20,6 +20,7 @@ import type { Membership } from '../../raft/membership.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
+import { failureError } from '../routing/operation.ts'
 import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 import { CatalogWatcher } from './catalog-watcher.ts'
 import { checkFacts } from './check-facts.ts'
@@ -314,7 +315,12 @@ export class ControlService {
               ? null
               : (writer) => writeJson(writer, { ...reply, ...this.#options.inherited() }),
           ),
-        fail: () => respond(null),
+        fail: (failure) => {
+          const { name, message, hint } = failureError(failure)
+          // Only the configuration of this node makes a retry pointless.
+          if (name !== 'invalidConfiguration') return respond(null)
+          respond((writer) => writeJson(writer, { kind: 'refused', reason: `${message}. ${hint}` }))
+        },
       },
     )
   }

@@ -1,14 +1,20 @@
 /**
  * Advances the control group's counters of collections, snapshots and users after a recovery from quorum loss
- * (docs/internals/design/quorum-recovery.md).
+ * (docs/internals/design/quorum-recovery.md), or after the crash of a node without a volume.
  *
  * The lost entries may have allocated IDs that data groups and gateways already use, so a new table could inherit the rows of a
  * lost one. A gateway may also have cached a lost version of a record, and replaces it only with a higher version.
  */
 import { skipAccessRevisions } from '../../auth/access-machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import { type Done, type MachineView, META_PARTITION, type Need } from '../../base/machine.ts'
 import { ID_GAP } from '../../cluster/members.ts'
-import { COLLECTIONS_KEY, encodeHead, encodeSingleRecord } from '../../collections/catalog/catalog-records.ts'
+import {
+  COLLECTIONS_KEY,
+  decodeHead,
+  encodeHead,
+  encodeSingleRecord,
+} from '../../collections/catalog/catalog-records.ts'
 import type { CatalogHeader } from '../../collections/catalog/collections.ts'
 import type { CatalogReply } from '../../collections/catalog/read-catalog.ts'
 import { readHead } from '../../collections/catalog/working-set.ts'
@@ -18,7 +24,7 @@ import { SNAPSHOTS_KEY } from './snapshot-machine.ts'
 export type SkipIds = { readonly kind: 'skipIds' }
 
 /** Gateways reserve generated keys in blocks, and an import reserves one for each of its rows. */
-const ROW_ID_GAP = 2 ** 30
+export const ROW_ID_GAP = 2 ** 30
 
 export function skipIds(view: MachineView): Done<CatalogReply> | Need {
   const head = readHead(view)
@@ -46,6 +52,13 @@ export function skipIds(view: MachineView): Done<CatalogReply> | Need {
     clearsData: false,
     scope: String(version),
   }
+}
+
+/** Advances only the counter of row IDs, in the stored head of the collection catalog. */
+export function skipRowIds(stored: ByteString | null): ByteString {
+  const head = decodeHead(stored)
+  if (!('header' in head)) return encodeSingleRecord({ ...head, nextRowId: head.nextRowId + ROW_ID_GAP })
+  return encodeHead({ ...head, header: { ...head.header, nextRowId: head.header.nextRowId + ROW_ID_GAP } })
 }
 
 function skipped<Header extends CatalogHeader>(header: Header): Header {

@@ -129,6 +129,8 @@ export function findNotReady(status: NodeStatus): readonly string[] {
   const self = status.nodes.find(({ id }) => id === status.nodeId)
   if (self === undefined) reasons.push('the node has not loaded its identity yet')
   else if (self.state !== 'serving') reasons.push(`the node is ${self.state}`)
+  for (const { name, message } of status.storage.troubles)
+    if (name === 'instanceReplaced') reasons.push(message)
   for (const { gid, reason, isIncoming, isLagShared } of status.unreadyReplicas ?? [])
     if (!isIncoming && !isLagShared) reasons.push(`group ${gid}: ${reason}`)
   return reasons

@@ -27,6 +27,8 @@ export type StorageSources = {
   readonly space: FreeSpace | null
   readonly shortage: StorageError | null
   readonly rows?: Pick<RowAdmission, 'shortages' | 'usedBytes' | 'budgetBytes'> | null
+  /** Why a node with `restore-if-empty` takes no writes. */
+  readonly storeFault?: StorageError | null
   /** A crash loop of the views' thread. */
   readonly viewFault?: StorageError | null
   readonly workingMemory?: StorageStatus['workingMemory']
@@ -70,6 +72,7 @@ function findFaults(
     shortage,
     rows,
     viewFault,
+    storeFault,
   }: StorageSources,
   progressing: ReadonlySet<GroupId>,
 ): readonly StorageFault[] {
@@ -86,6 +89,8 @@ function findFaults(
   }
   for (const error of rows?.shortages ?? []) troubles.push(describe('memory', error, true, 0))
   if (viewFault) troubles.push(describe('views', viewFault, false, 0))
+  // Every deployment replaces an instance, so that must not alert an operator at once.
+  if (storeFault) troubles.push(describe('backup location', storeFault, true, 0))
   return troubles
 }
 

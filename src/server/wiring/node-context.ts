@@ -36,6 +36,7 @@ import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
 import type { RecordWatcher } from '../control/record-watcher.ts'
 import { CutCoordinator } from '../cut/cut-coordinator.ts'
+import type { SoleWriter } from '../handover/sole-writer.ts'
 import { type Machines, makeMachines } from '../machines.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import type { MoveService } from '../moves/move-service.ts'
@@ -84,6 +85,8 @@ export class NodeContext {
   indexCopies: IndexCopies | null = null
   events: EventListener | null = null
   archiver: Archiver | null = null
+  /** Set with `restore-if-empty`. */
+  writer: SoleWriter | null = null
   logRetention: LogRetention | null = null
   /** Why the WAL accepts no writes; null while it does. */
   logFailure: Error | null = null

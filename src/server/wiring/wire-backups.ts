@@ -1,5 +1,6 @@
 /** Connects a node's backup service and log archiver to its groups and object stores. */
 
+import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -14,7 +15,9 @@ import { BackupService } from '../backup/backup-service.ts'
 import { ChangeTracker } from '../backup/change-tracker.ts'
 import type { DirectoryReport } from '../backup/directory-reports.ts'
 import { FrozenStates } from '../backup/frozen-states.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
 import { type HistoryReply } from '../control/backup-history-machine.ts'
+import { SoleWriter } from '../handover/sole-writer.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
 import { submitControl } from './submit-control.ts'
@@ -48,6 +51,7 @@ function wireHistory(node: NodeContext, source: () => LogSource, manifests: Mani
     manifests,
     encryption: node.options.backup,
     clusterId: () => node.clusterId as string,
+    holdsLease: node.options.backup?.takeover !== undefined,
     submit: async (command) =>
       ((await submitControl(node.routers, command, command.kind === 'changeHistory')) as HistoryReply).record,
     hasDiverged: async (request) => {
@@ -118,6 +122,7 @@ export function wireBackups(
     publishedRestores: () => node.snapshots?.publishedRestores ?? 0,
     indexOffers: () => node.indexesToSave(),
     archiveStatus: () => node.archiver?.status(),
+    archiveNow: async () => ((await node.archiver?.archiveNow()) ?? null) !== null,
   })
 }
 
@@ -168,7 +173,22 @@ export function wireArchive(
     backups,
     control: () => node.groupHere(CONTROL_GROUP),
     history: backups.history,
+    isSuspended: () => node.writer?.gate.phase === 'yielded',
     blocker: () => (node.transport.isTimeUncertain ? "this node's clock disagrees with its peers'" : null),
   })
   return source
+}
+
+/** Null without `restore-if-empty`. Call after `wireArchive`. */
+export function wireWriter(
+  node: NodeContext,
+  backups: BackupService | null,
+  collections: CollectionService,
+): SoleWriter | null {
+  const { archiver, options } = node
+  const takeover = options.backup?.takeover
+  if (takeover === undefined) return null
+  assert(archiver !== null && backups !== null, "the holder of the writer's lease archives its log")
+  const nextRowId = async (): Promise<number> => (await collections.catalog.read()).nextRowId
+  return new SoleWriter({ node, takeover, archiver, backups, nextRowId })
 }

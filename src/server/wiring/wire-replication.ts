@@ -33,6 +33,7 @@ export function wireGroupHost(
       pacer: node.copyPacer,
       byteStreams: node.byteStreams,
       ...(node.logRetention !== null && { retention: node.logRetention }),
+      ...(node.writer !== null && { writeGate: node.writer.gate }),
       ...(node.events !== null && { events: node.events }),
       latencies: node.world.measurements.latencies,
     },

@@ -15,7 +15,7 @@ import { ManifestCache } from './manifest-cache.ts'
 import type { StoredBackup } from './retention.ts'
 
 const BACKUPS = 'backups/'
-const RUNS = 'runs/'
+export const RUNS = 'runs/'
 /** The page size while the listing passes large referenced runs, on which a full page would be wasted. */
 const SKIPPING_PAGE_OBJECTS = 100
 const READS_AT_ONCE = 32

@@ -87,6 +87,8 @@ export type BackupRequest = {
   readonly holder: string
   readonly clusterId: string
   readonly history?: HistoryStamp | null
+  /** See `Manifest.epoch`. */
+  readonly epoch?: number | undefined
   readonly nodeId: string
   readonly version: string
   /** The date of the backup and of its name, if the state is that of an earlier time. Default: now. */
@@ -109,7 +111,7 @@ export type BackupRequest = {
     readonly sources: readonly StateSource[]
     readonly isConsistent?: boolean
   }>
-  /** Throws if the source has reported corruption, which invalidates the data read from it. */
+  /** Called before the manifest is written. Throws if the source has reported corruption, which invalidates the data read from it. */
   readonly assertSound: () => Promise<void>
   /** Called once the records are stored and verified. Absent: the backup has no index files. */
   readonly uploadIndexes?: (upload: FileUpload) => Promise<readonly StoredFile[]>
@@ -257,7 +259,7 @@ class Attempt {
   }
 
   #describe(base: Manifest | null): Omit<Manifest, 'groups'> {
-    const { clusterId, history, nodeId, version, verifies, keepMs, sites: [site] = [] } = this.#request
+    const { clusterId, history, epoch, nodeId, version, verifies, keepMs, sites: [site] = [] } = this.#request
     return {
       name: this.#name,
       madeMs: this.#madeMs,
@@ -268,6 +270,7 @@ class Attempt {
       version,
       ...(history && { history }),
       ...(site && { site }),
+      ...(epoch && { epoch }),
       verified: verifies,
       keyCheck: this.#keyCheck,
     }

@@ -80,6 +80,8 @@ export type Manifest = {
   readonly site?: string
   /** Whether the groups are one consistent cut. Absent before release 0.8. */
   readonly isConsistent?: boolean
+  /** The epoch of the writer's lease under which the backup was taken. Absent without `restore-if-empty`, and before release 0.12. */
+  readonly epoch?: number
   readonly nodeId: string
   readonly version: string
   readonly verified: Verification
@@ -144,6 +146,7 @@ function findWrongField(manifest: Manifest, object: string): string | null {
     keepMs: (keepMs) => keepMs === undefined || isCount(keepMs),
     site: (site) => site === undefined || isString(site),
     isConsistent: (flag) => flag === undefined || isBoolean(flag),
+    epoch: optional(isCount),
     nodeId: isString,
     version: isString,
     verified: oneOf(VERIFICATIONS),

@@ -13,7 +13,7 @@ import { readEndpointsJson, startNodeProcess, temporaryDirectory } from '../hold
 const OPTIONS = { timeout: 180_000 }
 const RESTORED = /restored a backup after corruption/
 
-/** Returns the options of a closed database, whose backup has `k` but not `later`. */
+/** Returns the options of a closed database, whose backup location has `k` but not `later`. */
 async function prepare(t: TestContext): Promise<{ options: OpenOptions; logs: string[] }> {
   const root = await temporaryDirectory(t)
   const [dataDir, store] = [join(root, 'data'), join(root, 'store')]

@@ -1,9 +1,12 @@
-/** `restore-if-empty`: generations of a single node that each start on an empty directory, with a directory as the object store. */
+/**
+ * `restore-if-empty` with real processes and directories, and a directory as the object store. The simulator covers the faults of the
+ * lease: see sim/backup/handover-scenarios.test.ts.
+ */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { existsSync, globSync } from 'node:fs'
 import { cp, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { connect, type Database, type OpenOptions, open } from '../../../src/index.ts'
@@ -20,11 +23,15 @@ import { fingerprintOf, historiesIn, stallReads } from './stored-objects.ts'
 type Settings = NonNullable<OpenOptions['settings']>
 
 const OPTIONS = { timeout: 240_000 }
+const KEY = 'ab'.repeat(32)
 const ARCHIVED = { 'archive-interval': '100ms' }
 /** The archive has a write only once the node stops, or takes a backup. */
 const RARELY_ARCHIVED = { 'archive-interval': '10m' }
 
 async function prepare(t: TestContext, common: Settings) {
+  // Hooks run in order, and an instance that is still open writes to the directory.
+  const opened: Database[] = []
+  t.after(() => Promise.allSettled(opened.map((db) => db.close())))
   const root = await temporaryDirectory(t)
   const store = join(root, 'store')
   await mkdir(store)
@@ -35,24 +42,21 @@ async function prepare(t: TestContext, common: Settings) {
   const start = async (more: Settings = {}, options: Partial<OpenOptions> = {}): Promise<Database> => {
     const onLog: OpenOptions['onLog'] = ({ message }) => void logs.push(message)
     const db = await open({ dataDir: volume(), settings: { ...settings, ...more }, onLog, ...options })
-    t.after(() => Promise.allSettled([db.close()]))
+    opened.push(db)
     return db
   }
-  /** Runs one generation, which appends `item` to a list. Returns the list. */
+  /** Runs one instance, which appends `item` to a list. Returns the list. */
   const append = async (item: string, more: Settings = {}): Promise<unknown> => {
     const db = await start(more)
     await db.keys.command('RPUSH', 'list', item)
-    const list = await db.keys.command('LRANGE', 'list', '0', '-1')
+    const list = await listOf(db)
     await db.close()
     return list
   }
   /** Checks that a start is refused, and changes neither the store nor the directory. Returns the error's message. */
   const refusal = async (code: string, more: Settings = {}): Promise<string> => {
     const [dataDir, before] = [volume(), await fingerprintOf(store)]
-    const error = await start(more, { dataDir }).then(
-      () => assert.fail('the node started'),
-      (thrown: unknown) => thrown as Error & { code: string },
-    )
+    const error = await rejectionOf(start(more, { dataDir }))
     assert.equal(error.code, code, error.message)
     assert.deepEqual(await fingerprintOf(store), before)
     assert.deepEqual(globSync('*', { cwd: dataDir }), [])
@@ -62,6 +66,17 @@ async function prepare(t: TestContext, common: Settings) {
     value === true ? `--${name}` : `--${name}=${value}`,
   )
   return { root, store, volume, flags, logs, start, append, refusal }
+}
+
+function rejectionOf(starting: Promise<Database>): Promise<Error & { code: string; hint: string }> {
+  return starting.then(
+    () => assert.fail('the node started'),
+    (thrown: unknown) => thrown as Error & { code: string; hint: string },
+  )
+}
+
+function listOf(db: Database): Promise<unknown> {
+  return db.keys.command('LRANGE', 'list', '0', '-1')
 }
 
 async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
@@ -77,36 +92,100 @@ async function connectTo(t: TestContext, directory: string): Promise<Database> {
 }
 
 for (const [name, settings] of [
-  ['with an archive', RARELY_ARCHIVED],
-  ['without an archive', { 'backup-key': 'ab'.repeat(32) }],
-  ['with an archive, but no time to upload it', { ...RARELY_ARCHIVED, 'drain-timeout': '0s' }],
+  ['with the default options', {}],
+  ['with a key, and no time to drain', { ...RARELY_ARCHIVED, 'backup-key': KEY, 'drain-timeout': '0s' }],
 ] as const)
-  test(`${name}, each generation has every write of those that stopped gracefully`, OPTIONS, async (t) => {
-    const { append, logs } = await prepare(t, settings)
-    assert.deepEqual(await append('a'), ['a'])
-    assert.deepEqual(await append('b'), ['a', 'b'])
-    assert.deepEqual(await append('c'), ['a', 'b', 'c'])
-    assert.equal(logs.filter((message) => message.includes('starting empty')).length, 1)
-  })
+  test(
+    `${name}, each instance has every write of those that stopped, and no start takes a backup`,
+    OPTIONS,
+    async (t) => {
+      const { store, append, logs } = await prepare(t, settings)
+      assert.deepEqual(await append('a'), ['a'])
+      const backups = await readdir(join(store, 'backups'))
+      assert.deepEqual(await append('b', { 'node-id': 'renamed' }), ['a', 'b'])
+      assert.deepEqual(await append('c'), ['a', 'b', 'c'])
+      assert.deepEqual(await readdir(join(store, 'backups')), backups)
+      assert.equal(logs.filter((message) => message.includes('starting empty')).length, 1)
+    },
+  )
 
-test('generations expire after backup-keep, with their runs and archives', OPTIONS, async (t) => {
-  const { store, append } = await prepare(t, { ...RARELY_ARCHIVED, 'backup-keep': '1s' })
-  const items = 'abcdef'.split('')
-  for (const item of items) {
-    const startedMs = Date.now()
-    assert.deepEqual(await append(item), items.slice(0, items.indexOf(item) + 1))
-    await until(() => Date.now() > startedMs + 2_000)
-  }
-  const histories = await historiesIn(store)
-  assert.equal(histories.length, 2, 'the last generation and its parent remain')
-  const archives = globSync('log/*/[0-9]*', { cwd: store }).map((path) => basename(join(path, '..')))
-  assert.deepEqual(new Set(archives), new Set(histories))
-  // The runs of the generation that expired last are collected by the next backup.
-  const runs = new Set(globSync('runs/*/*', { cwd: store }).map((path) => join(path, '..')))
-  assert.ok(runs.size <= 3 * 2 * 2, `${runs.size} runs`)
+test(
+  'a new instance takes over from a running one, which then refuses calls and is not ready',
+  OPTIONS,
+  async (t) => {
+    const { volume, flags, start, append } = await prepare(t, RARELY_ARCHIVED)
+    const data = volume()
+    const node = await startNodeProcess(t, data, flags)
+    const old = await connectTo(t, data)
+    await old.keys.command('RPUSH', 'list', 'server')
+    const next = await start()
+    await assert.rejects(old.keys.set('late', '1'), /another instance has taken over/)
+    const ready = await fetch(`http://127.0.0.1:${(await readEndpointsJson(data)).http.port}/readyz`)
+    assert.deepEqual([ready.status, /taken over/.test(await ready.text())], [503, true])
+    node.kill('SIGTERM')
+    assert.equal((await node.exited).code, 0, node.err())
+
+    const users = await next.tables.create('users', { id: 'auto', schema: { name: 'string' } })
+    await next.keys.command('RPUSH', 'list', 'library')
+    assert.deepEqual(await append('last'), ['server', 'library', 'last'])
+    for (const call of [
+      () => users.insert([{ name: 'late' }]),
+      () => users.count(),
+      () => next.keys.set('late', '1'),
+    ])
+      await assert.rejects(call, { code: 'instanceReplaced' })
+    const { ok, problems } = await next.health()
+    assert.deepEqual([ok, problems.map(({ code }) => code)], [false, ['instanceReplaced']])
+    await next.close()
+  },
+)
+
+test(
+  'a host that returns with its directory serves the newest data, and keeps the old',
+  OPTIONS,
+  async (t) => {
+    const { volume, start, append } = await prepare(t, {})
+    const dataDir = volume()
+    const first = await start({}, { dataDir })
+    await first.keys.command('RPUSH', 'list', 'a')
+    await first.close()
+    await append('b')
+    assert.deepEqual(await listOf(await start({}, { dataDir })), ['a', 'b'])
+    assert.equal((await readdir(join(dataDir, 'evidence'))).length, 1)
+  },
+)
+
+test(
+  'a directory of another cluster is refused, and restore-cluster lets it replace the data',
+  OPTIONS,
+  async (t) => {
+    const { store, volume, start, append } = await prepare(t, {})
+    await append('a')
+    const dataDir = volume()
+    const built = await open({ dataDir })
+    await built.keys.command('RPUSH', 'list', 'built')
+    await built.close()
+    const before = await fingerprintOf(store)
+    const { message, hint } = await rejectionOf(start({}, { dataDir }))
+    assert.match(message, /belongs to cluster/)
+    assert.deepEqual(await fingerprintOf(store), before)
+    await (await start({ 'restore-cluster': /restore-cluster (\w+)/.exec(hint)?.[1] }, { dataDir })).close()
+    assert.deepEqual(await append('b'), ['built', 'b'])
+  },
+)
+
+test('a node that had a volume begins to use the option', OPTIONS, async (t) => {
+  const { volume, start, append } = await prepare(t, {})
+  const dataDir = volume()
+  const db = await start({ 'restore-if-empty': false }, { dataDir })
+  await db.backup({})
+  await db.keys.command('RPUSH', 'list', 'in no backup')
+  await db.close()
+  await (await start({}, { dataDir })).close()
+  assert.deepEqual(await append('b'), ['in no backup', 'b'])
 })
 
-test('a directory with data is not restored, and a shared database is', OPTIONS, async (t) => {
+test("the last writer's directory is not restored, and a shared database is", OPTIONS, async (t) => {
   const { volume, start, append } = await prepare(t, {})
   await append('a')
   const dataDir = volume()
@@ -119,97 +198,142 @@ test('a directory with data is not restored, and a shared database is', OPTIONS,
   assert.equal(await (await start({}, { dataDir })).keys.get('local'), 'only here')
 })
 
-test('an unreachable, damaged or foreign store is refused, and nothing changes', OPTIONS, async (t) => {
-  const key = { 'backup-key': 'ab'.repeat(32) }
-  const { root, store, start, append, refusal } = await prepare(t, { ...ARCHIVED, ...key })
-  await append('a')
-  const [first] = await historiesIn(store)
-  const db = await start()
-  await until(async () => (await historiesIn(store)).length === 2)
-  const newest = (await historiesIn(store))[1] as string
-  const archived = (): string[] => globSync(join(store, 'log', newest, '[0-9]*')).sort()
-  for (const item of 'bcd') {
-    const before = archived().length
-    await db.keys.command('RPUSH', 'list', item)
-    await until(() => archived().length > before)
-  }
-  await db.close()
-  await refusal('bucketMissing', { 'backup-to': join(root, 'unmounted') })
-  await refusal('backupKeyMismatch', { 'backup-key': 'cd'.repeat(32) })
-
-  const intact = join(root, 'intact')
-  await cp(store, intact, { recursive: true })
-  const garble = (paths: readonly string[]) => Promise.all(paths.map((path) => writeFile(path, 'garbage')))
-  const remove = (paths: readonly string[]) => Promise.all(paths.map((path) => rm(path)))
-  const manifests = (): string[] => globSync(join(store, 'backups', '*')).sort()
-  const DAMAGE = {
-    'the newest manifest': () => garble(manifests().slice(-1)),
-    'all manifests': () => garble(manifests()),
-    'the runs': () => remove(globSync(join(store, 'runs', '*', '*'))),
-    'the last archive object': () => garble(archived().slice(-1)),
-    'an archive object in the middle': () => remove(archived().slice(-2, -1)),
-    'the start of the archive': () => remove(archived().slice(0, -1)),
-  }
-  for (const [what, damage] of Object.entries(DAMAGE)) {
-    await damage()
-    t.diagnostic(`${what}: ${await refusal('backupDamaged')}`)
-    await rm(store, { recursive: true })
-    await cp(intact, store, { recursive: true })
-  }
-  assert.deepEqual(await append('e'), 'abcde'.split(''))
-
-  const other = await open({ dataDir: join(root, 'other') })
-  await other.backup({ to: store })
-  await other.close()
-  assert.match(await refusal('invalidConfiguration'), new RegExp(`unrelated clusters ${first} and`))
-})
-
-for (const kept of ['old', 'new'] as const)
-  test(`after two instances overlap, restore-cluster keeps the ${kept} one for good`, OPTIONS, async (t) => {
-    const { store, start, append, refusal } = await prepare(t, { ...ARCHIVED, 'backup-keep': '1s' })
-    const old = await start()
-    await old.keys.command('RPUSH', 'list', 'both')
-    await until(() => old.backup({}).then(Boolean, () => false))
-    const next = await start()
-    await next.keys.command('RPUSH', 'list', 'new')
-    await old.keys.command('RPUSH', 'list', 'old')
-    await old.close()
-    await next.close()
-    const ids = await historiesIn(store)
-    const message = await refusal('invalidConfiguration')
-    for (const id of ids) assert.ok(message.includes(`restore-cluster ${id}`), message)
-    const parent = /branched from (\w+)/.exec(message)?.[1]
-    const chosen = ids.find((id) => (id === parent) === (kept === 'old'))
-    assert.deepEqual(await append('chosen', { 'restore-cluster': chosen }), ['both', kept, 'chosen'])
-    const chosenMs = Date.now()
-    await until(() => Date.now() > chosenMs + 1_000)
-    assert.deepEqual(await append('later'), ['both', kept, 'chosen', 'later'])
-    assert.ok(
-      (await historiesIn(store)).every((id) => !ids.includes(id)),
-      'both branches expire',
-    )
-  })
-
 test(
-  'a write that the old instance stores during the restore is not dropped silently',
+  'an unreachable or damaged store is refused by a start and by the drill, and nothing changes',
   OPTIONS,
   async (t) => {
-    const { store, volume, flags, start, refusal } = await prepare(t, RARELY_ARCHIVED)
-    const old = await start()
-    await until(async () => (await historiesIn(store)).length === 1)
-    await until(() => old.backup({}).then(Boolean, () => false))
-    const stalled = await stallReads(t)
-    const next = startHoldfast(t, ['start', '--data-dir', volume(), ...ANY_PORTS, ...flags], stalled.spawn)
-    await stalled.reached()
-    await old.keys.set('late', 'acknowledged')
-    await old.close()
-    await stalled.resume()
-    await next.waitForOutput(/is serving/)
-    next.kill('SIGTERM')
-    assert.equal((await next.exited).code, 0, next.err())
-    assert.match(await refusal('invalidConfiguration'), /has branched/)
+    const { root, store, start, append, refusal } = await prepare(t, { ...ARCHIVED, 'backup-key': KEY })
+    await append('a')
+    const db = await start()
+    const archived = (): string[] => globSync(join(store, 'log', '*', '[0-9]*')).sort()
+    for (const item of 'bcd') {
+      const before = archived().length
+      await db.keys.command('RPUSH', 'list', item)
+      await until(() => archived().length > before)
+    }
+    await db.close()
+    await refusal('bucketMissing', { 'backup-to': join(root, 'unmounted') })
+    await refusal('backupKeyMismatch', { 'backup-key': 'cd'.repeat(32) })
+
+    const intact = join(root, 'intact')
+    await cp(store, intact, { recursive: true })
+    const garble = (paths: readonly string[]) => Promise.all(paths.map((path) => writeFile(path, 'garbage')))
+    const remove = (paths: readonly string[]) => Promise.all(paths.map((path) => rm(path)))
+    const manifests = (): string[] => globSync(join(store, 'backups', '*')).sort()
+    const DAMAGE = {
+      'a corrupt manifest': () => garble(manifests()),
+      'a missing manifest': () => remove(manifests()),
+      'the whole archive': () => remove(archived()),
+      'the end of the archive': () => remove(archived().slice(-1)),
+      'the runs': () => remove(globSync(join(store, 'runs', '*', '*'))),
+      'the last archive object': () => garble(archived().slice(-1)),
+      'an archive object in the middle': () => remove(archived().slice(-2, -1)),
+      'the start of the archive': () => remove(archived().slice(0, -1)),
+    }
+    for (const [what, damage] of Object.entries(DAMAGE)) {
+      await damage()
+      t.diagnostic(`${what}: ${await refusal('backupDamaged')}`)
+      if (['a missing manifest', 'the whole archive'].includes(what)) {
+        const { code, out, err } = await runHoldfast(t, ['drill', 'restore', '--from', store], {
+          environment: { HOLDFAST_BACKUP_KEY: KEY },
+        })
+        assert.deepEqual([code, /it is missing/.test(out + err)], [1, true], out + err)
+      }
+      await rm(store, { recursive: true })
+      await cp(intact, store, { recursive: true })
+    }
+    assert.deepEqual(await append('e'), 'abcde'.split(''))
   },
 )
+
+test(
+  'a restore by hand undoes a mistake from before the last start, and generates no ID twice',
+  OPTIONS,
+  async (t) => {
+    const { store, volume, start, append } = await prepare(t, { ...ARCHIVED, 'backup-keep': '1h' })
+    const insert = async (db: Database) =>
+      (await db.tables.create('users', { id: 'auto', schema: { name: 'string' } })).insert([{ name: 'one' }])
+    const first = await start()
+    await insert(first)
+    await first.keys.command('RPUSH', 'list', 'kept')
+    await first.close()
+    const at = new Date().toISOString()
+    const running = await start()
+    await running.keys.command('RPUSH', 'list', 'mistake')
+    const undone = await insert(running)
+
+    const [dataDir, plain, late] = [volume(), volume(), volume()]
+    const restored = await runHoldfast(t, [
+      'backup',
+      'restore',
+      '--from',
+      store,
+      '--at',
+      at,
+      '--data-dir',
+      dataDir,
+    ])
+    assert.equal(restored.code, 0, restored.err)
+    for (const copy of [plain, late]) await cp(dataDir, copy, { recursive: true })
+    await using withoutOption = await open({ dataDir: plain })
+    assert.notDeepEqual(await insert(withoutOption), undone)
+
+    const repaired = await start({}, { dataDir })
+    await assert.rejects(running.keys.set('late', '1'), { code: 'instanceReplaced' })
+    assert.notDeepEqual(await insert(repaired), undone)
+    await repaired.close()
+    assert.deepEqual(await append('next'), ['kept', 'next'])
+    assert.deepEqual(
+      await listOf(await start({}, { dataDir: late })),
+      ['kept', 'next'],
+      'a copy undoes nothing again',
+    )
+  },
+)
+
+test('after damage, the older state that the operator restores becomes the newest', OPTIONS, async (t) => {
+  const { store, volume, start, append, refusal } = await prepare(t, {})
+  const db = await start()
+  await db.keys.command('RPUSH', 'list', 'backed up')
+  const { name } = await db.backup({})
+  await db.close()
+  await append('lost')
+  await rm(join(store, 'log'), { recursive: true })
+  await refusal('backupDamaged')
+  const dataDir = volume()
+  const restored = await runHoldfast(t, [
+    'backup',
+    'restore',
+    '--from',
+    store,
+    '--name',
+    name,
+    '--data-dir',
+    dataDir,
+  ])
+  assert.equal(restored.code, 0, restored.err)
+  await (await start({}, { dataDir })).close()
+  assert.deepEqual(await append('next'), ['backed up', 'next'])
+})
+
+test('backup-previous-key changes the key, and the replaced history expires', OPTIONS, async (t) => {
+  const { store, append, refusal } = await prepare(t, { 'backup-keep': '1s' })
+  const [second, third] = ['cd'.repeat(32), 'ef'.repeat(32)]
+  await append('plain')
+  await append('a', { 'backup-key': KEY })
+  await refusal('backupKeyMismatch', { 'backup-key': second })
+  await append('b', { 'backup-key': second, 'backup-previous-key': KEY })
+  await refusal('backupKeyMismatch', { 'backup-key': KEY })
+  assert.deepEqual(await append('c', { 'backup-key': second }), ['plain', 'a', 'b', 'c'])
+  const [replacedMs, histories] = [Date.now(), await historiesIn(store)]
+  await until(() => Date.now() > replacedMs + 1_000)
+  await append('d', { 'backup-key': third, 'backup-previous-key': second })
+  assert.deepEqual(
+    (await historiesIn(store)).slice(0, -1),
+    histories.slice(-1),
+    'the last history and its parent remain',
+  )
+})
 
 test('a kill during the restore leads to a whole restore at the next start', OPTIONS, async (t) => {
   const { volume, flags, start } = await prepare(t, {})
@@ -228,68 +352,41 @@ test('a kill during the restore leads to a whole restore at the next start', OPT
   assert.ok((await readdir(data)).every((name) => name !== 'fallback.tmp' && name !== 'evidence'))
 })
 
-test(
-  'a crash loses the writes since the last backup, and its lease does not block the successor',
-  OPTIONS,
-  async (t) => {
-    const { store, volume, flags, append } = await prepare(t, {})
-    await append('a')
-    const data = volume()
-    const node = await startNodeProcess(t, data, flags)
-    const db = await connectTo(t, data)
-    await db.keys.command('RPUSH', 'list', 'stored')
-    await until(() => db.backup({}).then(Boolean, () => false))
-    await db.keys.command('RPUSH', 'list', 'lost')
-    node.kill('SIGKILL')
-    await node.exited
-    // A node that is killed during a backup leaves the lease like this.
-    await writeFile(join(store, 'job'), JSON.stringify({ holder: 'f'.repeat(32), token: 'a', runs: [] }))
-    assert.deepEqual(await append('b'), ['a', 'stored', 'b'])
-    assert.deepEqual(await append('c'), ['a', 'stored', 'b', 'c'])
-  },
-)
-
-test('a crash loses no archived write, unless the generation has no backup yet', OPTIONS, async (t) => {
-  const { store, volume, flags, logs, append } = await prepare(t, { ...ARCHIVED, 'backup-keep': '1s' })
-  const crashAfter = async (
-    item: string,
-    isStored: (data: string, sinceMs: number) => Promise<boolean>,
-    spawn = {},
-  ) => {
-    const data = volume()
-    const node = await startNodeProcess(t, data, flags, spawn)
-    await (await connectTo(t, data)).keys.command('RPUSH', 'list', item)
-    const sinceMs = Date.now()
-    await until(() => isStored(data, sinceMs))
-    node.kill('SIGKILL')
-    await node.exited
-  }
-  const archives = (): string[] => [
-    ...new Set(globSync('log/*/[0-9]*', { cwd: store }).map((path) => basename(join(path, '..')))),
-  ]
-  await crashAfter('archived', async (data, sinceMs) => {
-    const { out } = await runHoldfast(t, ['backup', 'status', '--data-dir', data])
-    return Date.parse(/restorable until (\S+)/.exec(out)?.[1] ?? '') > sinceMs
-  })
-  // This generation restores, and then stalls when its first backup reads its own run back.
-  const stalled = await stallReads(t, globSync('*', { cwd: join(store, 'runs') }))
-  await crashAfter('lost', () => stalled.reached().then(() => true), stalled.spawn)
-  const [first] = await historiesIn(store)
-  const orphan = archives().find((id) => id !== first) ?? assert.fail('the generation began no archive')
-  const crashedMs = Date.now()
-  await until(() => Date.now() > crashedMs + 1_000)
-  assert.deepEqual(await append('next'), ['archived', 'next'])
-  assert.ok(logs.some((message) => message.includes('has an archive but no backup')))
-  assert.ok(!archives().includes(orphan), 'its archive expires')
-})
-
 test('a stop that cannot store the last writes says so, and exits with 1', OPTIONS, async (t) => {
-  const { store, volume, flags } = await prepare(t, {})
-  const node = await startNodeProcess(t, volume(), flags)
+  const { store, volume, flags } = await prepare(t, RARELY_ARCHIVED)
+  const data = volume()
+  const node = await startNodeProcess(t, data, flags)
+  await (await connectTo(t, data)).keys.set('only', 'here')
   await rm(store, { recursive: true })
   node.kill('SIGTERM')
   assert.equal((await node.exited).code, 1)
-  assert.match(node.err(), /the last writes were not backed up/)
+  assert.match(node.err(), /the last writes were not stored/)
+})
+
+test('after the directory was deleted, close() stores the last writes or rejects', OPTIONS, async (t) => {
+  const { store, volume, start } = await prepare(t, RARELY_ARCHIVED)
+  const writeAndDelete = async (item: string, ...others: readonly string[]) => {
+    const dataDir = volume()
+    const db = await start({}, { dataDir })
+    const length = await db.keys.command('RPUSH', 'list', item)
+    for (const directory of [...others, dataDir]) await rm(directory, { recursive: true })
+    await until(async () => (await db.health()).problems.some(({ code }) => code === 'dataDirectoryLost'))
+    return { db, length }
+  }
+  await (await writeAndDelete('a')).db.close()
+  const { db, length } = await writeAndDelete('b', store)
+  assert.equal(length, 2)
+  await assert.rejects(db.close(), { code: 'writesNotStored' })
+})
+
+test('no node joins an instance', OPTIONS, async (t) => {
+  const { volume, flags } = await prepare(t, {})
+  const data = volume()
+  await startNodeProcess(t, data, flags)
+  const join = `--join=127.0.0.1:${(await readEndpointsJson(data)).peer.port}`
+  await startHoldfast(t, ['start', '--data-dir', volume(), ...ANY_PORTS, join]).waitForOutput(
+    /only member of its cluster/,
+  )
 })
 
 test('the option needs backup-to, and a single node', async (t) => {
@@ -306,4 +403,5 @@ test('the option needs backup-to, and a single node', async (t) => {
     ).err
   assert.match(await check(), /restore-if-empty: no backup location is set/)
   assert.match(await check('--backup-to=/backups', '--join=127.0.0.1:1'), /conflicts with join/)
+  assert.match(await check('--backup-to=/backups', `--backup-previous-key=${KEY}`), /no new key/)
 })

@@ -1,4 +1,6 @@
 /** How the histories in a backup location descend from one another. */
+
+import { isoTime } from '../../base/display/iso-time.ts'
 import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
 
@@ -18,7 +20,7 @@ export function lineageOf(backups: readonly StoredBackup[], clusterId: string): 
 }
 
 function relative(clusterId: string, { timeMs, reason }: HistoryParent): Relative {
-  return { clusterId, time: new Date(timeMs).toISOString(), reason }
+  return { clusterId, time: isoTime(timeMs), reason }
 }
 
 export function describeLineage({ parent, successors }: Lineage): readonly string[] {

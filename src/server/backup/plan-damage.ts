@@ -3,12 +3,12 @@
  * A restore that nobody watches must not return an older state instead of the newest.
  */
 import type { StorageError } from '../../base/errors/errors.ts'
-import { basesOf, firstNeeded, type RestorePlan } from '../../server/archive/replay-plan.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { manifestObject } from '../../storage/backup/backup-objects.ts'
 import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
 import { backupError } from '../../storage/objects/backup-error.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { basesOf, firstNeeded, type RestorePlan } from '../archive/replay-plan.ts'
 
 /** One error for each backup dated from `sinceMs` on whose manifest is unreadable. */
 export function findUnreadableManifests(

@@ -1,0 +1,190 @@
+/**
+ * Finds the newest state of a backup location for a start with `restore-if-empty`, and the objects that it has lost.
+ *
+ * Failure model: no operator watches such a restore, so it fails rather than return an older state.
+ */
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { Archive } from '../../storage/archive/archive.ts'
+import { archiveObject, type StoredHeader } from '../../storage/archive/archive-object.ts'
+import { listBackups, manifestObject, RUNS } from '../../storage/backup/backup-objects.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import { damageByBackup, readProof } from '../../storage/backup/proof-record.ts'
+import { byCluster, manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
+import type { Watermark, WriterRecord } from '../../storage/backup/writer-record.ts'
+import { backupError } from '../../storage/objects/backup-error.ts'
+import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { firstNeeded, isBefore, type RestorePlan } from '../archive/replay-plan.ts'
+import { findOrphanedArchives } from '../backup/expire-predecessors.ts'
+import { describeChoices } from '../backup/lineage.ts'
+import { findSkippedArchive, findUnreadableManifests } from '../backup/plan-damage.ts'
+import { planHistory } from '../backup/plan-history.ts'
+import { type Family, headsOf, readFamily } from '../backup/succession.ts'
+
+export const MANUAL = 'docs/guide/without-a-volume.md'
+/** Each backup that is tried as the base of a replay costs a search of the archive. */
+const BASES_TRIED_MAX = 3
+
+export type Location = {
+  readonly record: WriterRecord | null
+  readonly backups: readonly StoredBackup[]
+  /** The histories that a new one would replace: the recorded history's relatives, or all if none is recorded. */
+  readonly family: Family
+  /** The histories that may have the newest data. With several, the operator must choose. */
+  readonly candidates: readonly string[]
+}
+
+export async function readLocation(source: RunSource, record: WriterRecord | null): Promise<Location> {
+  const backups = await listBackups(source.store)
+  const recorded = record?.history ?? null
+  const family: Family[number][] = []
+  const heads: string[] = []
+  for (const id of recorded === null ? byCluster(backups).keys() : [recorded]) {
+    if (family.some((one) => one.id === id)) continue
+    const relatives = await readFamily(source, backups, id, { datesSoleHistory: true })
+    family.push(...relatives)
+    heads.push(...headsOf(relatives).map((head) => head.id))
+  }
+  return { record, backups, family, candidates: findCandidates(backups, heads, record) }
+}
+
+/**
+ * The histories among `heads` that may have the newest data. A holder of the lease serves a history only after it has recorded it, so
+ * any other history that a holder began has no write of its own.
+ */
+export function findCandidates(
+  backups: readonly StoredBackup[],
+  heads: readonly string[],
+  record: WriterRecord | null,
+): readonly string[] {
+  if (record === null) return heads
+  const candidates = heads.filter(
+    (id) => id === record.history || manifestsOf(backups, id).at(-1)?.epoch === undefined,
+  )
+  return candidates.length > 0 || record.history === null ? candidates : [record.history]
+}
+
+/** The history that has the newest data, or null if there is none. `wanted` is the value of `restore-cluster`. */
+export function chooseHistory(
+  { store }: RunSource,
+  { backups, candidates }: Location,
+  wanted: string | null,
+): string | null {
+  if (candidates.length <= 1) return candidates[0] ?? null
+  if (wanted !== null && candidates.includes(wanted)) return wanted
+  throw storageError('invalidConfiguration', {
+    message: `several histories in ${store.location} may have the newest data; set ${describeChoices(backups, candidates, 'restore-cluster')}`,
+    hint: `The restored data then lacks the writes of the others: see ${MANUAL}#when-a-start-is-refused.`,
+  })
+}
+
+/** The watermark of the history, if holders of the lease write it. */
+export function watermarkOf({ record }: Pick<Location, 'record'>, history: string): Watermark | null {
+  return record?.history === history ? record.watermark : null
+}
+
+/**
+ * Returns evidence that the location had newer data than any readable backup shows, or null. A watermark gives a definite answer.
+ * Without one, the evidence is an unreadable manifest, a later archive that has no backup, or chunks without any manifest.
+ */
+export async function findLoss(
+  source: RunSource,
+  { record, backups }: Pick<Location, 'record' | 'backups'>,
+): Promise<StorageError | null> {
+  const { store } = source
+  const missing = (object: string): StorageError =>
+    backupError.damaged(store.location, object, 'it is missing')
+  if (record?.history && record.watermark) {
+    const { backup, sequence } = record.watermark
+    // Retention may delete that backup as soon as there is a later one.
+    if (!manifestsOf(backups, record.history).some(({ name }) => name >= backup))
+      return missing(manifestObject(backup))
+    const last = (await new Archive(source, record.history).lastSequence(sequence - 1)) ?? 0
+    return last < sequence ? missing(archiveObject(record.history, sequence)) : null
+  }
+  const newestMs = backups.findLast(({ manifest }) => manifest !== null)?.madeMs ?? 0
+  const [unreadable] = findUnreadableManifests(source, backups, newestMs)
+  // The start that created a record found no such archive, so a later one belongs to a start that never served.
+  if (unreadable !== undefined || record !== null) return unreadable ?? null
+  for (const id of await findOrphanedArchives(source, backups)) {
+    const archive = new Archive(source, id)
+    const last = await archive.lastSequence(0)
+    if (last !== null && ((await archive.intactHeader(last))?.timeMs ?? Number.POSITIVE_INFINITY) > newestMs)
+      return storageError('backupDamaged', {
+        message: `${store.location} has the archive of history ${id}, but no backup to replay it on`,
+      })
+  }
+  if (backups.length > 0 || (await store.list(RUNS, { limit: 1 })).length === 0) return null
+  return storageError('backupDamaged', {
+    message: `${store.location} has the chunks of backups, but no manifest`,
+  })
+}
+
+/** Plans the restore of the history's newest state. */
+export async function planNewest(
+  source: RunSource,
+  location: Location,
+  history: string,
+  nowMs: number,
+): Promise<RestorePlan> {
+  const watermark = watermarkOf(location, history)
+  if (watermark !== null) return planByPositions(source, location, history, watermark)
+  const { backups } = location
+  if (manifestsOf(backups, history).length === 0) throw noBackup(source, history)
+  const plan = await planHistory(source, backups, history, {
+    atMs: Number.POSITIVE_INFINITY,
+    nowMs,
+    usesArchive: true,
+  })
+  const skipped = await findSkippedArchive(source, backups, plan)
+  if (skipped !== null) throw skipped
+  return plan
+}
+
+/**
+ * A holder of the lease stores a backup only after the archive has its entries, so the newest state is the archive's last restore point.
+ * The plan compares log positions and no dates, because successive instances have different clocks.
+ */
+async function planByPositions(
+  source: RunSource,
+  { backups }: Location,
+  history: string,
+  { sequence }: Watermark,
+): Promise<RestorePlan> {
+  const archive = new Archive(source, history)
+  const bounds = await archive.bounds(sequence - 1)
+  if (bounds === null || bounds.last < sequence) throw archive.corrupt(sequence, 'it is missing')
+  const damaged = damageByBackup(backups, await readProof(source.store))
+  // Backups that are marked as damaged come last. The operator may have put their objects back.
+  const rank = ({ name, history: stamp }: Manifest): number => (damaged.has(name) ? 0 : (stamp?.serial ?? 0))
+  const bases = manifestsOf(backups, history)
+    .toSorted((left, right) => rank(left) - rank(right))
+    .reverse()
+  // A chain after the watermark may have ended in a crash before its first backup.
+  for (let last = bounds.last; last >= sequence; ) {
+    const head = await archive.header(last)
+    last = head.chain.sequence - 1
+    if (head.restorePoint < sequence) continue
+    const point = await archive.header(head.restorePoint)
+    const usable = bases.filter((one) => one.keyCheck === point.keyCheck && !isBefore(point, one))
+    for (const manifest of usable.slice(0, BASES_TRIED_MAX)) {
+      const first = await firstNeeded(archive, { first: bounds.first, last: point.sequence }, manifest)
+      if (first !== null) return { manifest, replay: replayTo(point, first), reachedMs: point.timeMs }
+    }
+  }
+  throw noBackup(source, history)
+}
+
+/** The replay of the objects from `first` to a restore point. */
+export function replayTo(
+  { sequence, groups }: StoredHeader,
+  first: number,
+): NonNullable<RestorePlan['replay']> {
+  const ids = groups.map(({ group }) => group)
+  return { first, point: sequence, last: sequence, untilMs: Number.POSITIVE_INFINITY, groups: ids }
+}
+
+function noBackup({ store }: RunSource, history: string): StorageError {
+  return storageError('backupDamaged', {
+    message: `no backup in ${store.location} leads to the newest state of history ${history}: a manifest or a part of the archive is missing or corrupt`,
+  })
+}
