@@ -19,6 +19,7 @@ import type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-type
 import type {
   IfDates,
   KeyedRowOf,
+  KnownConstraints,
   ShardedCollection,
   ShardedOptions,
   TableOptions,
@@ -198,7 +199,7 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
   /** Creates a table whose rows `shardBy` spreads over the groups of a cluster. */
   create<const O extends TableOptions>(
     name: string,
-    options: O & WithShardKey,
+    options: O & KnownConstraints<O> & WithShardKey,
   ): Promise<TypedCollection<O, O['shardBy'] & string>>
   /**
    * Creates, indexes and loads a collection with a column for each field of `schema`. If it exists, checks it against the
@@ -212,7 +213,10 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
    * })
    * @throws `collectionExists` if the existing collection differs otherwise. It may have columns that `schema` omits.
    */
-  create<const O extends TableOptions>(name: string, options: O): Promise<TypedCollection<O>>
+  create<const O extends TableOptions>(
+    name: string,
+    options: O & KnownConstraints<O>,
+  ): Promise<TypedCollection<O>>
   /** @deprecated A Date in `R` is returned as a string. Declare the field as `'date'` in `schema`, or as a string in `R`. */
   create<R extends object = Row>(name: string, options: UntypedOptions & IfDates<R>): Promise<Collection<R>>
   /**
@@ -227,7 +231,7 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
   /** Rebuilds a collection as a sharded table. */
   rebuild<const O extends ShardedOptions<Unique>, Old extends object = Row>(
     name: string,
-    options: O,
+    options: O & KnownConstraints<O>,
     transform?: RowTransform<Old, NoInfer<KeyedRowOf<O>>>,
     settings?: RebuildOptions,
   ): Promise<ShardedCollection<O>>
@@ -242,7 +246,7 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
    */
   rebuild<const O extends TableOptions, Old extends object = Row>(
     name: string,
-    options: O,
+    options: O & KnownConstraints<O>,
     transform?: RowTransform<Old, NoInfer<KeyedRowOf<O>>>,
     settings?: RebuildOptions,
   ): Promise<TypedCollection<O>>

@@ -115,7 +115,7 @@ export type RelatedWhere<T, R, K> = {
 }
 
 type Selecting<T, R, K> = Filter & { readonly where?: RelatedWhere<T, R, K> }
-type Ordering<T, K> = { readonly orderBy?: OrderBy<FieldAt<T, K>> }
+type Ordering<T, K> = { readonly orderBy?: OrderBy<FieldAt<T, K>, RowAt<T, K>> }
 type Attachment<T, R, L, K = TargetOf<L>> = {
   readonly fields?: readonly FieldAt<T, K>[]
   readonly with?: With<T, R, K>
@@ -192,7 +192,7 @@ export interface RelatedReads<T, R, K> {
   ): Promise<Result<T, R, K, Field, W>[]>
   /** One page of the matching rows. */
   page<Field extends FieldAt<T, K> = FieldAt<T, K>, const W extends With<T, R, K> | {} = {}>(
-    options?: Selecting<T, R, K> & Output<T, R, K, Field, W> & PageOptions<FieldAt<T, K>>,
+    options?: Selecting<T, R, K> & Output<T, R, K, Field, W> & PageOptions<FieldAt<T, K>, RowAt<T, K>>,
   ): Promise<RowPage<Result<T, R, K, Field, W>>>
   /** The number of matching rows. */
   count(options?: Selecting<T, R, K> & ReadOptions): Promise<number>

@@ -169,16 +169,59 @@ export type NewRowOf<O extends TableOptions> = Flatten<
 /** {@link TypedOptions} whose unique constraints may have options. */
 export type TableOptions = TypedOptions<Unique>
 
+/** Requires the unique constraints of `O` to name only its fields. Names whose type is `string` are checked at run time. */
+export type KnownConstraints<O extends TableOptions> = NoInfer<{
+  readonly unique?: readonly (
+    | ConstrainedName<O>
+    | readonly ConstrainedName<O>[]
+    | {
+        readonly fields: readonly ConstrainedName<O>[]
+        readonly ignoreCase?: boolean | readonly ConstrainedName<O>[]
+        readonly where?: { readonly [Name in Exclude<TestedName<O>, ConstrainedName<O>>]?: never }
+      }
+    | { readonly fields: readonly (keyof OpenSchema<O>)[] }
+  )[]
+}>
+
+/** Has every key if the fields of `O` are unknown, as in a generic function that passes its options on. */
+type OpenSchema<O> = O extends { readonly schema: infer S } ? (string extends keyof S ? S : unknown) : unknown
+type ConstraintOf<O extends TableOptions> = NonNullable<O['unique']>[number]
+type TestedName<O extends TableOptions, C = ConstraintOf<O>> = C extends { readonly where: infer Tests }
+  ? string extends keyof Tests
+    ? never
+    : keyof Tests
+  : never
+type NamesIn<C> = C extends string
+  ? C
+  : C extends readonly (infer Name)[]
+    ? Name
+    : Extract<C[keyof C & ('fields' | 'ignoreCase')], readonly string[]>[number]
+type ConstrainedName<O extends TableOptions> =
+  | (O extends { readonly schema: infer S } ? keyof S & string : never)
+  | keyof OpenSchema<O>
+  | 'id'
+  | 'text'
+  | (string extends NamesIn<ConstraintOf<O>> ? string : never)
+
 /** A row as `upsert` accepts it. */
 export type KeyedRowOf<O extends TableOptions> = Flatten<{ id: IdOf<O> } & Content<O>>
 
 /** Sorts by the first field, then by the next, and finally by primary key. A JSON key is written `meta["year"]`, and `lower(name)` ignores case. */
-export type OrderBy<Name extends string = string> = {
-  readonly [Key in Name | `${Name}[${string}]` | `lower(${Name | `${Name}[${string}]`})`]?: 'asc' | 'desc'
+export type OrderBy<Name extends string = string, R = Row> = {
+  readonly [Key in Name | `${Name}[${string}]` | `lower(${WithCase<Name, R> | `${Name}[${string}]`})`]?:
+    | 'asc'
+    | 'desc'
 }
 
-export type PageOptions<Name extends string = string> = {
-  readonly orderBy?: OrderBy<Name>
+/** Those of the fields `Name` that can hold a string in a row `R`. */
+type WithCase<Name extends string, R> = Name extends keyof R
+  ? NonNullable<R[Name]> extends number | bigint | boolean | Date | Uint8Array | readonly unknown[]
+    ? never
+    : Name
+  : Name
+
+export type PageOptions<Name extends string = string, R = Row> = {
+  readonly orderBy?: OrderBy<Name, R>
   /** From 1 to 16,384. Default: 100. */
   readonly limit?: number
   /** The `next` of the previous page. Without it, the result is the first page. */
@@ -192,8 +235,8 @@ export type RowPage<R> = {
 }
 
 /** The options of `query` or `page`, or those of `search` with its query in `search`. */
-export type ExplainOptions<Name extends string = string> = SearchOptions & {
-  readonly orderBy?: OrderBy<Name>
+export type ExplainOptions<Name extends string = string, R = Row> = SearchOptions & {
+  readonly orderBy?: OrderBy<Name, R>
   readonly after?: PageOptions['after']
   readonly search?: SearchQuery
 }
@@ -203,7 +246,7 @@ export interface Indexes<Name extends string = string, R = Row> {
   /** With `unique`, also forbids equal rows until `dropIndex`. Rejects with `uniqueViolation` if the collection has some. */
   createIndex(
     field: Name | readonly Name[],
-    options: UniqueOptions & { readonly unique?: boolean },
+    options: UniqueOptions<Name> & { readonly unique?: boolean },
   ): Promise<void>
   /**
    * Indexes a field, or a list of up to 8 fields as a compound index. Has no effect if the index exists.
@@ -218,7 +261,7 @@ export interface Indexes<Name extends string = string, R = Row> {
   /** With `permanent`, which is the default inside `db.migrate()`, `create()` does not restore the index. `createIndex` still can. `ignoreCase` and `where` select the constraint with those options. */
   dropIndex(
     field: string | readonly string[],
-    options: UniqueOptions & { readonly permanent?: boolean },
+    options: UniqueOptions & { readonly unique?: boolean; readonly permanent?: boolean },
   ): Promise<void>
   /** Takes the argument of `createIndex`, or a name from `listIndexes`. Has no effect if the index does not exist. */
   dropIndex(field: string | readonly string[]): Promise<void>
@@ -235,7 +278,7 @@ export interface Indexes<Name extends string = string, R = Row> {
    * const { access, unindexed } = await books.explain({ filter: 'year == 2014' })
    * @throws The errors of `query` or `search`. As in a search, `offset` plus `limit` must not exceed 16,384.
    */
-  explain(options: ExplainOptions<Name> & Matching<R>): Promise<Explanation>
+  explain(options: ExplainOptions<Name, R> & Matching<R>): Promise<Explanation>
 }
 
 /** The condition of `updateMany` and `deleteMany`: `where`, `filter` or both. `R` is the type of the rows. */
@@ -269,7 +312,7 @@ type FirstRow<O extends TableOptions, ShardKey> = {
    */
   first<Name extends FieldOf<O> = FieldOf<O>>(
     options?: Matching<RowOf<O>> &
-      Fields<Name> & { readonly offset?: number; readonly orderBy?: OrderBy<FieldOf<O>> },
+      Fields<Name> & { readonly offset?: number; readonly orderBy?: OrderBy<FieldOf<O>, RowOf<O>> },
   ): Promise<Rows<O, Name | ShardKey>[number] | null>
 }
 
@@ -439,7 +482,7 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
       Fields<Name> & {
         readonly limit?: number
         readonly offset?: number
-        readonly orderBy?: OrderBy<FieldOf<O>>
+        readonly orderBy?: OrderBy<FieldOf<O>, RowOf<O>>
       },
   ): Promise<Rows<O, Name | ShardKey>>
   /**
@@ -451,7 +494,7 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
    * @throws The errors of `query`; `parameterInvalid` for a cursor that is malformed or belongs to another order.
    */
   page<Name extends FieldOf<O> = FieldOf<O>>(
-    options?: Matching<RowOf<O>> & Fields<Name> & PageOptions<FieldOf<O>>,
+    options?: Matching<RowOf<O>> & Fields<Name> & PageOptions<FieldOf<O>, RowOf<O>>,
   ): Promise<RowPage<Rows<O, Name | ShardKey>[number]>>
   /**
    * Iterates over any number of rows in key order.

@@ -142,14 +142,16 @@ export type Explanation = {
   readonly unindexed: readonly string[]
 }
 
+type UniqueTest = string | number | bigint | boolean | Date | null | { readonly ne: null }
+
 /** What a unique constraint compares. */
-export type UniqueOptions = {
+export type UniqueOptions<Name extends string = string> = {
   /** Strings that differ only in case are equal. `true` applies to every string field except the shard key, and a list to those fields. */
-  readonly ignoreCase?: boolean | readonly string[]
+  readonly ignoreCase?: boolean | readonly Name[]
   /** Only the rows that pass all of these tests are compared: `{ deletedAt: null }`. A test is a value, null or `{ ne: null }`. */
-  readonly where?: Readonly<
-    Record<string, string | number | bigint | boolean | Date | null | { readonly ne: null }>
-  >
+  readonly where?: string extends Name
+    ? Readonly<Record<string, UniqueTest>>
+    : { readonly [Key in Name]?: UniqueTest }
 }
 
 /** A unique constraint: a field, a list of fields, or `{ fields: ['email'], ignoreCase: true, where: { deletedAt: null } }`. */

@@ -139,6 +139,11 @@ export class AtomicBuilder implements AtomicOperation {
 
   /** A commit reads nothing, so it cannot check a parent or find children. */
   #add(collection: Named, change: RowChange): this {
+    const error = declaredFields(collection).relationTestError?.(
+      `${change[0].toLowerCase()}ManyRows`,
+      change[2],
+    )
+    if (error) throw error
     if (declaredFields(collection).enforcer?.concerns(change))
       throw invalidArgument(
         `an atomic commit cannot enforce the relations of '${nameOf(collection)}' that have onDelete; use db.transaction()`,

@@ -89,7 +89,7 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     deleteMany: [1, { limit: true, returning: true, ...WRITE }],
     delete: [1, { limit: true, returning: true, ...WRITE }],
     createIndex: [1, { unique: true, ignoreCase: true, where: true }],
-    dropIndex: [1, { permanent: true, ignoreCase: true, where: true }],
+    dropIndex: [1, { unique: true, permanent: true, ignoreCase: true, where: true }],
     listIndexes: [0, READ],
     load: [0, NONE],
     release: [0, NONE],

@@ -21,7 +21,7 @@ import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
 import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
-import { warnOfAbbreviation } from '../time-zones.ts'
+import { refuseAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { CLOSED, type Transport } from '../transport.ts'
 import { guardOptions } from '../unknown-options.ts'
@@ -126,10 +126,7 @@ function createQueue(
     retry: async (id) => (await call('qretry', checkText('the ID', id))) === 1,
     remove: async (id) => (await call('qremove', checkText('the ID', id))) === 1,
     stats: async (options) => parseStats(await reader(options)('qstats')),
-    async schedule(name, options) {
-      await schedule(call, name, options)
-      warnOfAbbreviation(transport.policy, options.timeZone)
-    },
+    schedule: (name, options) => schedule(call, name, options),
     unschedule: async (name) => (await call('qunschedule', checkText('the name', name))) === 1,
     async schedules(options) {
       const found = []
@@ -205,6 +202,7 @@ async function schedule(call: QueueCall, name: string, options: ScheduleOptions<
   checkOptions('schedule()', options, ['cron', 'timeZone', 'data', 'maxAttempts', 'priority', 'group'])
   checkText('the name', name, SCHEDULE_NAME_BYTES_MAX)
   const [cron, timeZone] = [checkText('cron', options.cron), checkText('timeZone', options.timeZone ?? 'UTC')]
+  refuseAbbreviation(timeZone)
   const job = [encodeData(options.data), ...encodeJobOptions(options)]
   // Use the cluster's time, because this host's clock may be wrong.
   const nextMs = await nextTickMs(cron, timeZone, (await readOutlook(call)).timeMs)

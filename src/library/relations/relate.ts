@@ -17,6 +17,7 @@ import { trace } from '../tracing.ts'
 import type { Callbacks } from '../transactions/outside-writes.ts'
 import type { Transport } from '../transport.ts'
 import { Matcher, type Source } from './matcher.ts'
+import { relationTestError, withPlainConditions } from './plain-conditions.ts'
 import { linkReferences } from './references.ts'
 import type { RelatedCalls } from './related-calls.ts'
 import { type Runner, withRelatedReads } from './related-reads.ts'
@@ -117,10 +118,12 @@ function relatedHandle(
   const alone = withRelatedReads(table, handle, { run, observe })
   const enforcer = enforcerOf(context.transport, table)
   if (enforcer !== undefined) Object.assign(alone, relatedWrites(context, table, enforcer))
-  return withDeclaration(alone, {
+  return withDeclaration(withPlainConditions(table, alone), {
     ...declaration,
     enforcer,
-    withRelations: (inTransaction, scope) => withRelatedReads(table, inTransaction, runnerIn(scope)),
+    withRelations: (inTransaction, scope) =>
+      withPlainConditions(table, withRelatedReads(table, inTransaction, runnerIn(scope))),
+    relationTestError: (method, condition) => relationTestError(table, method, condition),
   })
 }
 

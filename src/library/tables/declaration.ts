@@ -26,6 +26,8 @@ export type Declaration = {
   readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
   /** Set by `relate()` if the table is the child or the parent of a relation with `onDelete`. */
   readonly enforcer?: Enforcer | undefined
+  /** Of a handle with relations: the error for a condition that tests one, or null. */
+  readonly relationTestError?: (method: string, condition: unknown) => Error | null
 }
 
 export type RunStatement = (statement: Statement) => Promise<unknown>

@@ -1,74 +1,84 @@
-/** The messages of ordinary mistakes use the library's terms, and give a remedy. */
+/** Mistakes that the compiler reports, and messages that show the intended call. */
 import assert from 'node:assert/strict'
+import type { TableOptions } from '../../../src/api/schema-types.ts'
 import type { Cases } from './suite.ts'
 
-type Mistake = readonly [call: () => Promise<unknown>, code: string, message: RegExp]
-
-async function check(mistakes: readonly Mistake[]): Promise<void> {
-  for (const [call, code, message] of mistakes) await assert.rejects(call, { code, message })
-}
+const schema = { email: 'string', age: 'integer', active: 'boolean' } as const
 
 export const MESSAGE_CASES: Cases = {
-  async 'every call form reports a missing table in the same sentence'(db) {
-    const calls = [
-      () => db.tables.get('nope').count(),
-      () => db.tables.get('nope').insert([{ id: 1 }]),
-      () => db.tables.rename('nope', 'other'),
-      () => db.transaction((tx) => tx.table('nope').get([1])),
-      () => db.transaction((tx) => tx.table('nope').get([1]), { readOnly: true }),
-      () =>
-        db
-          .atomic()
-          .insertRows('nope', [{ id: 1 }])
-          .commit(),
-    ]
-    const message = /^table 'nope' does not exist; check the name, or create it with db.tables.create\(\)$/
-    await check(calls.map((call) => [call, 'collectionNotFound', message]))
+  async 'a violation names the where of its constraint, and dropIndex takes the options of createIndex'(db) {
+    const users = await db.tables.create('partial_users', { schema })
+    const options = [
+      { unique: true, where: { active: true } },
+      { unique: true, where: { age: 7 } },
+    ] as const
+    for (const one of options) await users.createIndex('email', one)
+    const insert = (id: number, active: boolean, age: number) =>
+      users.insert([{ id, email: 'a', active, age }])
+    await insert(1, true, 7)
+    await assert.rejects(insert(2, true, 8), /unique among the rows where \{"active":true\}/)
+    await assert.rejects(insert(2, false, 7), /unique among the rows where \{"age":7\}/)
+    await users.dropIndex('email', options[0])
+    await users.dropIndex('email', { unique: true, where: { age: 7 } })
+    assert.deepEqual(await insert(2, true, 7), [2])
   },
 
-  async 'a message says table, but keeps a name or a value that says collection'(db) {
-    await db.tables.create('worded', {
-      schema: { collection: 'string', tags: 'string[]?' },
-      unique: ['collection'],
+  async 'a misspelt field of a constraint, and lower() of a number, do not compile'(db) {
+    const { tables } = db
+    const partial = { fields: ['email'], where: { age: 1, activ: true } } as const
+    const users = await tables.create('spelt_users', {
+      schema,
+      unique: [
+        'email',
+        ['age', 'id'],
+        { fields: ['email', 'age'], ignoreCase: ['email'], where: { active: true } },
+      ],
     })
-    const table = db.tables.get('worded')
-    const row = { collection: 'the collection' }
-    await table.insert([{ id: 1, ...row }])
-    const duplicate = /^duplicate value in table 'worded': collection = "the collection" must be unique$/
-    const tags = Array.from({ length: 5_000 }, () => '')
-    await check([
-      [() => table.insert([{ id: 2, ...row }]), 'uniqueViolation', duplicate],
-      [
-        () => db.transaction((tx) => tx.table(table).insert([{ id: 2, ...row }])),
-        'uniqueViolation',
-        duplicate,
-      ],
-      [() => table.insert([row]), 'parameterInvalid', /^field 'id' has no values/],
-      [() => table.update([1], { tags }), 'parameterInvalid', /5000 items, but the limit is 4096/],
-      [() => table.count({ filter: 'other == 1' }), 'parameterInvalid', /the table has .*collection/],
-      [() => table.count({ filter: 'id == {id}' }), 'parameterInvalid', /pass it in the option values/],
-      [
-        () => table.count({ filter: 'id == collection' }),
-        'parameterInvalid',
-        /compare an integer with a string/,
-      ],
-      [
-        () => table.count({ filter: 'TEXT_MATCH(collection, "a")' }),
-        'parameterInvalid',
-        /field collection has no full-text index/,
-      ],
-      [
-        () => db.tables.create('a collection', {}),
-        'parameterInvalid',
-        /^'a collection' is not a valid table name/,
-      ],
-      [() => db.tables.create("it's a collection", {}), 'parameterInvalid', /^'it's a collection' is not/],
-      [() => db.tables.rename('worded', 'worded'), 'collectionExists', /^a table or alias named 'worded'/],
-      [
-        () => table.release().then(() => table.get([1])),
-        'collectionNotLoaded',
-        /^table 'worded' is not loaded; call/,
-      ],
+    for (const call of [
+      // @ts-expect-error
+      () => tables.create('misspelt', { schema, unique: ['emial'] }),
+      // @ts-expect-error
+      () => tables.create('misspelt', { schema, unique: [['age', 'emial']] }),
+      // @ts-expect-error
+      () => tables.create('misspelt', { schema, unique: [{ fields: ['emial'] }] }),
+      // @ts-expect-error
+      () => tables.create('misspelt', { schema, unique: [{ fields: ['email'], ignoreCase: ['emial'] }] }),
+      // @ts-expect-error
+      () => tables.create('misspelt', { schema, unique: [partial] }),
+      // @ts-expect-error
+      () => users.createIndex('email', { unique: true, where: { activ: true } }),
+      // @ts-expect-error
+      () => users.query({ orderBy: { 'lower(age)': 'asc' }, limit: 1 }),
+      // @ts-expect-error
+      () => users.page({ orderBy: { 'lower(active)': 'asc' } }),
     ])
+      await assert.rejects(call, { code: 'parameterInvalid' })
+    assert.deepEqual(await users.query({ orderBy: { 'lower(email)': 'asc' }, limit: 1 }), [])
+    // Names that the compiler does not know, and generic options, still compile.
+    const names: string[] = ['email']
+    const create = <const O extends TableOptions>(options: O) => tables.create('generic_users', options)
+    await create({ schema, unique: names })
+    await tables.create('generic_users', { schema, unique: [{ fields: names }] })
+  },
+
+  async 'a write explains that its condition cannot test a relation'(db) {
+    const tables = {
+      authors: await db.tables.create('tested_authors', { schema: {} }),
+      posts: await db.tables.create('tested_posts', { schema: { authorId: 'integer?' } }),
+    }
+    const { posts } = db.tables.relate(tables, { posts: { author: { one: 'authors', from: 'authorId' } } })
+    await posts.insert([{ id: 1 }])
+    const condition = { where: { not: { author: null } } } as never
+    for (const call of [
+      () => posts.deleteMany(condition),
+      () => posts.updateMany(condition, { authorId: 1 }),
+      () => db.transaction((tx) => tx.table(posts).deleteMany(condition)),
+      async () => db.atomic().deleteManyRows(posts, condition).commit(),
+    ])
+      await assert.rejects(
+        call,
+        /the where of \w+Many(Rows)?\(\) cannot test a relation; find the rows with query/,
+      )
+    assert.equal(await posts.deleteMany({ where: { id: { in: [1] } } }), 1)
   },
 }

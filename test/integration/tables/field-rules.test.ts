@@ -369,16 +369,33 @@ for (const shardBy of [undefined, 'sensor'] as const)
     assert.deepEqual([await typed.upsert(rows(6), { by }), await raw.count()], [exact, 6])
   })
 
-it('an abbreviated time zone causes a warning', async () => {
-  const warnings: string[] = []
-  await using db = await connect(`holdfast://127.0.0.1:${local.endpoints.redis?.port}`, {
-    onLog: ({ message }) => warnings.push(message),
-  })
-  const table = await db.tables.create(newName(), { schema: { at: 'date' } })
-  for (const timeZone of ['UTC', 'GMT', 'Europe/London', 'BST'])
-    await table.aggregate({ groupBy: { field: 'at', unit: 'day', timeZone } })
-  await db.queues.get('zones').schedule('daily', { cron: '0 6 * * *', timeZone: 'IST', data: 1 })
-  assert.match(warnings.join('\n'), /^.*'BST'.*Asia\/Dhaka\n.*'IST'.*$/)
+it('an abbreviated time zone and a time without an offset are refused', async () => {
+  await using db = await connect(`holdfast://127.0.0.1:${local.endpoints.redis?.port}`)
+  const { name } = await db.tables.create(newName(), { schema: { at: 'date?' } })
+  const [table, queue] = [db.tables.get(name), db.queues.get('zones')]
+  const uses = (timeZone: string) => [
+    () => table.aggregate({ groupBy: { field: 'at', unit: 'day', timeZone } }),
+    () => queue.schedule('daily', { cron: '0 6 * * *', timeZone, data: 1 }),
+  ]
+  for (const use of uses('BST'))
+    await assert.rejects(use, /'BST' is an ambiguous .*'Europe\/London'.*Asia\/Dhaka/)
+  assert.equal(await queue.unschedule('daily'), false)
+  for (const use of ['UTC', 'GMT', 'Europe/London'].flatMap(uses)) await use()
+  const writes = (at: string) => [
+    () => table.upsert([{ id: 1, at }]),
+    () => table.update([1], { at }),
+    () => db.transaction((tx) => tx.table(table).upsert([{ id: 1, at }])),
+    () =>
+      db
+        .atomic()
+        .upsertRows(table, [{ id: 1, at }])
+        .commit(),
+    () => db.tables.create(newName(), { schema: { at: 'date' }, defaults: { at } }),
+  ]
+  for (const write of writes('2026-01-05T10:00'))
+    await assert.rejects(write, /no UTC offset; write '2026-01-05T10:00Z'/)
+  for (const write of ['2026-01-05', '2026-01-05T10:00+01:00'].flatMap(writes)) await write()
+  assert.deepEqual(await table.get([1]), [{ id: 1, at: '2026-01-05T09:00:00Z' }])
 })
 
 it('a new rule does not repeat a rebuild', async () => {
