@@ -51,7 +51,10 @@ export function drawSchemaLoss(seed: number): SchemaLoss {
   return {
     ...{ seed, nodes: random.between(4, 7), lagging, isUnmarked, tables },
     group: lagging === 'catalog' ? 1 : random.pick([1, 2] as const),
-    shardedTables: tables.filter((table) => table !== 'partitioned' && random.chance(0.3)),
+    // A node whose catalog is behind cannot serve the changed shards, so a sharded table's migration would stall.
+    shardedTables: tables.filter(
+      (table) => table !== 'partitioned' && random.chance(0.3) && lagging !== 'catalog',
+    ),
     alternative: random.pick(['accept the loss', 'accept the loss', 'bring back a node'] as const),
   }
 }
