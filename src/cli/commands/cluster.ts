@@ -89,7 +89,7 @@ function addRecoveryCommands(
     .option(
       '--accept-loss <TABLE,TABLE>',
       'recover these tables although the plan refuses them, with the effects that it lists',
-      (text: string, earlier: readonly string[] = []) => [...earlier, ...text.split(',')],
+      (text: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), ...text.split(',')],
     )
     .action(async (flags: RecoverFlags) => {
       const { recoverCluster } = await import('../cluster/recover.ts')
