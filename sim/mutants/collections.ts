@@ -120,8 +120,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/shard-writer.ts',
-        '    const { shard, batches } = write\n',
-        "    for (const batch of write.batches.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodeRecordBatch(batch)], true)\n    write = { ...write, batches: write.batches.slice(0, 1) }\n    const { shard, batches } = write\n",
+        '    return parseGuardedOutcome(await router.ask(write.shard',
+        "    for (const batch of write.batches.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodeRecordBatch(batch)], true)\n    write = { ...write, batches: write.batches.slice(0, 1) }\n    return parseGuardedOutcome(await router.ask(write.shard",
       ),
     ],
   },

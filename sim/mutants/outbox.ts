@@ -79,12 +79,6 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     'jobs.filter(({ command }) => !stale.has(command))',
     'jobs',
   ],
-  'session-follows-version': [
-    scenario('has not seen the upgrade'),
-    COMMIT,
-    'deferredCommands(members)',
-    'deferredCommands(hasOutbox(call) ? members : [])',
-  ],
   'group-placement-unchecked': [
     scenario('commits keep their order'),
     COMMIT,

@@ -82,8 +82,3 @@ function isPlainAmount(schema: Schema, name: string, by: unknown): boolean {
   const fits = type === DataType.double || (type === DataType.int64 && Number.isInteger(by))
   return fits && typeof by === 'number' && Math.abs(by) <= AMOUNT_MAX
 }
-
-/** Whether a preview ran at cluster version 7 or below. */
-export function isVersion7Digest(digest: string): boolean {
-  return digest.length === 64
-}

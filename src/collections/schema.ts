@@ -111,19 +111,6 @@ export type AnalyzerRevision = 1 | 2 | 3
 export const ANALYZER_REVISIONS: readonly AnalyzerRevision[] = [1, 2, 3]
 export const ANALYZER_REVISION_MAX = 3
 
-export function hasAnalyzerRevision(fields: readonly Field[]): boolean {
-  return fields.some(({ analyzerRevision }) => analyzerRevision !== undefined)
-}
-
-/** Whether any field has an analyzer. This also covers BM25 functions, whose input field always has one. */
-export function hasAnalyzer(fields: readonly Field[]): boolean {
-  return fields.some(({ analyzerParams }) => analyzerParams !== undefined)
-}
-
-export function hasLargeValues(fields: readonly Field[]): boolean {
-  return fields.some(({ maxLength }) => maxLength > SHORT_STRING_BYTES_MAX)
-}
-
 /** Whether the values of this type can be compared, and therefore sorted and indexed. */
 export function isComparable(type: DataType): boolean {
   return !isVector(type) && type !== DataType.geometry && type !== DataType.bytes

@@ -4,7 +4,6 @@
  */
 
 import { type StorageError, storageError } from '../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
 import type { Collection } from './catalog/collections.ts'
 import { BUCKET_JOURNAL, bucketOf, type ShardValues, shardKeyOf } from './sharding.ts'
 import { showValue } from './values/bad-value.ts'
@@ -19,11 +18,7 @@ export function crossShardError(
 ): StorageError | null {
   const sharded = accesses.find(({ collection }) => shardKeyOf(collection.schema) !== null)
   if (sharded === undefined) return null
-  if (hasKeys)
-    return refusal(
-      sharded.collection,
-      `cannot include keys; from cluster version ${FEATURE_VERSIONS.outbox}, it can add and complete jobs`,
-    )
+  if (hasKeys) return refusal(sharded.collection, 'cannot include keys, but it can add and complete jobs')
   let first: string | undefined
   for (const { collection, shardValues } of accesses) {
     const name = shardKeyOf(collection.schema)?.name

@@ -9,7 +9,6 @@ import type { Job, JobOptions } from '../../../src/api/queue-types.ts'
 import { bucketOf } from '../../../src/collections/sharding.ts'
 import { OutboxRelay } from '../../../src/server/collections/outbox/outbox-relay.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
-import { GroupRouter } from '../../../src/server/routing/group-router.ts'
 import { oldestMessageSeconds, stopAndCheckOutbox } from '../../checkers/outbox-records.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
@@ -353,26 +352,3 @@ scenario('commits keep their order after their table has lost its shard key', as
   await burst()
   assert.equal(await counter(db), 2)
 })
-
-scenario(
-  'a group applies once if its retry reaches a node that has not seen the upgrade',
-  async ({ db, loseNextReply }, t) => {
-    intercept(t, ServiceClient.prototype, 'commit', async (run) => {
-      const result = await run()
-      const { mock } = t.mock.getter(GroupRouter.prototype, 'clusterVersion', () => 7)
-      intercept(t, ServiceClient.prototype, 'commit', (retry) => retry().finally(() => mock.restore()))
-      loseNextReply()
-      return result
-    })
-    await Promise.all(
-      [1, 2, 3].map((n) =>
-        db
-          .atomic()
-          .upsertRows('rows', [{ ...KEY, n }])
-          .enqueue('q', n)
-          .commit(),
-      ),
-    )
-    assert.deepEqual(await dataOf(db), [1, 2, 3])
-  },
-)

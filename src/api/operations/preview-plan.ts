@@ -8,10 +8,8 @@
  */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import { digestOf } from '../../collections/executor/digest.ts'
-import { type Comparison, hasExpectedResult } from '../../collections/executor/execute.ts'
 import type { Effect, Execution, Program, RowOperation } from '../../collections/executor/program.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
 import { tableOf } from '../../collections/executor/table.ts'
@@ -39,7 +37,6 @@ import type { Id, Row } from '../value-types.ts'
 import { fieldsOf } from './error-fields.ts'
 import { selectionOf } from './reads/read-options.ts'
 import { rowSource, withoutDropped } from './row-encoding.ts'
-import { version7Digest } from './version-7-digests.ts'
 
 /** The rows that a transaction has written to a table, and the IDs that it has deleted. `isPartial` means that there are more. */
 export type EarlierWrites = readonly [rows: readonly Row[], deleted: readonly Id[], isPartial: boolean]
@@ -68,8 +65,6 @@ export type PreviewReply = {
 export type PreviewPlan = {
   /** Builds the program from the statement's operations, which must follow the order of its shards. */
   programOf(operations: readonly RowOperation[]): Program
-  /** If this is set, pass it to `runStatements`. */
-  readonly compare: Comparison | undefined
   /** `sequence` is the read index of the first shard. `summary` is absent if the statement has failed. */
   conclude(execution: Execution, sequence: number | null): { reply: PreviewReply; summary?: StatementResult }
 }
@@ -93,22 +88,14 @@ export function planPreview(
   const error = isSharded ? crossShardError([{ collection, shardValues }], { byBucket: true }) : null
   if (error !== null) throw error
   const earlier = earlierOperations(call, statement, writes)
-  const version = call.clusterVersion()
-  const isOlder = version < FEATURE_VERSIONS.executor
   // A read that has seen the transaction's own rows gets no guard: they may derive from stored rows that it does not watch.
-  const mayGuard =
-    catalogVersion !== null &&
-    earlier.length === 0 &&
-    shards.length === 1 &&
-    version >= FEATURE_VERSIONS.stagedWrites
+  const mayGuard = catalogVersion !== null && earlier.length === 0 && shards.length === 1
   return {
     programOf: (operations) =>
       programOf('read', isPartial ? 'all' : mayGuard ? 'ifCostly' : 'constraints', [
         { operations: earlier },
         { operations },
       ]),
-    // An older digest covers the bytes of a view's reply, so its statement must run on the gateway, as it will in the commit.
-    compare: isOlder ? hasExpectedResult : undefined,
     conclude({ conclusion, shards: outputs }, sequence) {
       assert(conclusion.kind !== 'keyTaken', 'the caller must generate another key')
       const outcome =
@@ -116,14 +103,12 @@ export function planPreview(
           ? (conclusion.effects[1] as Effect[])
           : Rejection.from(conclusion.rejection)
       const compared = outcome instanceof Rejection ? undefined : comparedIn(statement, collection)
-      const digest = isOlder
-        ? version7Digest(statement, outcome)
-        : digestOf(tableOf(collection), compared, outcome)
+      const digest = digestOf(tableOf(collection), compared, outcome)
       const reply: PreviewReply = { collection: collection.id, observed: { digest } }
       if (isSharded) reply.shardValues = shardValues
       if (isPartial) reply.watches = outputs.map(({ watches }) => watches)
       if (mayGuard && outputs[0] !== undefined)
-        reply.observed.guard = guardOf({ call, collection, sequence }, outputs[0], catalogVersion)
+        reply.observed.guard = guardOf({ collection, sequence }, outputs[0], catalogVersion)
       if (outcome instanceof Rejection) return { reply: { error: fieldsOf(outcome), ...reply } }
       const summary = plan.summarize(outcome)
       reply.result = request.output?.(collection, summary)
@@ -148,7 +133,7 @@ function earlierOperations(
   const operations: RowOperation[] = []
   for (const one of plans)
     for (const [draft, number] of plan.shards.entries())
-      if (one.shards.includes(number)) operations.push(one.operationIn({ call, collection, number, draft }))
+      if (one.shards.includes(number)) operations.push(one.operationIn({ collection, number, draft }))
   return operations
 }
 

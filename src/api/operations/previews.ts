@@ -6,7 +6,6 @@
  * keys. It also returns the written rows, which the client sends with its later previews.
  */
 
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
 import { versionsOf } from '../../collections/executor/row-version.ts'
 import { tableOf } from '../../collections/executor/table.ts'
@@ -17,7 +16,6 @@ import { cellsIn, hashOfCell, type Key } from '../../collections/values/cells.ts
 import { type RowBlock, valuesIn } from '../../collections/values/row-block.ts'
 import { type PlannedStatement, statementOf } from '../../server/collections/commits/resolve-statements.ts'
 import { type Action, databaseOf, newestVersion } from '../../server/collections/service/call.ts'
-import { requireTransactions } from '../../server/collections/service/define-constraints.ts'
 import { refusalError } from '../../server/collections/service/read-rows.ts'
 import type { StatementResult } from '../../server/collections/statements/row-plan.ts'
 import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
@@ -98,7 +96,6 @@ function previewRead(
 ): Promise<Preview> {
   const target = caller.targetOf('Query', name)
   const read: Action<Collection, Preview> = (call, resolved) => {
-    requireTransactions(call, 'a transaction')
     const collection = newestVersion(call, resolved)
     const { known } = call.catalog
     // The name may have moved to another collection since it was resolved. A guard would hide that from the commit.
@@ -112,7 +109,6 @@ function previewWrite(caller: ReadClient, given: WritePreview): Promise<Preview>
   const { change, omitsRows } = given
   const request = requestOf(caller, change, { kind: 'preview', omitsRows })
   const run: Action<Collection, Preview> = async (call, collection) => {
-    requireTransactions(call, 'a transaction')
     const planned = statementOf(call, newestVersion(call, collection), request)
     for (;;) {
       const result = await attemptWrite(planned, given)
@@ -135,13 +131,11 @@ async function attemptWrite(
   const program = preview.programOf(Array.isArray(operations) ? operations : await operations)
   if (attempts.all.some(({ table }) => table.schema.revision !== collection.schema.revision))
     throw refusalError(SCHEMA_CHANGED)
-  const execution = await runStatements(attempts.all, program, preview.compare)
+  const execution = await runStatements(attempts.all, program)
   const { conclusion } = execution
   if (conclusion.kind === 'keyTaken') return null
   const { reply, summary }: { reply: Preview; summary?: StatementResult } = preview.conclude(execution, null)
-  const needsLayout =
-    (layoutVersion ?? catalogVersion) !== catalogVersion &&
-    call.clusterVersion() >= FEATURE_VERSIONS.stagedWrites
+  const needsLayout = (layoutVersion ?? catalogVersion) !== catalogVersion
   if (needsLayout && isReadableByKey(collection))
     reply.layout = { catalogVersion, schema: declaredSchema(collection.schema) }
   if (summary !== undefined) reply.written = writtenBy(change, collection, summary, omitsRows)

@@ -4,11 +4,10 @@ import { isCount } from '../../base/json/json-shape.ts'
 import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { MayPack } from '../packed-rows.ts'
-import { isVersion7Digest, STAGED_ROWS_MAX } from '../staged-writes.ts'
+import { STAGED_ROWS_MAX } from '../staged-writes.ts'
 import type { Observed } from './preview-plan.ts'
 import { checkReadOptions, type ReadArguments, rowReadOf } from './reads/row-reads.ts'
 import type { ReadClient } from './service-client.ts'
-import { version7Digest } from './version-7-digests.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
 
 const READS = ['get', 'query', 'count', 'aggregate'] as const
@@ -82,7 +81,5 @@ export function expectationOf(
   }
   const digest = typeof observed?.digest === 'string' ? observed.digest : ''
   const guard = usesGuard && statement?.[0] === 'Query' ? observed?.guard : undefined
-  return isVersion7Digest(digest)
-    ? { kind: 'version7', guard, matches: (planned, outcome) => version7Digest(planned, outcome) === digest }
-    : { kind: 'digest', guard, digest }
+  return { kind: 'digest', guard, digest }
 }

@@ -36,24 +36,22 @@ import { requireUnique, requireUniqueThroughout } from './unique-rows.ts'
 const STEP_STATEMENTS = 256
 
 /** Whether a statement has its `expected` result. */
-export type Comparison = (statement: ProgramStatement, outcome: StatementOutcome, table: Table) => boolean
-
-export const hasExpectedResult: Comparison = ({ expected, compared }, outcome, table) => {
+function hasExpectedResult(
+  { expected, compared }: ProgramStatement,
+  outcome: StatementOutcome,
+  table: Table,
+): boolean {
   if (typeof expected === 'string') return digestOf(table, compared, outcome) === expected
   return !(outcome instanceof Rejection) && outcome.reduce((sum, { result }) => sum + result, 0) === expected
 }
 
-export function* executeProgram(
-  program: Program,
-  stores: readonly RowStore[],
-  compare: Comparison = hasExpectedResult,
-): Task<Execution> {
+export function* executeProgram(program: Program, stores: readonly RowStore[]): Task<Execution> {
   const { goal, watches } = program
   assert(goal === 'group' || program.members.length === 1, 'only a group has several members')
   const drafts = stores.map((store) => new Draft(store, watches !== 'constraints'))
   let conclusion: Conclusion
   try {
-    conclusion = yield* runMembers(program, drafts, compare)
+    conclusion = yield* runMembers(program, drafts)
     for (const draft of drafts)
       if (goal !== 'read' && draft.affected.length > 0)
         yield* (goal === 'group' ? requireUniqueThroughout : requireUnique)(draft)
@@ -83,11 +81,7 @@ export function* executeProgram(
   return { conclusion, shards }
 }
 
-function* runMembers(
-  { goal, members }: Program,
-  drafts: readonly Draft[],
-  compare: Comparison,
-): Task<Conclusion> {
+function* runMembers({ goal, members }: Program, drafts: readonly Draft[]): Task<Conclusion> {
   const effects: Effect[][] = []
   const staleMembers: number[] = []
   let count = 0
@@ -98,7 +92,7 @@ function* runMembers(
     for (const statement of statements) {
       if (++count % STEP_STATEMENTS === 0) yield
       if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts))
-      else if (!(yield* repeatStatement(statement, drafts, compare))) isStale = true
+      else if (!(yield* repeatStatement(statement, drafts))) isStale = true
       // A stale member of a group stops here. A transaction on its own runs to the end, so that it can claim all of its
       // rows for its next attempt.
       if (isStale && goal === 'group') break
@@ -122,11 +116,7 @@ function* runStatement({ operations }: ProgramStatement, drafts: readonly Draft[
 }
 
 /** Runs a statement of a transaction. False if its result differs from the one that the callback has seen. */
-function* repeatStatement(
-  statement: ProgramStatement,
-  drafts: readonly Draft[],
-  compare: Comparison,
-): Task<boolean> {
+function* repeatStatement(statement: ProgramStatement, drafts: readonly Draft[]): Task<boolean> {
   const { operations, unchanged } = statement
   const first = operations[0] ?? assert.fail('a statement without operations has no result to compare')
   const draft = draftOf(drafts, first)
@@ -136,11 +126,11 @@ function* repeatStatement(
   }
   const savepoint = operations.length > 1 ? savepointOf(drafts) : []
   try {
-    return compare(statement, yield* runStatement(statement, drafts), draft.table)
+    return hasExpectedResult(statement, yield* runStatement(statement, drafts), draft.table)
   } catch (error) {
     // The callback may have caught the error, and then the statement must have no effect in any shard.
     rollBack(drafts, savepoint)
-    return !(error instanceof KeyTaken) && compare(statement, asRejection(error), draft.table)
+    return !(error instanceof KeyTaken) && hasExpectedResult(statement, asRejection(error), draft.table)
   }
 }
 

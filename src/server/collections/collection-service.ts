@@ -1,7 +1,6 @@
 /** A node's collection subsystem: the local catalog, the in-memory views, and the shard readers and writers. */
 
 import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { MemoryLeases } from '../../base/memory-lease.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -113,17 +112,11 @@ export class CollectionService {
     this.outboxSweeper = new OutboxSweeper({
       ...sources,
       relay: this.outbox,
-      clusterVersion: this.clusterVersion,
     })
-    const supportsGuards = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.guardedWrites
-    const supportsCommits = (): boolean => this.clusterVersion() >= FEATURE_VERSIONS.atomicCommits
     this.writer = new CollectionWriter({
       clock,
       random,
       router: this.router,
-      supportsGuards,
-      supportsCommits,
-      supportsBatches: () => this.clusterVersion() >= FEATURE_VERSIONS.transactions,
     })
     this.feeds = new ShardFeeds({
       ...sources,
@@ -132,12 +125,12 @@ export class CollectionService {
     })
     this.#storedCounts = this.#createStoredCounts(sources)
     this.#readSnapshots = new ReadSnapshots(this)
-    this.reader = this.#createReader(sources, supportsGuards)
+    this.reader = this.#createReader(sources)
     const { router, feeds, catalog, reader, writer } = this
     this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
     this.#merges = new CompactionScheduler({ ...sources, router, feeds, catalog })
     this.#rebuilds = new RebuildTurns({ ...sources, votersOf: (shard) => this.#votersOf(shard) })
-    this.warmth = new WarmthProbe({ ...sources, feeds, clusterVersion: this.clusterVersion })
+    this.warmth = new WarmthProbe({ ...sources, feeds })
     this.#abandoned = new AbandonedIndexes({
       ...sources,
       collections: () => this.catalog.known,
@@ -164,7 +157,7 @@ export class CollectionService {
     return new StoredCounts({ clock, views, collections: () => this.catalog.known, replicaOf })
   }
 
-  #createReader(sources: CollectionServiceSources, supportsCancellation: () => boolean): ShardReader {
+  #createReader(sources: CollectionServiceSources): ShardReader {
     const { clock, logger, transport, views } = sources
     const holders = new ShardHolders(transport, (shard) => {
       const group = this.router.groupOf(shard)
@@ -179,8 +172,6 @@ export class CollectionService {
       router: this.router,
       storedCounts: this.#storedCounts,
       readSnapshots: this.#readSnapshots,
-      supportsCancellation,
-      supportsWarmReads: () => this.clusterVersion() >= FEATURE_VERSIONS.warmViews,
       workingMemory: sources.workingMemory,
       isLoaded: (shard) => {
         const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)

@@ -186,24 +186,6 @@ test('an autoID insert that stored only its deduplication record fails with a st
   }
 })
 
-test('at cluster version 1 every write uses the unguarded step', async () => {
-  const steps: unknown[] = []
-  const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
-    steps.push(args[0])
-    return new MemoryShard().run(args)
-  }
-  const writer = writerOn({ ask }, false)
-  const rows: Rows = { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['a'])]]) }
-  await insert(writer, collection([KEY]), rows)
-  const { count } = await write(
-    writer,
-    collection([KEY]),
-    deleteRows({ expression: 'id > ""', values: new Map() }),
-    rows,
-  )
-  assert.deepEqual([count, steps], [1, [ShardStep.write, ShardStep.write]])
-})
-
 /** Runs a write as the service does. Any read finds `stored` in the first shard. */
 function write(writer: CollectionWriter, target: Collection, planner: Planner, stored?: Rows) {
   const known = { ...NO_COLLECTIONS, collections: [target] }
@@ -241,7 +223,7 @@ async function remove(writer: CollectionWriter, target: Collection, keys: Column
   return (await write(writer, target, deleteRows({ expression: 'id in {ids}', values }))).time
 }
 
-function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): CollectionWriter {
+function writerOn(router: Pick<ShardRouter, 'ask'>): CollectionWriter {
   const clock = createSimClock(createScheduler())
   return new CollectionWriter({
     clock,
@@ -253,8 +235,6 @@ function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): Collectio
       send: () => assert.fail('a commit across groups'),
       throttle: async () => {},
     },
-    supportsGuards: () => hasGuards,
-    supportsCommits: () => hasGuards,
   })
 }
 

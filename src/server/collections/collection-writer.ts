@@ -42,11 +42,6 @@ export class CollectionWriter {
     this.#shards = new ShardWriter(sources)
   }
 
-  /** False at cluster version 1, where shards detect no conflicts and callers must pass no request tags. */
-  get supportsGuards(): boolean {
-    return this.#sources.supportsGuards()
-  }
-
   get conflicts(): ConflictLoop {
     return this.#shards.conflicts
   }

@@ -41,8 +41,6 @@ export type Commit = {
   readonly mustSplit?: boolean
   /** Its buckets are among those of `shards`. */
   readonly outbox?: OutboxPart | undefined
-  /** The cluster version lets a group record itself in the session of each bucket. */
-  readonly mayOrderBuckets?: boolean
 }
 
 export type CommitOutcome =
@@ -67,7 +65,6 @@ export async function sendCommit(
     isGroup,
     mustSplit = false,
     outbox,
-    mayOrderBuckets,
   }: Commit,
 ): Promise<CommitOutcome> {
   const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
@@ -80,7 +77,7 @@ export async function sendCommit(
   // A session in the first member's slot would not order the other members among the writes to their own slots.
   const losesOrder =
     isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
-  const orderedSlots = losesOrder && mayOrderBuckets === true ? otherSessionSlots(router, [...slots]) : null
+  const orderedSlots = losesOrder ? otherSessionSlots(router, [...slots]) : null
   const command: AtomicCommand = {
     kind: 'transaction',
     watches: omits === 'keys' ? [] : checks,

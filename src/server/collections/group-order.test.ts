@@ -35,7 +35,6 @@ test('a delayed write cannot undo a later one to any bucket of a group', async (
         })),
         tag: { id, startedMs: TEST_START_MS, sequence, lowestUnacknowledged: 1 },
         isGroup: buckets.length > 1,
-        mayOrderBuckets: true,
       })
     assert.equal((await commit(2, later)).kind, 'committed')
     assert.deepEqual(await commit(1, delayed), SESSION_OVERTAKEN)

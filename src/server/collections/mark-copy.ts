@@ -23,9 +23,7 @@ export function isCopyMarker(args: readonly ByteString[]): boolean {
 export async function markCopy(
   router: Pick<ShardRouter, 'ask'>,
   { id, shardCount }: Collection,
-  clusterVersion: number,
 ): Promise<Pick<Collection, 'copiedNext'>> {
-  if (clusterVersion < FEATURE_VERSIONS.copyMarkers) return {}
   const heads = await Promise.all(
     Array.from({ length: shardCount }, (_, number) =>
       router.ask(shardId({ collection: id, number }), COPY_MARKER, true),

@@ -27,9 +27,6 @@ export type RemoteReadSources = {
   readonly logger: Logger
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
   readonly workingMemory?: MemoryLeases
-  /** Whether the cluster version allows read ids and cancellations. */
-  readonly supportsCancellation: () => boolean
-  readonly supportsWarmReads?: () => boolean
   readonly watchHolder?: ShardHolders['watch']
 }
 
@@ -64,18 +61,17 @@ export class RemoteReads {
 
   async ask(holder: ReplicaId, read: ShardRead): Promise<ViewReply | null> {
     const { shard, request, next, signal, needsWarmView } = read
-    const { clock, transport, supportsCancellation, watchHolder } = this.#sources
+    const { clock, transport, watchHolder } = this.#sources
     signal?.throwIfAborted()
-    const id = supportsCancellation() ? ++this.#lastId : null
+    const id = ++this.#lastId
     const { promise, resolve } = Promise.withResolvers<ViewReply | null>()
     const cancel = (): void => {
-      if (id !== null)
-        transport.request(
-          RequestKind.cancelShardRead,
-          holder,
-          (writer) => writer.varint(id),
-          () => {},
-        )
+      transport.request(
+        RequestKind.cancelShardRead,
+        holder,
+        (writer) => writer.varint(id),
+        () => {},
+      )
       resolve(null)
     }
     signal?.addEventListener('abort', cancel)
@@ -86,8 +82,8 @@ export class RemoteReads {
         writer.byteString(shard)
         writer.varint(next)
         writeRequest(request, writer)
-        if (id !== null) writer.varint(id)
-        if (needsWarmView && this.#sources.supportsWarmReads?.()) writer.varint(1)
+        writer.varint(id)
+        if (needsWarmView) writer.varint(1)
       },
       (body) => resolve(body === null ? null : readReply(body)),
     )

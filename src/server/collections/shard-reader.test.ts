@@ -221,12 +221,10 @@ function createNode(
   const log = createSimLog(scheduler)
   const trackers = { awaited: new AwaitedLoads(() => feed), crashes: new ViewCrashes(clock) }
   const reader = new ShardReader({
-    supportsWarmReads: () => true,
     readSnapshots: { serve: async () => null },
     clock,
     logger: log.logger('node'),
     transport,
-    supportsCancellation: () => true,
     collectionNameOf: () => 'notes',
     views: {
       ask: async (_shard: unknown, request: ViewRequest, _since: unknown, signal: AbortSignal) => {

@@ -265,7 +265,7 @@ export class ShardReader {
     const sinceSeconds = expiredBefore(lifeSeconds, nowMs + clockOffsetOf(this.#sources.clock))
     const reply = await views.ask(shard, asked, sinceSeconds, signal)
     if (reply.plan !== undefined && request.explain === undefined) {
-      // Remove the plan, which a gateway before release 0.5 could not decode.
+      // The caller has not asked for the plan.
       const { plan, ...result } = reply
       this.#slowScans.record(this.#sources.collectionNameOf(shard), plan)
       return result

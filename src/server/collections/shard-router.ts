@@ -9,7 +9,6 @@ import assert from 'node:assert/strict'
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
@@ -101,10 +100,7 @@ export class ShardRouter {
     const catalog = this.#world.catalog()
     if (catalog === null || soleGroup(catalog) === null) return false
     if (catalog.nextMove === 1) return true
-    return (
-      (this.#world.router()?.clusterVersion ?? 1) >= FEATURE_VERSIONS.pinnedKeySlots &&
-      [...slots].every((slot) => slot < SLOT_COUNT)
-    )
+    return [...slots].every((slot) => slot < SLOT_COUNT)
   }
 
   /** The group of each bucket, or 0 if that group owns the first key slot. */

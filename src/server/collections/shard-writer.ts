@@ -1,6 +1,6 @@
 /**
  * Proposes the row writes of clients to shards, and retries those that a shard rejects because of a conflict or a reservation
- * (collections/shard/guarded-write.ts). At cluster version 1 it proposes unguarded writes.
+ * (collections/shard/guarded-write.ts).
  *
  * Failure model: rejects with a `StorageError`, or with what a plan throws. All but `outcomeUnknown` mean that nothing was written.
  */
@@ -8,7 +8,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { encodeRecordBatch, insertedRowsOf } from '../../collections/record-batch.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
-import { parseWritten, ShardStep } from '../../collections/shard/execute-shard.ts'
+import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import {
   type GuardedOutcome,
   parseGuardedOutcome,
@@ -32,12 +32,6 @@ export type ShardWriterSources = {
   readonly clock: Clock
   readonly random: Random
   readonly router: Pick<ShardRouter, 'ask' | 'send' | 'throttle' | 'groupOf'>
-  /** Whether the cluster version allows guarded writes. */
-  readonly supportsGuards: () => boolean
-  /** Whether the cluster version allows atomic commits. */
-  readonly supportsCommits: () => boolean
-  /** Whether the cluster version allows several receipts in one write. */
-  readonly supportsBatches?: () => boolean
 }
 
 export type ShardResult = Exclude<GuardedOutcome, { readonly kind: Refusal }>
@@ -70,8 +64,8 @@ export class ShardWriter {
    * write shard by shard: the shards are in several groups, the write is too large, or a `mustBeNew` guard failed.
    */
   async writeTogether(writes: readonly ShardWrite[]): Promise<readonly ShardResult[] | null> {
-    const { router, supportsCommits } = this.#sources
-    if (writes.length < 2 || !supportsCommits() || encodedBytes(writes) > TOGETHER_BYTES_MAX) return null
+    const { router } = this.#sources
+    if (writes.length < 2 || encodedBytes(writes) > TOGETHER_BYTES_MAX) return null
     if (new Set(writes.map(({ shard }) => router.groupOf(shard))).size > 1) return null
     this.flushBefore(writes)
     return this.conflicts.run<readonly ShardResult[] | null>(async (guards) => {
@@ -92,22 +86,12 @@ export class ShardWriter {
 
   propose({ shard, batches, guards }: ShardWrite, more?: Partial<WriteGuards>): Promise<GuardedOutcome> {
     const write = { shard, batches, guards: Object.assign({}, guards, more) }
-    return this.#sources.supportsBatches?.() === true ? this.#batcher.propose(write) : this.#send(write)
+    return this.#batcher.propose(write)
   }
 
   async #send(write: ShardWrite): Promise<GuardedOutcome> {
-    const { router, supportsGuards } = this.#sources
-    const { shard, batches } = write
-    if (supportsGuards())
-      return parseGuardedOutcome(await router.ask(shard, guardedStep(write, {}).args, true))
-    const written = parseWritten(
-      await router.ask(
-        shard,
-        [ShardStep.write, insertedRows(batches), ...batches.map(encodeRecordBatch)],
-        true,
-      ),
-    )
-    return written === null ? { kind: 'dropped' } : { kind: 'applied', time: written.time, result: 0 }
+    const { router } = this.#sources
+    return parseGuardedOutcome(await router.ask(write.shard, guardedStep(write, {}).args, true))
   }
 }
 

@@ -6,6 +6,7 @@
  * Failure model: the version entry is the only irreversible write. If the node fails or stops before that entry, the
  * earlier release still runs on the directory.
  */
+
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -16,6 +17,7 @@ import { requestReport } from '../dashboard/node-reports.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { type MemberVersions, servesOldVersions } from './upgrade-status.ts'
+import { REPORT } from './version-exchange.ts'
 import { HOLD_FILE } from './version-hold.ts'
 
 /** Bounds how long a stopped member delays the start. */
@@ -54,7 +56,7 @@ export class StartupUpgrade {
     const deadlineMs = world.clock.monotonicMs() + CONNECT_TIMEOUT_MS
     while (transport.links.some(({ isUp }) => !isUp) && world.clock.monotonicMs() < deadlineMs)
       await sleep(world.clock, CHECK_MS)
-    await this.#refuseIfBlocked(await upgrade.broadcast(nodes, { action: 'report', version: 0 }))
+    await this.#refuseIfBlocked(await upgrade.broadcast(nodes, REPORT))
   }
 
   /**

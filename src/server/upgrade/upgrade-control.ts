@@ -9,6 +9,7 @@ import type { ControlRouter } from '../control/control-machine.ts'
 import { askCluster } from '../control/placement-control.ts'
 import type { UpgradeService } from './upgrade-service.ts'
 import type { ClusterVersions } from './upgrade-status.ts'
+import { REPORT } from './version-exchange.ts'
 
 export async function controlUpgrade(
   upgrade: UpgradeService,
@@ -24,7 +25,7 @@ export async function controlUpgrade(
       `the cluster is at version ${version}, at which this release does not serve`,
       'To stay at that version, stop all nodes and start them on their earlier release.',
     )
-  const request = action === 'status' ? ({ action: 'report', version: 0 } as const) : { action, version }
+  const request = action === 'status' ? REPORT : { action, version }
   const reports = await upgrade.broadcast(read.catalog.nodes, request)
   const failed = reports.filter(({ hasFailed }) => hasFailed).map(({ nodeId }) => nodeId)
   if (failed.length > 0) {

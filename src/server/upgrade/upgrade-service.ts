@@ -23,6 +23,7 @@ import {
   upgradeBlockers,
 } from './upgrade-status.ts'
 import {
+  REPORT,
   requestVersions,
   serveVersions,
   type VersionReport,
@@ -165,7 +166,7 @@ export class UpgradeService {
     if (this.#clusterVersion >= this.supported.max) this.stop()
     const polled = catalog()
     if (polled === null || this.#isStopped) return []
-    const members = await this.broadcast(polled.nodes, { action: 'report', version: 0 })
+    const members = await this.broadcast(polled.nodes, REPORT)
     this.#members = members
     // Discard the poll's result if a join or restart was logged meanwhile. The state machine checks joins that follow the version
     // entry.
@@ -183,6 +184,10 @@ export class UpgradeService {
         hasFailed = true
       })
     }
-    return { supported: this.supported, hold: this.#hold.version, hasFailed }
+    // A leader of the previous release would raise an old version with this node's consent, although this node is about to exit.
+    const isAskedByOlder = action === 'report' && version < CLUSTER_VERSION_MIN
+    const hold =
+      isAskedByOlder && this.#clusterVersion < CLUSTER_VERSION_MIN ? this.#clusterVersion : this.#hold.version
+    return { supported: this.supported, hold, hasFailed }
   }
 }

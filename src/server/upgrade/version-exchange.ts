@@ -1,7 +1,8 @@
 /**
  * The peer request `versions`: a member reports its version range and its hold, after changing the hold if asked to.
  *
- *   request  = action u8 (0 report, 1 hold, 2 release), version varint (to hold; otherwise 0)
+ *   request  = action u8 (0 report, 1 hold, 2 release), version varint
+ *              (to hold; in a report, the sender's minimum, or 0 up to release 0.11.0)
  *   response = min varint, max varint, hold varint (0: none), failed u8 (1: the change could not be stored)
  *
  * Readers ignore trailing bytes, so a later release can append fields. The first release refuses the request, as it does any
@@ -10,7 +11,7 @@
 
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { FIRST_RELEASE_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
+import { CLUSTER_VERSION_MIN, FIRST_RELEASE_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
@@ -26,6 +27,8 @@ export type VersionReport = {
   readonly hold: number | null
   readonly hasFailed: boolean
 }
+
+export const REPORT: VersionRequest = { action: 'report', version: CLUSTER_VERSION_MIN }
 
 const FIRST_RELEASE: VersionReport = { supported: FIRST_RELEASE_VERSIONS, hold: null, hasFailed: false }
 

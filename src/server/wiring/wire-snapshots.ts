@@ -31,7 +31,7 @@ export function wireCollectionSnapshots(
     cuts: node.cuts,
     router,
     clusterVersion,
-    countRows: (collection, signal) => countRows({ reader, router, clusterVersion, signal }, collection),
+    countRows: (collection, signal) => countRows({ reader, router, signal }, collection),
     cluster: () => node.cluster.catalog,
     storage,
     indexCopies: node.indexCopies,

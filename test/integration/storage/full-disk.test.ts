@@ -1,17 +1,30 @@
 /** A real node on a small tmpfs. test/faults/full-disk/matrix.ts runs the same cycles at full size. */
 
 import assert from 'node:assert/strict'
-import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import {
+  closeSync,
+  cpSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
 import { droppedLogLines } from '../../../src/env-node/logging/log-sink.ts'
 import { createNodeLogger } from '../../../src/env-node/logging/node-logger.ts'
 import { RESERVE_FILE } from '../../../src/storage/space/reserve-file.ts'
+import { withRedis } from '../../compatibility/fixtures/clients.ts'
+import { checkKeys } from '../../compatibility/fixtures/keys.ts'
 import { FullDiskRun } from '../../faults/full-disk/cycles.ts'
 import { createKeyWorkload } from '../../faults/full-disk/key-workload.ts'
-import { type Filesystem, SmallNode, until } from '../../faults/full-disk/small-node.ts'
+import { type Filesystem, MIB, SmallNode, until } from '../../faults/full-disk/small-node.ts'
 import { createVectorWorkload } from '../../faults/full-disk/vector-workload.ts'
 import type { Deletion } from '../../faults/full-disk/workload.ts'
+import { extract } from '../extract-fixture.ts'
 
 const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
 
@@ -69,6 +82,18 @@ test('a node starts with 0 bytes free and no reserve file', { skip }, async (t) 
   node.takeFreeSpace()
   await start()
   await run.verify()
+})
+
+test('old data is upgraded on a disk with 0 bytes free', { skip }, async (t) => {
+  const node = new SmallNode(512)
+  t.after(() => node.remove())
+  cpSync(await extract(t, 'format-2', 'data'), node.directory, { recursive: true })
+  // Fixtures omit the reserve file, which every data directory has.
+  writeFileSync(join(node.directory, RESERVE_FILE), Buffer.alloc(32 * MIB, 1))
+  node.takeFreeSpace()
+  await node.start()
+  assert.equal(JSON.parse((await node.get('/status')).text).upgrade.clusterVersion, CLUSTER_VERSION_MAX)
+  await withRedis(node.directory, {}, checkKeys)
 })
 
 for (const [wal, items, signal] of [

@@ -1,7 +1,6 @@
 /** `aggregate()`: validates its options, and merges and orders the groups of a collection's shards. */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { checkTimeZone, timeZoneOf } from '../../../collections/request/property-values.ts'
 import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
@@ -24,7 +23,7 @@ import {
   type Measure,
   type Subtotal,
 } from '../../../collections/view/group-table.ts'
-import { type Call, requireVersion } from '../../../server/collections/service/call.ts'
+import { type Call } from '../../../server/collections/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../../server/collections/service/read-rows.ts'
 import type { Aggregate, AggregateOptions, DatePeriod } from '../../aggregate-types.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
@@ -72,28 +71,21 @@ export async function aggregate(
   collection: Collection,
   options: AggregateQuery,
 ): Promise<AggregateResult> {
-  const { filter, aggregation, resultOf } = prepareAggregate(call, collection, options)
-  const choice = choiceOf(call, collection, filter, [])
+  const { filter, aggregation, resultOf } = prepareAggregate(collection, options)
+  const choice = choiceOf(collection, filter, [])
   const replies = await askAll(call, collection, { kind: 'aggregate', choice, ...aggregation }, true)
   return resultOf(
     replies.flatMap((reply) => (reply.kind === 'aggregates' ? reply.groups : assert.fail(reply.kind))),
   )
 }
 
-export function prepareAggregate(
-  call: Pick<Call, 'clusterVersion'>,
-  collection: Collection,
-  options: AggregateQuery,
-): Prepared {
+export function prepareAggregate(collection: Collection, options: AggregateQuery): Prepared {
   const { schema, properties } = collection
   const zone = timeZoneOf(properties)
   const keys = keysOf(schema, options, zone)
   const outputs = AGGREGATE_FUNCTIONS.flatMap((option) =>
     listOf(options, option).map((name) => outputOf(schema, option, name)),
   )
-  requireVersion(call, FEATURE_VERSIONS.rowAggregates, 'aggregate()')
-  if (keys.some(({ operand }) => operand.period))
-    requireVersion(call, FEATURE_VERSIONS.datePeriods, 'grouping by a date period')
   requireLoaded(collection)
   const by = keys.map(({ operand }) => operand)
   const measures = outputs.map(

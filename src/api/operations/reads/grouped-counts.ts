@@ -1,14 +1,13 @@
 /** `countBy()`: merges and orders the grouped counts of a collection's shards. */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { timeZoneOf } from '../../../collections/request/property-values.ts'
 import { withTimeZone } from '../../../collections/request/read-plans.ts'
 import { DataType, isComparable, type ScalarValue } from '../../../collections/schema.ts'
 import { formatTimestamp } from '../../../collections/values/timestamps.ts'
 import { compareValues } from '../../../collections/view/group-table.ts'
-import { type Call, requireVersion } from '../../../server/collections/service/call.ts'
+import { type Call } from '../../../server/collections/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../../server/collections/service/read-rows.ts'
 import { invalidArgument } from '../../arguments.ts'
 import type { GroupCount, Matching } from '../../where-types.ts'
@@ -29,10 +28,9 @@ export async function countBy(
   if (!isComparable(field.type) || (path.length > 0 && field.type !== DataType.json))
     throw invalidArgument(`countBy() cannot group by '${name}'; name a scalar field, an array or a JSON path`)
   const limit = countOption('limit', options.limit, 1) ?? undefined
-  requireVersion(call, FEATURE_VERSIONS.typedFilters, 'countBy()')
   requireLoaded(collection)
   const zone = timeZoneOf(properties)
-  const choice = choiceOf(call, collection, withTimeZone(filterOf(schema, options), zone), [])
+  const choice = choiceOf(collection, withTimeZone(filterOf(schema, options), zone), [])
   const counts = new Map<ScalarValue | null, number>()
   for (const reply of await askAll(
     call,

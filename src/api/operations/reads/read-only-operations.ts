@@ -2,7 +2,6 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { primaryKeyOf, type ScalarValue } from '../../../collections/schema.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
@@ -16,7 +15,6 @@ import {
   databaseOf,
   describedCollection,
   readSignal,
-  requireVersion,
 } from '../../../server/collections/service/call.ts'
 import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
 import {
@@ -105,9 +103,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
   }
 }
 
-function firstShard(call: Call, token: ReadToken): string {
-  // An earlier release would ignore the snapshot, and answer with the current rows.
-  requireVersion(call, FEATURE_VERSIONS.readSnapshots, 'a read-only transaction')
+function firstShard(token: ReadToken): string {
   if (
     typeof token?.id !== 'string' ||
     typeof token.name !== 'string' ||
@@ -127,8 +123,7 @@ function requireCovered(
   collection: Collection,
   shardValues: ShardValues,
 ): void {
-  const first =
-    collectionWithId(call.catalog.known, parseShardId(firstShard(call, token)).collection) ?? collection
+  const first = collectionWithId(call.catalog.known, parseShardId(firstShard(token)).collection) ?? collection
   const opened = {
     collection: first,
     shardValues: typeof token.shardValue === 'string' ? [token.shardValue] : null,
@@ -142,7 +137,7 @@ function requireCovered(
 }
 
 async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {
-  const shard = firstShard(call, token)
+  const shard = firstShard(token)
   await call.reader.ask(
     shard,
     { kind: 'count', choice: ALL_ROWS, snapshot: { id: token.id, step } },
@@ -158,7 +153,7 @@ function snapshotReader(
   snapshot: SnapshotUse,
 ): Call['reader'] {
   const { reader, router } = call
-  const first = firstShard(call, token)
+  const first = firstShard(token)
   const requireGroup = (shard: ByteString): void => {
     if (token.expectsGroups !== true)
       call.crossSlotCalls.observe([

@@ -6,7 +6,6 @@
  */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Compared } from '../../../collections/executor/program.ts'
 import { idsOfFields } from '../../../collections/executor/table.ts'
@@ -19,8 +18,7 @@ import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../../coll
 import { primaryKeyOf } from '../../../collections/schema.ts'
 import { idFieldOf } from '../../../collections/sharding.ts'
 import { toRows } from '../../../collections/values/row-block.ts'
-import { requireVersion } from '../../../server/collections/service/call.ts'
-import { requireCursors, withSeed } from '../../../server/collections/service/query-rows.ts'
+import { withSeed } from '../../../server/collections/service/query-rows.ts'
 import { PlanCache } from '../../../server/collections/statements/plan-cache.ts'
 import {
   planAggregate,
@@ -129,9 +127,8 @@ function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawS
   return readOf(options, mayPack, (call, collection, projection) => {
     const skip = largeOffsetOf(options)
     const request = planQuery(collection, skip > 0 ? { ...options, offset: 0 } : options, projection)
-    if (skip > 0) requireVersion(call, FEATURE_VERSIONS.largeOffsets, 'a query beyond row 16,384')
     const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
-    return planRowQuery(call, collection, filter === request.filter ? request : { ...request, filter }, skip)
+    return planRowQuery(collection, filter === request.filter ? request : { ...request, filter }, skip)
   })
 }
 
@@ -146,14 +143,13 @@ function pageRead(options: OrderedQuery): RowRead {
   let planned: Pick<QueryRequest, 'orderBy'> & { readonly output: OutputFields; readonly limit: number }
   return {
     planner(call, collection) {
-      requireCursors(call)
       const limit = countOption('limit', options.limit, 1) ?? DEFAULT_PAGE_ROWS
       const request = planQuery(collection, { ...options, limit })
       const { output, orderBy, filter } = request
       if (output === null) throw invalidArgument('page() cannot count rows; use count()')
       planned = { output, orderBy, limit }
       // One more row shows whether another page follows.
-      return planRowQuery(call, collection, {
+      return planRowQuery(collection, {
         ...request,
         filter: withSeed(call.random, filter),
         limit: limit + 1,
@@ -175,10 +171,9 @@ function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): RowRead {
   let prepared: ReturnType<typeof prepareAggregate>
   return {
     planner(call, collection) {
-      requireVersion(call, FEATURE_VERSIONS.executor, 'aggregate() in a transaction that can write')
-      prepared = prepareAggregate(call, collection, options)
+      prepared = prepareAggregate(collection, options)
       const filter = withSeed({ u32: () => drawSeed(call) }, prepared.filter)
-      return planAggregate(call, collection, filter, prepared.aggregation)
+      return planAggregate(collection, filter, prepared.aggregation)
     },
     output: (_, { groups = [] }) => prepared.resultOf(groups),
     compared: () => undefined,

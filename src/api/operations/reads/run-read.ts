@@ -13,7 +13,6 @@
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { type Execution, type RowOperation, soleEffect } from '../../../collections/executor/program.ts'
 import { skipsRows } from '../../../collections/executor/skip-rows.ts'
@@ -90,10 +89,7 @@ export async function forwardRead<
 ): Promise<unknown> {
   const { reader, tracked, earlySequences } = call
   const clusterVersion = call.clusterVersion()
-  const number =
-    acceptsEncoded && clusterVersion >= FEATURE_VERSIONS.executor
-      ? shardToForwardTo(collection, read[1])
-      : null
+  const number = acceptsEncoded ? shardToForwardTo(collection, read[1]) : null
   const encoded = number === null ? null : encodeIfPlain(read)
   if (number === null || encoded === null || encoded.length > FORWARDED_BYTES_MAX)
     return kind.runOnGateway(call, collection, read)
@@ -140,7 +136,7 @@ async function runOnGateway(call: Call, collection: Collection, read: Read): Pro
   const isPreview = read[4] !== undefined
   try {
     const execution = await (isPreview || skipsRows(planned.operations)
-      ? runStatements(attempts, planned.program, planned.compare)
+      ? runStatements(attempts, planned.program)
       : runInParallel(attempts, planned.operations))
     return planned.resultOf(execution, attempts[0]?.sequence ?? null)
   } finally {

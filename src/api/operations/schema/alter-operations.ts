@@ -24,7 +24,6 @@ import {
   alterSchema,
   requestErasure,
   requireField,
-  requireSchemaChanges,
 } from '../../../server/collections/service/alter-fields.ts'
 import { authorized } from '../../../server/collections/service/authorize.ts'
 import {
@@ -138,7 +137,6 @@ function checked(field: unknown): string {
 /** `AlterCollectionField` checks only a privilege on the database. A change of a field reaches the rows, so it needs that of `method` too. */
 function altering<Result>(method: string, action: Action<Collection, Result>): Action<OfCollection, Result> {
   return authorized(method, async (call, target) => {
-    requireSchemaChanges(call, 'a schema change')
     return action(call, await describedCollection(call, target))
   })
 }
@@ -170,7 +168,7 @@ export function addColumn(caller: ServiceClient, name: string, field: Field): Pr
       throw refusal('the table has no schema; db.tables.rebuild() gives it one')
     if (!isOptional(field))
       throw refusal('existing rows have no value, so it must be optional or have a default')
-    await addField(call, target, withStringLimit(field, call.clusterVersion()))
+    await addField(call, target, withStringLimit(field))
     return undefined
   })
 }
@@ -269,7 +267,7 @@ async function setExpiry(call: Call, collection: Collection, name: string | null
   if (field !== null && field.type !== DataType.timestamptz)
     throw invalidArgument(`rows expire by a date field, but '${name}' is '${declaredType(field)}'`)
   const set = { ...retiredExpiry(collection, field?.name), [EXPIRY_FIELD_PROPERTY]: field?.name ?? '' }
-  checkSchemaProperties(call, collection.schema, set)
+  checkSchemaProperties(collection.schema, set)
   await changeExpiry(call, collection, { ...collection.properties, ...set }, () =>
     setProperties(call, collection, set),
   )

@@ -13,17 +13,12 @@ import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../.
 import { idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
 import { ChangeRefused } from '../../../server/collections/collection-catalog.ts'
 import { authorized } from '../../../server/collections/service/authorize.ts'
-import type { Call } from '../../../server/collections/service/call.ts'
 import { databaseOf, describedCollection, nameOf } from '../../../server/collections/service/call.ts'
 import {
   defineCollection,
   visibleCollections,
 } from '../../../server/collections/service/define-collections.ts'
-import {
-  requireOptionsSupport,
-  requireShardKeyIn,
-  requireTransactions,
-} from '../../../server/collections/service/define-constraints.ts'
+import { requireShardKeyIn } from '../../../server/collections/service/define-constraints.ts'
 import { defineIndex } from '../../../server/collections/service/define-indexes.ts'
 import { isPlainObject } from '../../arguments.ts'
 import type { Unique } from '../../value-types.ts'
@@ -138,12 +133,11 @@ async function ensureCollection(
       collectionNamed(await call.catalog.read(), databaseOf(call, target), name) !== null,
   )
   const properties = propertiesOf(definition)
-  const schema = (call: Call): Schema => {
-    const wanted = schemaOf(name, definition, call.clusterVersion())
+  const schema = (): Schema => {
+    const wanted = schemaOf(name, definition)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of definition.indexes) parseIndex(wanted, index)
     for (const rule of definition.unique.map((given) => parseUnique(wanted, given))) {
-      requireOptionsSupport(call, rule)
       requireCoverage(wanted, rule)
       requireShardKeyIn(wanted, rule.fields)
     }
@@ -152,8 +146,7 @@ async function ensureCollection(
   try {
     if (!exists)
       await caller.run('CreateCollection', name, (call, target) => {
-        if (definition.unique.length > 0) requireTransactions(call, 'a unique constraint')
-        return defineCollection(call, target, { properties, schema: () => schema(call) })
+        return defineCollection(call, target, { properties, schema })
       })
   } catch (error) {
     // A concurrent call created it first.

@@ -1,6 +1,5 @@
 /** Validates the options of `create()`, and derives the collection's fields from them. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Properties } from '../../../collections/catalog/collections.ts'
 import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY, isHashTag } from '../../../collections/catalog/hash-tag.ts'
@@ -129,7 +128,7 @@ function checkVectorIndex({ vectorIndex, dimension }: CreateOptions): void {
 }
 
 /** The schema of a new collection. */
-export function schemaOf(name: string, definition: Definition, clusterVersion: number): Schema {
+export function schemaOf(name: string, definition: Definition): Schema {
   const { dimension, analyzerParams, columns, hashTag, shardBy } = definition
   if (dimension !== undefined && (dimension < 1 || dimension > DIMENSION_MAX))
     throw invalidArgument(`dimension must be from 1 to ${DIMENSION_MAX}, not ${dimension}`)
@@ -146,17 +145,16 @@ export function schemaOf(name: string, definition: Definition, clusterVersion: n
   if (columns === null) fields.push(makeDynamicField(0))
   const schema = {
     fields: fields.map((field, at) => ({
-      ...withStringLimit(field, clusterVersion),
+      ...withStringLimit(field),
       id: FIRST_FIELD_ID + at,
     })),
   }
   return shardBy === undefined ? schema : shardedSchema(schema, shardBy)
 }
 
-/** Gives a new string field the highest limit that all nodes support. */
-export function withStringLimit(field: Field, clusterVersion: number): Field {
-  const isRaised = hasShortStrings(field) && clusterVersion >= FEATURE_VERSIONS.largeValues
-  return isRaised ? { ...field, maxLength: VALUE_BYTES_MAX } : field
+/** Gives a new string field the highest limit. */
+export function withStringLimit(field: Field): Field {
+  return hasShortStrings(field) ? { ...field, maxLength: VALUE_BYTES_MAX } : field
 }
 
 function builtInFields({ id, dimension, optionalVector = false, analyzerParams }: Definition): Field[] {

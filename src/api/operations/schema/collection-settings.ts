@@ -1,11 +1,10 @@
 /** The options of `create()` that change an existing collection. Each needs its privilege only if it changes something. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { MMAP_PROPERTY } from '../../../collections/catalog/index-types.ts'
 import { isEnabled } from '../../../collections/request/property-values.ts'
 import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
-import { nameOf, requireVersion } from '../../../server/collections/service/call.ts'
+import { nameOf } from '../../../server/collections/service/call.ts'
 import { addField } from '../../../server/collections/service/define-collections.ts'
 import { hasShortStrings } from '../row-encoding.ts'
 import type { ServiceClient } from '../service-client.ts'
@@ -22,7 +21,7 @@ export async function addOptionalVector(
   const canAdd = fieldNamed(schema, 'vector') === null && dynamicFieldOf(schema) === null
   if (definition.optionalVector !== true || !canAdd) return collection
   await caller.run('AddCollectionField', name, (call, target) =>
-    addField(call, target, fieldNamed(schemaOf(name, definition, call.clusterVersion()), 'vector') as Field),
+    addField(call, target, fieldNamed(schemaOf(name, definition), 'vector') as Field),
   )
   return caller.describe(name)
 }
@@ -40,7 +39,6 @@ export async function applySettings(
     })
   for (const field of longStrings === true ? schema.fields.filter(hasShortStrings) : [])
     await caller.run('AlterCollectionField', name, async (call, target) => {
-      requireVersion(call, FEATURE_VERSIONS.largeValues, 'longStrings')
       const change = { field: field.name, maxLength: VALUE_BYTES_MAX, maxCapacity: null }
       await call.catalog.change({ kind: 'alterField', ...nameOf(call, target), ...change })
     })

@@ -1,15 +1,8 @@
 /** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
 import { checkName } from '../../../collections/request/schema-rules.ts'
 import { changeReceipt } from '../../../server/collections/commits/request-tags.ts'
-import {
-  type Call,
-  callerRights,
-  databaseOf,
-  nameOf,
-  requireVersion,
-} from '../../../server/collections/service/call.ts'
+import { callerRights, databaseOf, nameOf } from '../../../server/collections/service/call.ts'
 import type { Collections } from '../../api.ts'
 import { checkOptions, invalidArgument } from '../../arguments.ts'
 import type { ServiceClient } from '../service-client.ts'
@@ -27,7 +20,7 @@ export function nameOperations(caller: ServiceClient): NameOperations {
       const names = { oldName: from, newName: validName('collection', to), newDBName: '', keepsAlias }
       return caller.runNamed('RenameCollection', from, names, async (call, target) => {
         const name = nameOf(call, target)
-        const receipt = receiptFor(call, 'rename()')
+        const receipt = changeReceipt(call)
         await call.catalog.change({
           kind: 'renameCollection',
           ...name,
@@ -44,7 +37,7 @@ export function nameOperations(caller: ServiceClient): NameOperations {
         collection,
         { alias: validName('collection alias', alias) },
         async (call, target) => {
-          const receipt = receiptFor(call, 'setAlias()')
+          const receipt = changeReceipt(call)
           await call.catalog.change({ kind: 'setAlias', ...nameOf(call, target), alias, receipt })
         },
       ),
@@ -54,7 +47,7 @@ export function nameOperations(caller: ServiceClient): NameOperations {
         '',
         { alias: validName('collection alias', alias) },
         async (call, target) => {
-          const receipt = receiptFor(call, 'dropAlias()')
+          const receipt = changeReceipt(call)
           // Reading the catalog checks the privilege on the collection that the alias currently points to.
           await call.catalog.read()
           await call.catalog.change({ kind: 'dropAlias', database: databaseOf(call, target), alias, receipt })
@@ -77,9 +70,4 @@ function validName(what: string, name: unknown): string {
   if (typeof name !== 'string') throw invalidArgument(`a ${what} name must be a string`)
   checkName(what, name, 'parameterInvalid')
   return name
-}
-
-function receiptFor(call: Call, method: string): string {
-  requireVersion(call, FEATURE_VERSIONS.nameChanges, method)
-  return changeReceipt(call)
 }

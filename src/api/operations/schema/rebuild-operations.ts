@@ -7,7 +7,6 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { slotOf } from '../../../base/key-slot.ts'
 import type { CollectionsChange } from '../../../collections/catalog/change.ts'
 import { fenceRevision, REBUILD_ENDED } from '../../../collections/catalog/change-rebuilds.ts'
@@ -40,7 +39,6 @@ import {
   type Call,
   findCollection,
   type OfCollection,
-  requireVersion,
 } from '../../../server/collections/service/call.ts'
 import { creationOf } from '../../../server/collections/service/define-collections.ts'
 import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
@@ -114,7 +112,6 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
   ): Promise<Result> => {
     checkDigits(token)
     const action: Action<OfCollection, Result> = async (call, target) => {
-      requireVersion(call, FEATURE_VERSIONS.rebuilds, 'rebuild()')
       const catalog = await call.catalog.read()
       const source = findCollection(catalog, call, target)
       const staging = collectionWithId(catalog, source.stagingId ?? 0)
@@ -146,7 +143,7 @@ export function rebuildOperations(caller: ServiceClient): RebuildOperations {
       const step = async (found: Found): Promise<void> => {
         if (found.source.request === token) return
         const floor = await keyFloorOf(found)
-        const copied = await markCopy(found.call.router, requireStaging(found), found.call.clusterVersion())
+        const copied = await markCopy(found.call.router, requireStaging(found))
         // A truncation has no guards, so the fence does not stop it.
         if ((await raiseFence(found, FenceLevel.sealed)) !== sequence)
           throw storageError('rebuildAborted', {
@@ -190,7 +187,7 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
       `rebuild() cannot keep Milvus partitions, collection.ttl.seconds or a primary key other than 'id'; copy '${name}' and switch an alias instead`,
     )
   const definition = parseDefinition(options)
-  const wanted = schemaOf(name, definition, call.clusterVersion())
+  const wanted = schemaOf(name, definition)
   refuseFormerNames(source, wanted)
   const schema = {
     ...wanted,

@@ -3,7 +3,6 @@
  * indexes that Milvus clients created under other names. A compound index is a list of those, or its name: `(tenant, created)`.
  */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   type Collection,
   fieldWithId,
@@ -36,7 +35,6 @@ import {
   describedCollection,
   nameOf,
   type OfCollection,
-  requireVersion,
 } from '../../../server/collections/service/call.ts'
 import { constrain } from '../../../server/collections/service/define-constraints.ts'
 import { defineIndex, type NewIndex } from '../../../server/collections/service/define-indexes.ts'
@@ -50,7 +48,6 @@ export async function createScalarIndex(call: Call, target: OfCollection, fields
   if (hasIndex(collection, fields)) return
   const wanted = parseIndex(collection.schema, fields)
   if ('field' in wanted) return defineIndex(call, target, collection, wanted)
-  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'a compound index')
   const set = { [wanted.property]: 'true' }
   await call.catalog.change({
     kind: 'alterCollection',

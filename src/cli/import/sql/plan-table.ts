@@ -6,7 +6,6 @@
 import { Buffer } from 'node:buffer'
 import { parseSchema } from '../../../api/field-types.ts'
 import { parseDefinition, schemaOf } from '../../../api/operations/schema/collection-schema.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { AUTO_ID_MIN_LIMIT } from '../../../collections/catalog/key-floor.ts'
 import { DEFAULT_BYTES_MAX } from '../../../collections/missing-values.ts'
 import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
@@ -126,7 +125,7 @@ async function declareTable(
       Object.entries(defaults).filter(([, value]) => !(value instanceof Generated)),
     ),
   } as const
-  const declared = schemaOf(collection, parseDefinition(base), FEATURE_VERSIONS.schemaChanges).fields
+  const declared = schemaOf(collection, parseDefinition(base)).fields
   const reads = columns.map((column) => ({
     column: column.name,
     select: column.select,

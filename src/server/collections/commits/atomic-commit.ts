@@ -37,16 +37,6 @@ import { guardedStep } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { awaitReplacement } from './await-replacement.ts'
-import {
-  hasClaims,
-  hasJoinedCompletions,
-  hasOutbox,
-  hasReadWatches,
-  hasReceipts,
-  hasReservationReports,
-  hasShardReservations,
-  hasSparseReceipts,
-} from './commit-features.ts'
 import { CommitPlan, type Verdict } from './commit-plan.ts'
 import {
   type CommitRequest,
@@ -89,7 +79,7 @@ const OUTDATED = { refusal: 'outdated', shard: '' } as const
 const NOTHING = { kind: 'committed', shardReplies: [], replies: [] } as const
 
 export async function commitAtomically(call: Call, request: CommitRequest): Promise<CommitResult> {
-  validateCommit(call, request)
+  validateCommit(request)
   const { outcome, note, placement } = await new Committer(call, request).run()
   // Report a group that must be split as stale, not as an error. After a lost reply, the client would turn an error
   // into `outcomeUnknown`.
@@ -241,7 +231,7 @@ class Committer {
     const verdict: Verdict | null =
       this.#isDeclined && plan.attempts.length > 0
         ? { isStale: true }
-        : await plan.runAll(watchedReads(this.#call, this.#request, isSlow))
+        : await plan.runAll(watchedReads(this.#request, isSlow))
     if (verdict === null) return OUTDATED
     const isAborted = mode.kind === 'transaction' && mode.isAborted
     assert(!isAborted || verdict.rejection === undefined, 'an aborted transaction violates no constraint')
@@ -271,7 +261,7 @@ class Committer {
     // they must not depend on the cluster version that this node has seen.
     const deferred = deferredCommands(members)
     const mustSplit =
-      !obeysShardRule(call, request, members) ||
+      !obeysShardRule(request, members) ||
       breaksCallOrder(request, deferred) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved)))
     const jobs =
@@ -301,11 +291,10 @@ class Committer {
     }
     // The first shard keeps a receipt, because a retry misses the session in its slot after a rename. Every written shard keeps
     // one too, because dropping the first shard's table deletes that receipt.
-    const ifOnlyRead = hasSparseReceipts(this.#call) ? retry : withReceipt
     return Promise.all(
       plan.attempts.map((one) =>
         commitWriteOf(one, plan.outputOf(one), {
-          shared: one.draft === 0 || plan.outputOf(one).batches.length > 0 ? withReceipt : ifOnlyRead,
+          shared: one.draft === 0 || plan.outputOf(one).batches.length > 0 ? withReceipt : retry,
           omits,
           priority: priorityOf(mode),
         }),
@@ -318,7 +307,7 @@ class Committer {
    * stores nothing. Returns false if another writer holds a reservation.
    */
   async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (!hasShardReservations(this.#call) || this.#writes.length === 0) return true
+    if (this.#writes.length === 0) return true
     const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
       guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
     )
@@ -339,7 +328,7 @@ class Committer {
       staleMembers === undefined || mode.kind === 'transactionGroup',
       'only a group of transactions has stale members',
     )
-    const { commands, kept, outbox } = divideCommands(call, request, routing, staleMembers)
+    const { commands, kept, outbox } = divideCommands(request, routing, staleMembers)
     // A table with a staging collection is about to be frozen, and the commit may then have to be planned again.
     const mayFreeze = resolved.statements.some(({ collection }) => collection.stagingId !== undefined)
     const isPipelined = deferred.length === 0 && !mayFreeze && mayPipeline(call, request, writes)
@@ -363,12 +352,10 @@ class Committer {
         kept,
         mustSplit,
         outbox: omits ? undefined : outbox,
-        mayOrderBuckets: hasOutbox(call),
       })
     if (isPipelined) position?.release()
     const outcome = await sent
-    if (outcome.kind === 'split' && hasOutbox(call))
-      return { result: { outcome, placement: placementOf(call, resolved) } }
+    if (outcome.kind === 'split') return { result: { outcome, placement: placementOf(call, resolved) } }
     if (outcome.kind === 'shardRefused' && isFrozen(outcome.reply)) {
       const planned = resolved.statements.map(({ collection }) => collection)
       if (await awaitReplacement(call, planned))
@@ -403,7 +390,7 @@ class Committer {
     if (call.tracked) call.tracked.conflicts += 1
     if (kind === 'reserved') markContended(call, writes)
     // A commit that waits for a claim must not keep its shards reserved meanwhile.
-    if (kind === 'reserved' && hasClaims(call)) this.#writes = []
+    if (kind === 'reserved') this.#writes = []
     this.#mayApplyLater ||= kind === 'reserved' && tag !== null
     return { refusal: kind as Refusal, shard: (writes[0] as ShardWrite).shard }
   }
@@ -416,12 +403,12 @@ class Committer {
  */
 function needsReceipt(call: Call, { checks, commands }: CommitRequest): boolean {
   const mayUseShardSlot = checks.length === 0 && (commands.length === 0 || commands.some(isJobCommand))
-  return mayUseShardSlot && call.requestId !== undefined && hasReceipts(call)
+  return mayUseShardSlot && call.requestId !== undefined
 }
 
 /** Which reads the shards must check. A slow commit stops watching its filters if it may, so that it conflicts less often. */
-function watchedReads(call: Call, request: CommitRequest, isSlow: boolean): 'all' | 'constraints' {
-  return mustWatch(request) || (!isSlow && hasReadWatches(call)) ? 'all' : 'constraints'
+function watchedReads(request: CommitRequest, isSlow: boolean): 'all' | 'constraints' {
+  return mustWatch(request) || !isSlow ? 'all' : 'constraints'
 }
 
 /**
@@ -437,7 +424,6 @@ function refusePipelined(cause: string): never {
 
 /** Separates the commands that run in the commit's entry from those of its outbox, and leaves out those of stale members. */
 function divideCommands(
-  call: Call,
   { commands: all, mode }: CommitRequest,
   { deferred, jobs }: Routing,
   staleMembers: readonly number[] = [],
@@ -448,7 +434,7 @@ function divideCommands(
   const relayed = new Set(deferred.map(({ command }) => command))
   const commands = all.filter((command) => !relayed.has(command))
   const kept = commands.filter((command) => !stale.has(command))
-  const joins = isGroup(mode) && hasJoinedCompletions(call)
+  const joins = isGroup(mode)
   const outbox = outboxPartOf(
     jobs.filter(({ command }) => !stale.has(command)),
     !isTransaction(mode),
@@ -470,7 +456,6 @@ function mayPipeline(
   writes: readonly ShardWrite[],
 ): boolean {
   if (position === undefined || hasFilter === true) return false
-  if (writes.length > 0 && !hasReservationReports(call)) return false
   const { writer, clock } = call
   return writes.every(
     ({ shard, guards }) =>

@@ -5,8 +5,6 @@
  */
 
 import assert from 'node:assert/strict'
-import type { StatementOutcome } from '../../../collections/executor/digest.ts'
-import { type Comparison, hasExpectedResult } from '../../../collections/executor/execute.ts'
 import type {
   Conclusion,
   Program,
@@ -84,23 +82,14 @@ export class CommitPlan {
     }))
     const guarded = ordered.filter((one) => guardIn(one) !== undefined)
     if (guarded.length > 0) await Promise.all(guarded.map((one) => this.#attemptOf(one).begin()))
-    const older = new Map<ProgramStatement, (outcome: StatementOutcome) => boolean>()
     for (const planned of ordered) {
-      const { expectation, member = 0 } = planned.request
+      const { member = 0 } = planned.request
       const operations = this.#attempts.operationsOf(planned.call, planned.collection, planned.plan)
       const statement = this.#toProgram(planned, Array.isArray(operations) ? operations : await operations)
       ;(members[member] ?? assert.fail('a statement has no member')).statements.push(statement)
-      if (expectation?.kind === 'version7')
-        older.set(statement, (outcome) => expectation.matches(planned, outcome))
     }
-    const compare: Comparison = (statement, outcome, table) =>
-      older.get(statement)?.(outcome) ?? hasExpectedResult(statement, outcome, table)
     const program = { goal: isGroup(mode) ? 'group' : 'write', watches, members } as const
-    const { conclusion, shards } = await runStatements(
-      this.attempts,
-      program,
-      older.size > 0 ? compare : undefined,
-    )
+    const { conclusion, shards } = await runStatements(this.attempts, program)
     assert(shards.length === this.attempts.length, 'a write has an output for each shard')
     this.#outputs = shards
     return this.#verdictOf(conclusion, ordered)

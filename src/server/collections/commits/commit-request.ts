@@ -2,8 +2,6 @@
 
 import assert from 'node:assert/strict'
 import { isBucketed } from '../../../base/buckets.ts'
-import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Access, accessByRows, crossShardError } from '../../../collections/shard-rule.ts'
@@ -16,9 +14,7 @@ import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transact
 import { TRANSACTION_BYTES_MAX } from '../../../redis/transactions/client-transaction.ts'
 import type { Commit } from '../commit-router.ts'
 import type { Call } from '../service/call.ts'
-import { requireTransactions } from '../service/define-constraints.ts'
 import { bytesOfCommand } from '../shard-router.ts'
-import { hasOutbox } from './commit-features.ts'
 import type { Resolved, RowRequest } from './resolve-statements.ts'
 
 /**
@@ -95,16 +91,9 @@ export function mustWatch({ mode, rows }: CommitRequest): boolean {
   return isTransaction(mode) || rows.some(({ output }) => output !== undefined)
 }
 
-export function validateCommit(call: Call, request: CommitRequest): void {
-  const { clusterVersion } = call
+export function validateCommit(request: CommitRequest): void {
   const { checks, commands, mode, position } = request
   assert(position === undefined || !isTransaction(mode), 'a transaction is outside the call order')
-  if (mustWatch(request))
-    requireTransactions(call, isTransaction(mode) ? 'a transaction' : 'a commit that inserts or updates rows')
-  if (clusterVersion() < FEATURE_VERSIONS.atomicCommits)
-    throw storageError('clusterVersionTooLow', {
-      message: `an atomic commit requires cluster version ${FEATURE_VERSIONS.atomicCommits}, but the cluster is at version ${clusterVersion()}`,
-    })
   requireAtMost(checks.length, WATCHED_KEYS_MAX, 'checks')
   requireAtMost(commands.length, TRANSACTION_COMMANDS_MAX, 'commands')
   for (const { info } of commands) {
@@ -141,13 +130,9 @@ export function shardedMembers(
  * Whether each member that uses a sharded table stays within one tenant. A single commit that does not throws
  * `crossShard`. A group gets false and is split, so that only the member at fault receives the error.
  */
-export function obeysShardRule(
-  call: Call,
-  { checks, mode }: CommitRequest,
-  members: readonly MemberAccess[],
-): boolean {
+export function obeysShardRule({ checks, mode }: CommitRequest, members: readonly MemberAccess[]): boolean {
   return members.every(({ accesses, commands }) => {
-    const hasKeys = checks.length > 0 || !commands.every((one) => hasOutbox(call) && isJobCommand(one))
+    const hasKeys = checks.length > 0 || !commands.every(isJobCommand)
     const error = crossShardError(accesses, { hasKeys })
     if (error !== null && !isGroup(mode)) throw error
     return error === null

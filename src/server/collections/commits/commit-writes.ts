@@ -5,7 +5,6 @@
  */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { ShardOutput } from '../../../collections/executor/program.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import type { Commit } from '../commit-router.ts'
@@ -39,7 +38,7 @@ export async function commitWriteOf(
   if (priority === undefined) return { shard, batches, guards: Object.assign(checked, shared) }
   const { owner, ticket, attemptMs } = priority
   const holdsRows = omits === 'keys' && mayDelayWrites(attempt)
-  if (ticket !== undefined && attempt.call.clusterVersion() >= FEATURE_VERSIONS.claims) {
+  if (ticket !== undefined) {
     const reads = holdsRows && output.claimed !== null && { reads: output.claimed }
     return {
       shard,

@@ -5,7 +5,6 @@
  * Failure model: the shard applies all of them with their receipts, or none. If it refuses, each runs on its own.
  */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Effect, ProgramStatement, ShardOutput } from '../../../collections/executor/program.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
@@ -46,8 +45,7 @@ export function queueWrite(write: SingleWrite, apply: Apply): Promise<readonly A
     plan: { footprint, selects },
   } = write
   if (footprint === null) return apply(write)
-  if (selects === 'oneKey' && call.clusterVersion() >= FEATURE_VERSIONS.transactions)
-    return joinGroup(write, footprint, apply)
+  if (selects === 'oneKey') return joinGroup(write, footprint, apply)
   return call.writer.conflicts.admit([footprint], () => apply(write))
 }
 

@@ -8,14 +8,13 @@
  */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
 import type { RowOperation, ShardOutput } from '../../../collections/executor/program.ts'
 import { ReadSet } from '../../../collections/executor/read-set.ts'
 import { DataType } from '../../../collections/schema.ts'
 import type { Watch, Watches } from '../../../collections/shard/watches.ts'
-import type { PlannedShard, ShardAttempt } from '../statements/shard-attempt.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
 import { parsed } from '../statements/shard-routing.ts'
 
 /**
@@ -32,7 +31,7 @@ const GUARDED_ROWS_MAX = 2_048
  * seen a row that its own transaction wrote.
  */
 export function guardOf(
-  { call, collection, sequence }: Pick<PlannedShard, 'call' | 'collection'> & Pick<ShardAttempt, 'sequence'>,
+  { collection, sequence }: Pick<ShardAttempt, 'collection' | 'sequence'>,
   { watches, narrowed }: ShardOutput,
   catalogVersion: number,
 ): ReadGuard | undefined {
@@ -48,8 +47,7 @@ export function guardOf(
     sequence,
     narrowed === null || narrowed === 'all' ? watches : narrowed.watches,
   ]
-  // Narrowed watches are complete only with the filter's predicate, which the committing node adds. Older nodes do not.
-  if (narrowed !== null && call.clusterVersion() < FEATURE_VERSIONS.executor) return undefined
+  // Narrowed watches are complete only with the filter's predicate, which the committing node adds.
   return isGuard(guard, collection) ? guard : [catalogVersion, sequence, 'all']
 }
 

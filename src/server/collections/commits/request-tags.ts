@@ -12,7 +12,6 @@ import { toWideJson } from '../../../base/json/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
 import { sliceRows } from '../../../collections/gather-rows.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
 import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
 import { makeFiller } from '../../../collections/values/spread-column.ts'
@@ -67,11 +66,6 @@ export async function explicitTag(
 ): Promise<RequestTag | null> {
   const id = requestIdOf(call)
   if (id === '') return null
-  if (!call.writer.supportsGuards)
-    throw new RequestError(
-      'unimplemented',
-      'request ids require cluster version 2; finish the upgrade of the cluster, or send the write without one',
-    )
   return { id: await digest(call, [id], stableContent(collection, content)), delivery: null }
 }
 
@@ -84,10 +78,9 @@ export async function inferredTag(
   collection: Collection,
   content: RequestContent,
 ): Promise<RequestTag | null> {
-  const { metadata, stream, writer, signal } = call
+  const { metadata, stream, signal } = call
   const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
-  if (stream === undefined || client === undefined || time === undefined || !writer.supportsGuards)
-    return null
+  if (stream === undefined || client === undefined || time === undefined) return null
   if (metadata('user-agent')?.includes('grpc-node-js') !== true) return null
   // Retries under a gRPC retry policy half-close as originals do, but carry this header.
   const isRetry = metadata('grpc-previous-rpc-attempts') !== undefined || !(await stream.isHalfClosed())

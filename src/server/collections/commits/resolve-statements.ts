@@ -9,7 +9,6 @@ import {
   type Collections,
   collectionNamed,
 } from '../../../collections/catalog/collections.ts'
-import type { StatementOutcome } from '../../../collections/executor/digest.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
 import { readCatalogForWrite } from '../statements/leader-reads.ts'
@@ -24,12 +23,6 @@ export type Expectation =
   | { readonly kind: 'count'; readonly count: number }
   /** The digest of the statement's preview. `guard` is the `ReadGuard` of a read, as the client has sent it. */
   | { readonly kind: 'digest'; readonly digest: string; readonly guard: unknown }
-  /** A digest in the older format, from a preview that ran before the cluster reached `FEATURE_VERSIONS.executor`. */
-  | {
-      readonly kind: 'version7'
-      readonly matches: (statement: PlannedStatement, outcome: StatementOutcome) => boolean
-      readonly guard: unknown
-    }
 
 export type RowRequest = OfCollection &
   ResultShape & {

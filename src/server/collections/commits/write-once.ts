@@ -11,7 +11,6 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import {
   type Effect,
@@ -183,8 +182,7 @@ function prepareRetry({ call, collection: { database, name } }: SingleWrite): Pr
 
 async function planShard(request: SingleWrite, number: number, isSlow = false): Promise<Planned> {
   const { call, collection, plan, tag } = request
-  const isSerializable =
-    plan.preventsPhantoms === true && !isSlow && call.clusterVersion() >= FEATURE_VERSIONS.transactions
+  const isSerializable = plan.preventsPhantoms === true && !isSlow
   const attempt = attemptOn(call, collection, number)
   const run = async (): Promise<Execution> =>
     runStatements(

@@ -1,12 +1,12 @@
 /** RunAnalyzer: shows the terms that an analyzer produces. It runs on the event loop, so its input is limited. */
+
 import { Buffer, isUtf8 } from 'node:buffer'
 import { crc32 } from 'node:zlib'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { requireAnalyzer } from '../../../collections/request/schema-rules.ts'
-import { fieldNamed } from '../../../collections/schema.ts'
+import { ANALYZER_REVISION_MAX, fieldNamed } from '../../../collections/schema.ts'
 import { type Analyzer, analyzerOf } from '../../../collections/text/analyzer.ts'
 import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
-import { defaultAnalyzerRevision } from '../service/define-collections.ts'
 import { type Method, OK } from './method.ts'
 
 type RunAnalyzerRequest = OfCollection & {
@@ -44,7 +44,7 @@ export const runAnalyzer: Method<RunAnalyzerRequest> = async (call, request) => 
 async function requestedAnalyzer(call: Call, request: RunAnalyzerRequest): Promise<Analyzer> {
   const { analyzer_params: params, collection_name: collection, field_name: name } = request
   if (collection === '' && name === '')
-    return requireAnalyzer(params, 'analyzer_params', defaultAnalyzerRevision(call, params))
+    return requireAnalyzer(params, 'analyzer_params', ANALYZER_REVISION_MAX)
   if (collection === '' || name === '' || !['', '{}'].includes(params))
     throw new RequestError(
       'parameterInvalid',

@@ -2,7 +2,6 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   aliasesOf,
   type Collection,
@@ -67,12 +66,12 @@ export const createCollection: Method<
 > = async (call, request) => {
   const { schema: message } = request
   if (message === null) throw new RequestError('parameterMissing', 'a collection needs a schema')
-  const { [SHARD_BY_PROPERTY]: shardBy, ...stored } = decodeProperties(call, [
+  const { [SHARD_BY_PROPERTY]: shardBy, ...stored } = decodeProperties([
     ...message.properties,
     ...request.properties,
   ])
   await defineWithUnique(call, request, {
-    ...extractHistory(call, stored),
+    ...extractHistory(stored),
     schema: (properties) =>
       withShardKey(
         decodeSchema({
@@ -186,10 +185,8 @@ export const alterCollectionField: Method<OfCollection & Altered & { readonly fi
   const { field_name: field, properties, delete_keys: remove } = request
   const known = fieldNamed((await describedCollection(call, request)).schema, field)
   const lengthMax = known === null ? VALUE_BYTES_MAX : maxLengthLimit(known)
-  const { hints, ...others } = decodeFieldChange(field, properties, remove, lengthMax)
-  // Hints have no effect, so they are dropped while earlier releases may be running, as in `storableField`.
-  const stored = hints !== undefined && call.clusterVersion() >= FEATURE_VERSIONS.fieldHints ? { hints } : {}
-  return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...others, ...stored })
+  const changes = decodeFieldChange(field, properties, remove, lengthMax)
+  return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...changes })
 }
 
 export const addCollectionField: Method<
@@ -277,7 +274,7 @@ export const createDatabase: Method<OfDatabase & { readonly properties: readonly
   return change(call, {
     kind: 'createDatabase',
     database,
-    properties: decodeProperties(call, request.properties),
+    properties: decodeProperties(request.properties),
     request: requestId(call, request),
   })
 }
@@ -299,7 +296,7 @@ export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
   change(call, {
     kind: 'alterDatabase',
     database: databaseOf(call, request),
-    set: decodeProperties(call, request.properties),
+    set: decodeProperties(request.properties),
     remove: request.delete_keys,
   })
 

@@ -6,7 +6,6 @@
 import { withProperties } from '../../../collections/catalog/change.ts'
 import type { Properties } from '../../../collections/catalog/collections.ts'
 import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
-import { UTC } from '../../../collections/filter/time/time-zone.ts'
 import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
 import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -14,13 +13,7 @@ import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
 import { dynamicFieldOf } from '../../../collections/schema.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
 import { checkProperties } from '../../../milvus/properties.ts'
-import {
-  type Call,
-  describedCollection,
-  nameOf,
-  type OfCollection,
-  requireVersion3,
-} from '../service/call.ts'
+import { describedCollection, nameOf, type OfCollection } from '../service/call.ts'
 import { checkSchemaProperties, fieldAddition } from '../service/define-collections.ts'
 import { changeExpiry } from '../service/end-expiry.ts'
 import { change, type Method } from './method.ts'
@@ -37,8 +30,8 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
     'collection.description': description = null,
     consistency_level: level,
     ...set
-  } = decodeProperties(call, request.properties)
-  checkSchemaProperties(call, schema, set)
+  } = decodeProperties(request.properties)
+  checkSchemaProperties(schema, set)
   const described = withUniqueProperty(collection)
   refuseUniqueChange(described, withProperties(described, set, request.delete_keys))
   const altered = withProperties(properties, set, request.delete_keys)
@@ -56,7 +49,7 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
         'parameterInvalid',
         `${DYNAMIC_FIELD_PROPERTY} cannot be turned off once it is on`,
       )
-    await change(call, { ...fieldAddition(call, makeDynamicField(0)), ...name })
+    await change(call, { ...fieldAddition(makeDynamicField(0)), ...name })
   }
   return changeExpiry(call, collection, altered, () =>
     change(call, {
@@ -71,9 +64,10 @@ export const alterCollection: Method<OfCollection & Altered> = async (call, requ
 }
 
 /** Validates and decodes the properties of a collection or a database. */
-export function decodeProperties(call: Call, pairs: readonly KeyValue[]): Properties {
+export function decodeProperties(pairs: readonly KeyValue[]): Properties {
   const properties = Object.fromEntries(checkProperties(pairs).map(({ key, value }) => [key, value]))
-  if (timeZoneOf(properties) !== UTC) requireVersion3(call, 'the property timezone')
+  // Throws if the time zone is unknown.
+  timeZoneOf(properties)
   return properties
 }
 

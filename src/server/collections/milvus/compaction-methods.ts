@@ -8,7 +8,7 @@ import { type Collection, collectionWithId } from '../../../collections/catalog/
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { parseMergesReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
-import { type Call, describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
+import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
 import { type Method, OK } from './method.ts'
 import { segmentId } from './status-methods.ts'
 
@@ -32,7 +32,6 @@ export const manualCompaction: Method<ManualCompactionRequest> = async (call, re
   const byId = collectionWithId(await call.catalog.read(), Number(request.collectionID))
   const collection =
     request.collection_name === '' && byId !== null ? byId : await describedCollection(call, request)
-  if (collection.loaded === null) requireVersion3(call, 'compaction of a released collection')
   await askShards(call, collection, ShardStep.want)
   return { status: OK, compactionID: String(collection.id), compactionPlanCount: collection.shardCount }
 }

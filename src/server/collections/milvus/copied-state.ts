@@ -1,6 +1,5 @@
 /** Carries a collection's schema history and key floor over the Milvus protocol, as properties, for export and import. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties, SchemaHistory } from '../../../collections/catalog/collections.ts'
 import { AUTO_ID_MIN_PROPERTY } from '../../../collections/catalog/key-floor.ts'
 import {
@@ -23,14 +22,10 @@ export async function withCopiedState(call: Call, collection: Collection): Promi
   return { ...collection, properties }
 }
 
-/** Below cluster version 8 the property is only stored, as by earlier releases, which shows an importer that it had no effect. */
-export function extractHistory(
-  call: Call,
-  given: Properties,
-): { properties: Properties; history?: SchemaHistory } {
+/** Removes the schema history from the properties of a new collection, and validates it. */
+export function extractHistory(given: Properties): { properties: Properties; history?: SchemaHistory } {
   const { [HISTORY_PROPERTY]: text, ...properties } = given
-  if (text === undefined || call.clusterVersion() < FEATURE_VERSIONS.copiedHistory)
-    return { properties: given }
+  if (text === undefined) return { properties: given }
   try {
     const history: unknown = JSON.parse(text)
     if (isSchemaHistory(history)) return { properties, history }

@@ -1,13 +1,12 @@
 /** The RPC that reserves the primary keys of an autoID collection for an import (protocols/holdfast.proto). */
 import { RequestError } from '../../../collections/request/request-error.ts'
-import { describedCollection, type OfCollection, requireVersion3 } from '../service/call.ts'
+import { describedCollection, type OfCollection } from '../service/call.ts'
 import { reserveIds } from '../statements/auto-ids.ts'
 import { type Method, OK } from './method.ts'
 
 const RESERVED_MAX = 1_048_576
 
 const reserveRowIds: Method<OfCollection & { readonly count: number }> = async (call, request) => {
-  requireVersion3(call, 'an import with generated keys')
   const { count } = request
   if (count < 1 || count > RESERVED_MAX)
     throw new RequestError('parameterInvalid', `count must be from 1 to ${RESERVED_MAX}, not ${count}`)

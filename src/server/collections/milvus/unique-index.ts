@@ -23,12 +23,7 @@ import { DataType, fieldNamed, type Schema } from '../../../collections/schema.t
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, describedCollection, type OfCollection } from '../service/call.ts'
 import { creationOf, type NewCollection } from '../service/define-collections.ts'
-import {
-  addUnique,
-  addUniqueIfEmpty,
-  requireOptionsSupport,
-  requireUniqueSupport,
-} from '../service/define-constraints.ts'
+import { addUnique, addUniqueIfEmpty, requireUniqueSupport } from '../service/define-constraints.ts'
 import { createOrRepeat } from '../service/repeated-creation.ts'
 
 export function withUniqueProperty(collection: Collection): Properties {
@@ -71,8 +66,8 @@ export async function defineWithUnique(
   const lists = (wanted.properties[UNIQUE_PROPERTY] ?? '').split(';').filter((names) => names !== '')
   // An invalid list must create nothing.
   for (const names of lists) {
-    requireUniqueSupport(call, creation.collection, creation.shardCount)
-    requireOptionsSupport(call, ruleOf(wanted.schema(creation.properties), names))
+    requireUniqueSupport(creation.collection, creation.shardCount)
+    ruleOf(wanted.schema(creation.properties), names)
   }
   await createOrRepeat(call, creation)
   for (const names of lists) {

@@ -6,7 +6,6 @@
  */
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import { type Catalog, groupOfSlot } from '../../../cluster/catalog.ts'
 import { type Clock, logicalNowMs, type Timer } from '../../../env/clock.ts'
@@ -35,7 +34,6 @@ type Sources = {
   readonly clock: Clock
   readonly logger: Logger
   readonly relay: OutboxRelay
-  readonly clusterVersion: () => number
   readonly clusterCatalog: () => Catalog | null
   readonly groupHere: (group: GroupId) => AnyGroup | null
 }
@@ -54,7 +52,6 @@ export class OutboxSweeper {
 
   start(): void {
     this.#timer = startPeriodicTask(this.#sources.clock, SWEEP_MS, async () => {
-      if (this.#sources.clusterVersion() < FEATURE_VERSIONS.outbox) return
       const sweeps = Array.from({ length: BUCKET_COUNT }, (_, number) =>
         this.#sweep(FIRST_BUCKET_SLOT + number),
       )

@@ -224,15 +224,14 @@ async function hitsOf(
     wanted.queries.kind === 'vectors'
       ? wanted.queries.column
       : await vectorsOf(call, collection, wanted, isStrong)
-  const choice = choiceOf(call, collection, filter, partitions)
-  const request = shardRequestOf(call, { collection, metric, fields }, wanted, column, choice)
+  const choice = choiceOf(collection, filter, partitions)
+  const request = shardRequestOf({ collection, metric, fields }, wanted, column, choice)
   const hits = await askForHits(call, collection, request, isStrong)
   return boosts === null ? hits : boostHits(hits, boosts, isLargerCloser(metric), call.random.u32())
 }
 
 /** Builds the request that each shard serves. `queries` and `choice` take the place of the inputs in `wanted`. */
 export function shardRequestOf(
-  call: Pick<Call, 'clusterVersion'>,
   { collection, metric, fields }: Omit<PreparedSearch, 'plan'>,
   wanted: VectorSearch,
   queries: Column,
@@ -249,7 +248,7 @@ export function shardRequestOf(
     bounds: radius === null && iterator === null && !isLegacyPage ? null : { radius, rangeFilter },
     groupBy: groupBy === null ? null : { ...groupBy, field: groupBy.field.id },
     fields,
-    ...encodeQueries(call, collection, field, queries),
+    ...encodeQueries(collection, field, queries),
   }
 }
 

@@ -1,34 +1,23 @@
 /** The gateway's part of sparse vector and BM25 searches: the request for the shards, and collection-wide statistics. */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { bm25ParametersOf } from '../../../collections/catalog/bm25-parameters.ts'
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
 import type { Column } from '../../../collections/column.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Field } from '../../../collections/schema.ts'
 import { mergeStatistics } from '../../../collections/text/bm25.ts'
-import type { Call } from '../service/call.ts'
 import type { ViewReply, ViewRequest } from '../view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 
 /** The query part of a search request, for dense vectors, sparse vectors or texts. */
 export function encodeQueries(
-  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   field: Field,
   column: Column,
 ): Pick<Search, 'queries' | 'queryCount' | 'sparse'> {
   if (column.kind === 'vectors') return { queries: column.values, queryCount: column.length }
   assert(column.kind === 'texts')
-  // An older node would read the request as a dense search. A BM25 field needs no check, because it can exist only once all nodes
-  // are upgraded.
-  if (field.bm25 === undefined && call.clusterVersion() < FEATURE_VERSIONS.fullText)
-    throw new RequestError(
-      'unimplemented',
-      `sparse vector search requires cluster version ${FEATURE_VERSIONS.fullText}; finish the upgrade first`,
-    )
   const input = field.bm25 === undefined ? null : fieldWithId(collection, field.bm25.input)
   const parameters = collection.indexes.find((index) => index.field === field.id)?.parameters ?? {}
   const bm25 = input === null ? null : { ...bm25ParametersOf(parameters), input, statistics: null }

@@ -4,8 +4,6 @@
  * Failure model: an interrupted `requireField` leaves a field that refuses new nulls. Calling it again validates or relaxes the field.
  */
 
-import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   type Collection,
   collectionWithId,
@@ -28,20 +26,12 @@ import { requireLoaded } from './read-rows.ts'
 
 const RECEIPT_BYTES = 16
 
-export function requireSchemaChanges({ clusterVersion }: Call, feature: string): void {
-  if (clusterVersion() < FEATURE_VERSIONS.schemaChanges)
-    throw storageError('clusterVersionTooLow', {
-      message: `${feature} requires cluster version ${FEATURE_VERSIONS.schemaChanges}, but the cluster is at version ${clusterVersion()}`,
-    })
-}
-
 /** Resolves with the collection as it is afterwards. */
 export async function alterSchema(
   call: Call,
   collection: Collection,
   change: SchemaChange,
 ): Promise<Collection> {
-  requireSchemaChanges(call, 'a schema change')
   const { id, database, name } = newestVersion(call, collection)
   const receipt = randomHex(call.random, RECEIPT_BYTES)
   const catalog = await call.catalog.change({

@@ -8,7 +8,6 @@
 
 import assert from 'node:assert/strict'
 import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CollectionsChange } from '../../../collections/catalog/change.ts'
 import { type Collections, collectionNamed } from '../../../collections/catalog/collections.ts'
 import { adminRequired, privilegeRequired } from '../../../collections/request/messages.ts'
@@ -74,8 +73,7 @@ async function callAuthorized<Request, Result>(
   if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
   const named = request as Request & OfCollection
   const found = collectionNamed(await checked.read(), databaseOf(call, named), named.collection_name)
-  if (found !== null && call.clusterVersion() >= FEATURE_VERSIONS.boundGrants)
-    checked.restrictChangesTo(found.id)
+  if (found !== null) checked.restrictChangesTo(found.id)
   return method(
     { ...call, catalog: checked, authorizedId: found?.id ?? null },
     found === null ? named : { ...named, collection_name: found.name },

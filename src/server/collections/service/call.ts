@@ -156,23 +156,6 @@ export function requireDatabase(collections: Collections, name: string): Databas
   return found
 }
 
-/** Rejects a feature below cluster version 3, because nodes before release 0.3 would ignore it and return different results. */
-export function requireVersion3(call: Pick<Call, 'clusterVersion'>, feature: string): void {
-  requireVersion(call, 3, feature)
-}
-
-export function requireVersion(
-  { clusterVersion }: Pick<Call, 'clusterVersion'>,
-  version: number,
-  feature: string,
-): void {
-  if (clusterVersion() < version)
-    throw new RequestError(
-      'unimplemented',
-      `${feature} requires cluster version ${version}; finish the rolling upgrade first`,
-    )
-}
-
 export function partitionOf(collection: Collection, name: string): Partition {
   const found = partitionNamed(collection, name)
   if (found === null) throw new RequestError('partitionNotFound', partitionNotFound(collection.name, name))

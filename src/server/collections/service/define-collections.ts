@@ -1,7 +1,6 @@
 /** Creates and lists collections, and adds fields to them. */
 
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Creation } from '../../../collections/catalog/change.ts'
 import { PARTITIONS_MAX } from '../../../collections/catalog/change-partitions.ts'
 import {
@@ -17,34 +16,12 @@ import { checkExpiryField } from '../../../collections/request/property-values.t
 import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { checkName } from '../../../collections/request/schema-rules.ts'
-import {
-  ANALYZER_REVISION_MAX,
-  type AnalyzerRevision,
-  DataType,
-  declaredFieldCount,
-  FIELDS_MAX,
-  type Field,
-  hasLargeValues,
-  isVector,
-  NARROW_FIELDS_MAX,
-  type Schema,
-} from '../../../collections/schema.ts'
+import { ANALYZER_REVISION_MAX, FIELDS_MAX, type Field, type Schema } from '../../../collections/schema.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
-import { isValidAnalyzer } from '../../../collections/text/analyzer.ts'
 import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
 import { checkAutoIdMin } from '../statements/auto-ids.ts'
-import { requireSchemaChanges } from './alter-fields.ts'
-import {
-  type Call,
-  callerRights,
-  databaseOf,
-  nameOf,
-  type OfCollection,
-  requireDatabase,
-  requireVersion,
-  requireVersion3,
-} from './call.ts'
+import { type Call, callerRights, databaseOf, nameOf, type OfCollection, requireDatabase } from './call.ts'
 import { createOrRepeat } from './repeated-creation.ts'
 
 const PARTITIONS_BY_KEY = 16
@@ -74,29 +51,16 @@ export async function creationOf(call: Call, target: OfCollection, wanted: NewCo
   const { timezone } = requireDatabase(await call.catalog.read(), databaseOf(call, target)).properties
   const properties = timezone === undefined ? wanted.properties : { timezone, ...wanted.properties }
   const schema = wanted.schema(properties)
-  checkSchemaProperties(call, schema, properties)
-  if (!schema.fields.some(({ type }) => isVector(type)))
-    requireVersion(
-      call,
-      FEATURE_VERSIONS.scalarCollections,
-      'a collection without a vector or full-text field',
-    )
-  if (declaredFieldCount(schema.fields) > NARROW_FIELDS_MAX)
-    requireVersion(
-      call,
-      FEATURE_VERSIONS.wideTables,
-      `a collection with more than ${NARROW_FIELDS_MAX} fields`,
-    )
+  checkSchemaProperties(schema, properties)
   checkName('collection', target.collection_name, 'parameterInvalid')
   const isSharded = shardKeyOf(schema) !== null
-  if (isSharded) requireVersion(call, FEATURE_VERSIONS.buckets, 'shardBy')
   const shardCount = isSharded ? BUCKET_COUNT : countOf('shards', wanted.shardCount ?? 0, 1, SHARDS_MAX)
   checkHashTag(properties, shardCount)
   return {
     kind: 'createCollection',
     ...nameOf(call, target),
     description: wanted.description ?? '',
-    fields: schema.fields.map((field) => storableField(call, field)),
+    fields: schema.fields.map((field) => storableField(field)),
     shardCount,
     ...(isSharded ? { slot: FIRST_BUCKET_SLOT } : placementOf(properties, shardCount)),
     consistencyLevel: wanted.consistencyLevel ?? ConsistencyLevel.strong,
@@ -125,13 +89,10 @@ export async function addField(call: Call, target: OfCollection, field: Field): 
       'parameterInvalid',
       `field '${field.name}' must be nullable: existing rows have no value`,
     )
-  await call.catalog.change({ ...fieldAddition(call, storableField(call, field)), ...nameOf(call, target) })
+  await call.catalog.change({ ...fieldAddition(storableField(field)), ...nameOf(call, target) })
 }
 
-export function fieldAddition(
-  call: Call,
-  field: Field,
-): {
+export function fieldAddition(field: Field): {
   readonly kind: 'addField'
   readonly field: Field
   readonly marksField?: true
@@ -140,8 +101,8 @@ export function fieldAddition(
   return {
     kind: 'addField',
     field,
-    ...(call.clusterVersion() >= FEATURE_VERSIONS.addedFields && { marksField: true }),
-    ...(call.clusterVersion() >= FEATURE_VERSIONS.wideTables && { fieldsMax: FIELDS_MAX }),
+    marksField: true,
+    fieldsMax: FIELDS_MAX,
   }
 }
 
@@ -167,9 +128,9 @@ function countOf(parts: string, given: number, usual: number, max: number): numb
   throw new RequestError('parameterInvalid', `a collection has 1 to ${max} ${parts}, not ${given}`)
 }
 
-export function checkSchemaProperties(call: Call, schema: Schema, properties: Properties): void {
-  if (checkExpiryField({ schema, properties })) requireVersion3(call, 'the property ttl_field')
-  checkAutoIdMin(call, properties)
+export function checkSchemaProperties(schema: Schema, properties: Properties): void {
+  checkExpiryField({ schema, properties })
+  checkAutoIdMin(properties)
 }
 
 function checkHashTag(properties: Properties, shardCount: number): void {
@@ -187,28 +148,8 @@ function checkHashTag(properties: Properties, shardCount: number): void {
     )
 }
 
-/** Below cluster version 3, a field is stored without the attributes that earlier releases do not know. */
-function storableField(call: Call, given: Field): Field {
-  const field = fromMilvusField(given)
-  if (field.backfill !== undefined) requireSchemaChanges(call, `the default of '${field.name}'`)
-  if (hasLargeValues([field]))
-    requireVersion(call, FEATURE_VERSIONS.largeValues, `storing bytes or long strings in '${field.name}'`)
-  if (field.type === DataType.geometry && field.defaultValue !== null)
-    requireVersion3(call, 'a Geometry default')
-  if (call.clusterVersion() >= FEATURE_VERSIONS.fullText) return withAnalyzerRevision(call, field)
-  const { hints: _hints, isClusteringKey: _isClusteringKey, ...known } = field
-  return withAnalyzerRevision(call, known)
-}
-
-/** Revision 1 is not stored, so that earlier releases can apply the command. */
-function withAnalyzerRevision(call: Call, { analyzerRevision: wanted, ...field }: Field): Field {
-  if (field.analyzerParams === undefined) return field
-  const analyzerRevision = wanted ?? defaultAnalyzerRevision(call, field.analyzerParams)
-  return analyzerRevision === 1 ? field : { ...field, analyzerRevision }
-}
-
-/** The newest revision that all nodes know. A definition that needs a newer one gets it, and its command is then refused. */
-export function defaultAnalyzerRevision(call: Call, analyzerParams: string): AnalyzerRevision {
-  if (call.clusterVersion() >= FEATURE_VERSIONS.correctedAnalyzers) return ANALYZER_REVISION_MAX
-  return call.clusterVersion() < FEATURE_VERSIONS.languages && isValidAnalyzer({ analyzerParams }) ? 1 : 2
+/** Gives a field with an analyzer its revision: the newest, unless the request names one. Revision 1 is stored as absent. */
+function storableField(given: Field): Field {
+  const { analyzerRevision = ANALYZER_REVISION_MAX, ...field } = fromMilvusField(given)
+  return field.analyzerParams === undefined || analyzerRevision === 1 ? field : { ...field, analyzerRevision }
 }

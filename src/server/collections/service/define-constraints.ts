@@ -4,20 +4,13 @@
  * Failure model: an interrupted call leaves a constraint that new writes obey. Calling again validates it or removes it.
  */
 
-import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   type Collection,
   type ConstraintChange,
   collectionWithId,
   type UniqueRule,
 } from '../../../collections/catalog/collections.ts'
-import {
-  constraintsOf,
-  fieldsReadBy,
-  hasOptions,
-  uniqueOn,
-} from '../../../collections/catalog/constraints.ts'
+import { constraintsOf, fieldsReadBy, uniqueOn } from '../../../collections/catalog/constraints.ts'
 import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import { asRejection, type Rejection } from '../../../collections/executor/rejection.ts'
@@ -38,7 +31,7 @@ import { ChangeRefused } from '../collection-catalog.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
-import { type Call, requireVersion } from './call.ts'
+import { type Call } from './call.ts'
 import { requireLoaded } from './read-rows.ts'
 
 /** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
@@ -48,20 +41,7 @@ const PAGE_ROWS = 1_024
 const SEEN_BITS = 2 ** 25
 const PROGRESS_ROWS = 1_024 * PAGE_ROWS
 
-export function requireTransactions({ clusterVersion }: Call, feature: string): void {
-  if (clusterVersion() < FEATURE_VERSIONS.transactions)
-    throw storageError('clusterVersionTooLow', {
-      message: `${feature} requires cluster version ${FEATURE_VERSIONS.transactions}, but the cluster is at version ${clusterVersion()}`,
-    })
-}
-
-export function requireOptionsSupport(call: Call, rule: UniqueRule): void {
-  if (hasOptions(rule))
-    requireVersion(call, FEATURE_VERSIONS.uniqueOptions, 'a unique constraint with ignoreCase or where')
-}
-
-export function requireUniqueSupport(call: Call, name: string, shardCount: number): void {
-  requireTransactions(call, 'a unique constraint')
+export function requireUniqueSupport(name: string, shardCount: number): void {
   if (shardCount > 1)
     throw new RequestError(
       'parameterInvalid',
@@ -96,8 +76,7 @@ export async function addUniqueIfEmpty(call: Call, found: Collection, rule: Uniq
 
 export async function addUnique(call: Call, found: Collection, rule: UniqueRule): Promise<void> {
   if (uniqueOn(found, rule)?.isValid === true) return
-  if (shardKeyOf(found.schema) === null) requireUniqueSupport(call, found.name, found.shardCount)
-  requireOptionsSupport(call, rule)
+  if (shardKeyOf(found.schema) === null) requireUniqueSupport(found.name, found.shardCount)
   requireShardKeyIn(found.schema, rule.fields)
   requireLoaded(found)
   const collection = await constrain(call, found, { kind: 'add', ...rule })

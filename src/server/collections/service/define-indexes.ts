@@ -1,6 +1,5 @@
 /** Declares and describes the indexes of a collection. Nodes build and maintain them automatically. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import {
   type Collection,
   fieldWithId,
@@ -26,10 +25,7 @@ export async function defineIndex(
     (index) => field.type !== DataType.json || isSamePath(field.name, index.parameters, parameters),
   )
   const isFirstOrRepeated = same !== undefined || siblings.length === 0
-  // Set for a second path even below the required cluster version, so that the resulting error tells the user to upgrade.
-  const isPerPath =
-    field.type === DataType.json &&
-    (!isFirstOrRepeated || call.clusterVersion() >= FEATURE_VERSIONS.jsonPathIndexes)
+  const isPerPath = field.type === DataType.json
   const pathName = [field.name, ...pathWithin(field.name, parameters)].join('/')
   await call.catalog.change({
     kind: 'createIndex',

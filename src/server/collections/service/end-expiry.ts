@@ -6,7 +6,6 @@
  * expired while the change was committed.
  */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
@@ -40,8 +39,7 @@ export async function changeExpiry<Result>(
   change: () => Promise<Result>,
 ): Promise<Result> {
   const field = expiryFieldOf(collection)
-  const canRead = collection.loaded !== null || call.clusterVersion() >= FEATURE_VERSIONS.expiredLookup
-  const endsField = field !== null && field !== expiryFieldOf({ ...collection, properties }) && canRead
+  const endsField = field !== null && field !== expiryFieldOf({ ...collection, properties })
   const sweep = (): Promise<(ShardAttempt | null)[]> =>
     Promise.all(
       endsField

@@ -1,5 +1,5 @@
 /** Runs a query or search, and reports how its shards found their rows. */
-import { storageError } from '../../../base/errors/errors.ts'
+import assert from 'node:assert/strict'
 import { mergePlans, type ReadPlan } from '../../../collections/view/read-plan.ts'
 import type { Call } from './call.ts'
 
@@ -14,11 +14,7 @@ export async function explainRead(call: Call, read: (call: Call) => Promise<unkn
     async ask(shard, request, ...rest) {
       const reply = await reader.ask(shard, { ...request, explain: true }, ...rest)
       if (reply.kind !== 'rows' && reply.kind !== 'count' && reply.kind !== 'hits') return reply
-      if (reply.plan === undefined)
-        throw storageError('clusterVersionTooLow', {
-          message: 'a node of an earlier release served the read, and cannot explain it',
-        })
-      plans.push(reply.plan)
+      plans.push(reply.plan ?? assert.fail('the view returned no plan'))
       return reply
     },
   }

@@ -1,6 +1,5 @@
 /** Runs a query or a count on the shards of a collection. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { Rows } from '../../../collections/column.ts'
 import { SEED_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
@@ -8,7 +7,7 @@ import { sliceRows } from '../../../collections/gather-rows.ts'
 import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import type { Random } from '../../../env/random.ts'
 import { isLoadShortage } from '../feeds/load-budget.ts'
-import { type Call, requireVersion, requireVersion3 } from './call.ts'
+import { type Call } from './call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
 
@@ -20,14 +19,10 @@ export async function queryRows(
 ): Promise<Rows> {
   refuseOwnPartitions(collection, partitions, 'parameterInvalid')
   requireLoaded(collection)
-  const choice = choiceOf(call, collection, withSeed(call.random, filter), partitions)
+  const choice = choiceOf(collection, withSeed(call.random, filter), partitions)
   const isStrong = isStrongRead(collection, consistency)
   if (output === null)
     return { count: await countRows(call, collection, choice, isStrong), columns: new Map() }
-  if (orderBy.length > 0) requireVersion3(call, 'an ordered query')
-  if (orderBy.some(({ isFolded }) => isFolded))
-    requireVersion(call, FEATURE_VERSIONS.uniqueOptions, 'an orderBy that ignores case')
-  if (after !== undefined) requireCursors(call)
   const fields = output.fields.map(({ id }) => id)
   for (const { field } of orderBy) fields.push(field)
   const request = {
@@ -45,11 +40,6 @@ export async function queryRows(
     return askForRows(call, collection, { ...request, isStored: true, scanAfter }, isStrong)
   })
   return offset === 0 ? rows : sliceRows(rows, Math.min(offset, rows.count), Math.max(0, rows.count - offset))
-}
-
-/** A node of an earlier release would ignore the cursor, and return the first page again. */
-export function requireCursors(call: Pick<Call, 'clusterVersion'>): void {
-  requireVersion(call, FEATURE_VERSIONS.compoundIndexes, 'paging with a cursor')
 }
 
 export function withSeed(random: Pick<Random, 'u32'>, filter: Filter): Filter {

@@ -2,10 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
-import { TIME_ZONE_TEMPLATE, WHERE_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
 import { tableNotLoaded } from '../../../collections/request/messages.ts'
 import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -25,16 +23,7 @@ import {
   type ViewReply,
   type ViewRequest,
 } from '../view-messages.ts'
-import {
-  type Call,
-  databaseOf,
-  findCollection,
-  type OfCollection,
-  partitionOf,
-  readSignal,
-  requireVersion,
-  requireVersion3,
-} from './call.ts'
+import { type Call, databaseOf, findCollection, type OfCollection, partitionOf, readSignal } from './call.ts'
 
 /** No shard has this ID. */
 const CATALOG_KEY = ''
@@ -90,14 +79,10 @@ export function sequenceToReach(
 }
 
 export function choiceOf(
-  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   { expression, values }: Filter,
   partitions: readonly string[],
 ): RowChoice {
-  if (values.has(TIME_ZONE_TEMPLATE)) requireVersion3(call, 'a filter with a timezone')
-  if (values.has(WHERE_TEMPLATE))
-    requireVersion(call, FEATURE_VERSIONS.typedFilters, 'a where with ne, notIn, not or ignoreCase')
   // The view checks the values when it compiles the expression.
   return { expression, values: values as never, partitions: partitionIdsOf(collection, partitions) }
 }
@@ -213,8 +198,7 @@ export function stampSchema(
 ): void {
   const stamped: { nextFieldId?: number; schemaRevision?: number } = request
   if (call.detectsNewFields === true) stamped.nextFieldId = nextFieldId
-  if (revision !== undefined || call.clusterVersion() >= FEATURE_VERSIONS.schemaChanges)
-    stamped.schemaRevision = revision ?? 0
+  stamped.schemaRevision = revision ?? 0
 }
 
 export function requireFields({ columns }: Rows, fields: readonly number[]): void {

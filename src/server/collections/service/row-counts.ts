@@ -1,5 +1,4 @@
 /** Row counts. A strong count is exact whether or not the collection is loaded. */
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
@@ -9,14 +8,13 @@ import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import { type Call, readSignal } from './call.ts'
 import { sequenceToReach } from './read-rows.ts'
 
-type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
+type Sources = Pick<Call, 'reader' | 'router' | 'signal'> &
   Partial<Pick<Call, 'earlySequences' | 'isBounded' | 'recentReads' | 'tracked'>>
 
 const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
 
 /**
- * Counts a collection's rows. For a released collection, a stale count is the number of rows ever inserted; below cluster
- * version 3, so is a strong count.
+ * Counts a collection's rows. For a released collection, a stale count is the number of rows ever inserted.
  */
 export async function countRows(
   sources: Sources,
@@ -26,10 +24,10 @@ export async function countRows(
     : ALL_ROWS,
   isStrong = true,
 ): Promise<number> {
-  const { reader, router, signal, clusterVersion, tracked } = sources
+  const { reader, router, signal, tracked } = sources
   const { id, loaded } = collection
   const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
-  const isEstimate = loaded === null && (!isStrong || clusterVersion() < FEATURE_VERSIONS.storedCounts)
+  const isEstimate = loaded === null && !isStrong
   const counts = await Promise.all(
     shardsToRead(collection, request).map(async (number) => {
       const shard = shardId({ collection: id, number })

@@ -48,7 +48,7 @@ export async function replaceCollection(
   if (mismatch !== null) fail(mismatch)
   // An earlier attempt that began the snapshot may have sealed shards. The lease then bounds the pause, and is not renewed.
   if (staged.snapshot === undefined) await awaitViews(context, pair, signal)
-  const copied = await markCopy(context.router, staging, context.clusterVersion())
+  const copied = await markCopy(context.router, staging)
   const begun = await propose(context, job, { kind: 'beginSnapshot' })
   if (begun === null) return
 

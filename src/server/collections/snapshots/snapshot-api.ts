@@ -5,12 +5,9 @@
  */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
-import { storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { slotOf } from '../../../base/key-slot.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
-import { optionsVersionOf } from '../../../collections/catalog/required-version.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
 import { restoreJobNotFound } from '../../../collections/request/messages.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
@@ -204,20 +201,12 @@ export class SnapshotApi {
 
   /** Validates source and target, and returns the id of the new job. */
   async restore(origin: RestoreOrigin, target: CollectionRef, mode: RestoreMode = 'create'): Promise<number> {
-    const { catalog, collections, stores, clusterVersion } = this.#context
+    const { catalog, collections, stores } = this.#context
     checkName('collection', target.collection)
     const { descriptor, ...source } = await this.#resolve(origin)
-    if (optionsVersionOf(descriptor.collection) > clusterVersion())
-      throw storageError('clusterVersionTooLow', {
-        message: `a unique constraint with ignoreCase or where requires cluster version ${FEATURE_VERSIONS.uniqueOptions}`,
-      })
     const live = mode === 'create' ? null : liveCollection(await collections.read(), target)
     const job = { kind: 'restore', ...source, ...layoutOf(descriptor, live), target } as const
     if (live === null) return catalog.allocate(job)
-    if (clusterVersion() < FEATURE_VERSIONS.replacements)
-      throw storageError('clusterVersionTooLow', {
-        message: `replacing a collection requires cluster version ${FEATURE_VERSIONS.replacements}`,
-      })
     // The replaced rows become a snapshot.
     stores.assertWritable()
     const allowsSchemaChange = mode === 'replaceschema'

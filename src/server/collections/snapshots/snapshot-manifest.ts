@@ -7,7 +7,6 @@
 import type { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
 import {
   integerBetween,
@@ -20,9 +19,7 @@ import {
   optional,
 } from '../../../base/json/json-shape.ts'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
-import { collectionVersion } from '../../../collections/catalog/required-version.ts'
 import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
-import { hasAnalyzerRevision } from '../../../collections/schema.ts'
 import type { PinnedHead } from '../../../collections/shard/snapshot-steps.ts'
 import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
 import type { ObjectStore } from '../../../env/object-store.ts'
@@ -107,18 +104,7 @@ export function runsOf({ shards }: Pick<CollectionSnapshotManifest, 'shards'>): 
 }
 
 export function encodeSnapshotManifest(manifest: CollectionSnapshotManifest, key: BackupKey | null): Buffer {
-  const { collection } = manifest.descriptor
-  const format = isValidCollection(collection) ? formatOf(collection) : 1
-  return frameManifest(toWideJson({ format, rowFormat: ROW_FORMAT, ...manifest }), key)
-}
-
-/** The lowest format whose readers ignore no part of the definition, such as an analyzer revision or a constraint. */
-function formatOf(collection: CollectionSnapshotManifest['descriptor']['collection']): number {
-  const version = collectionVersion(collection)
-  if (version >= FEATURE_VERSIONS.uniqueOptions) return MANIFEST_FORMAT
-  if (version >= FEATURE_VERSIONS.schemaChanges) return 4
-  if (version >= FEATURE_VERSIONS.transactions) return 3
-  return hasAnalyzerRevision(collection.schema.fields) ? 2 : 1
+  return frameManifest(toWideJson({ format: MANIFEST_FORMAT, rowFormat: ROW_FORMAT, ...manifest }), key)
 }
 
 /** The last export attempt that wrote a manifest. For readers that have only the snapshot's URL. */

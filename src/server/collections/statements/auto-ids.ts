@@ -4,7 +4,6 @@
  * those ranges, and guards the write against a key that a client chooses meanwhile.
  */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY, floorOf } from '../../../collections/catalog/key-floor.ts'
@@ -21,7 +20,7 @@ import {
 import { idFieldOf } from '../../../collections/sharding.ts'
 import type { Key } from '../../../collections/values/cells.ts'
 import { keysInBlock, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
-import { type Call, newestVersion, requireVersion3 } from '../service/call.ts'
+import { type Call, newestVersion } from '../service/call.ts'
 import { constrain } from '../service/define-constraints.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import { GatewayStore } from './gateway-store.ts'
@@ -33,14 +32,10 @@ import { shardNumbers } from './shard-routing.ts'
 /** Marks an upsert whose keys come from `reserveIds`, and so cannot be generated again. */
 export const RESERVED_KEYS_HEADER = 'holdfast-reserved-keys'
 
-/**
- * Validates `holdfast.autoid.min`. It requires cluster version 3, because nodes before release 0.3 ignore it and would
- * generate keys that are in use.
- */
-export function checkAutoIdMin(call: Call, properties: Properties): void {
+/** Validates `holdfast.autoid.min`. */
+export function checkAutoIdMin(properties: Properties): void {
   const text = properties[AUTO_ID_MIN_PROPERTY]
   if (text === undefined) return
-  requireVersion3(call, `the property ${AUTO_ID_MIN_PROPERTY}`)
   if (!/^\d+$/.test(text) || Number(text) > AUTO_ID_MIN_LIMIT)
     throw new RequestError(
       'parameterInvalid',
@@ -128,7 +123,7 @@ export function guardGiven(attempt: ShardAttempt, keys: readonly number[]): void
 }
 
 function guardGenerated(attempt: ShardAttempt, ranges: readonly KeyRange[]): void {
-  if (attempt.call.clusterVersion() >= FEATURE_VERSIONS.transactions) attempt.generatedKeys.push(...ranges)
+  attempt.generatedKeys.push(...ranges)
 }
 
 function rangesOf(keys: readonly number[]): KeyRange[] {
@@ -154,7 +149,7 @@ export async function declareGivenKeys(
   collection: Collection,
   { givenKeys = [] }: RowPlan,
 ): Promise<void> {
-  if (givenKeys.length === 0 || call.clusterVersion() < FEATURE_VERSIONS.transactions) return
+  if (givenKeys.length === 0) return
   let end = 1
   for (const key of givenKeys) while (end <= key && key < AUTO_ID_MIN_LIMIT) end *= 2
   const isDeclared = (one: Collection): boolean => end <= (constraintsOf(one).givenKeysEnd ?? 0)
@@ -197,12 +192,7 @@ async function withKeyFloor(attempts: readonly ShardAttempt[]): Promise<Collecti
   const { id, name, type } = primaryKeyOf(collection.schema)
   const isNeeded = ({ loaded, constraints }: Collection): boolean =>
     loaded !== null && constraints?.keyFloor === undefined
-  if (
-    !isNeeded(collection) ||
-    type !== DataType.int64 ||
-    call.clusterVersion() < FEATURE_VERSIONS.transactions
-  )
-    return collection
+  if (!isNeeded(collection) || type !== DataType.int64) return collection
   return changeOnce(call, collection, async (current) => {
     if (!isNeeded(current)) return current
     const filter = { expression: `${name} < ${AUTO_ID_MIN_LIMIT}`, values: [], partitions: null }

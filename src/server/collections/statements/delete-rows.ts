@@ -1,6 +1,5 @@
 /** Plans deletes. One by filter reads its rows first; one by a plain list of keys needs no view. */
 
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import { deletionsOf } from '../../../collections/record-batch.ts'
@@ -78,14 +77,10 @@ export function deleteRows(
  * looked up first. As in Milvus, their partition need not be loaded: the lookup reads the view, which holds every
  * partition, or else the shard's records.
  */
-function inPartition(
-  { call, collection }: ShardAttempt,
-  { filter, named }: Selected,
-  name: string,
-): RowFilter {
-  if (named === null || call.clusterVersion() < FEATURE_VERSIONS.storedLookup) requireLoaded(collection)
-  if (named === null) return rowFilterOf(call, collection, filter, [name])
-  return { ...rowFilterOf(call, collection, filter), partitions: [partitionOf(collection, name).id] }
+function inPartition({ collection }: ShardAttempt, { filter, named }: Selected, name: string): RowFilter {
+  if (named === null) requireLoaded(collection)
+  if (named === null) return rowFilterOf(collection, filter, [name])
+  return { ...rowFilterOf(collection, filter), partitions: [partitionOf(collection, name).id] }
 }
 
 function deleteKeys(
@@ -97,8 +92,7 @@ function deleteKeys(
   const { id, loaded, schema } = collection
   const route = routeRows(collection, keys)
   const { shards, shardValues } = route
-  const returnsSequence =
-    countsRows && loaded !== null && call.clusterVersion() >= FEATURE_VERSIONS.sequenceResult
+  const returnsSequence = countsRows && loaded !== null
   const countIn = async (number: number, first: number): Promise<number | null> => {
     const { length } = deletionsOf(toRows(schema, rowsInShard(route, keys, number)))
     return first < 0

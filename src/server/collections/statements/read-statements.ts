@@ -6,7 +6,6 @@
  */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import { tableOf, withKeyField } from '../../../collections/executor/table.ts'
 import { consecutiveRows } from '../../../collections/gather-rows.ts'
@@ -14,9 +13,8 @@ import type { OutputFields } from '../../../collections/request/output-fields.ts
 import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import { gatherBlock } from '../../../collections/values/row-block.ts'
 import type { Aggregation } from '../../../collections/view/group-table.ts'
-import { requireVersion, requireVersion3 } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'
-import { mergeEffects, type PlanContext, type PurePlan } from './row-plan.ts'
+import { mergeEffects, type PurePlan } from './row-plan.ts'
 import { type RowsNamed, resolveSelection, rowFilterOf, selectionIn } from './select-rows.ts'
 import { routeValues, valuesOfFilter } from './shard-routing.ts'
 
@@ -46,18 +44,10 @@ export function planLookup(collection: Collection, ids: RowsNamed, output: Outpu
  * Plans a query, or a count if `output` is null. A filter that takes a sample must already have its seed (`withSeed`).
  * `skip` takes the place of an offset that is too large for the shards to return its rows.
  */
-export function planRowQuery(
-  call: PlanContext,
-  collection: Collection,
-  request: QueryRequest,
-  skip = 0,
-): PurePlan {
+export function planRowQuery(collection: Collection, request: QueryRequest, skip = 0): PurePlan {
   const { output, offset, after } = request
   const { shards, shardValues } = routeValues(collection, valuesOfFilter(collection.schema, request.filter))
   const orderBy = output === null || request.orderBy.length === 0 ? undefined : request.orderBy
-  if (orderBy !== undefined) requireVersion3(call, 'an ordered query')
-  if (orderBy?.some(({ isFolded }) => isFolded))
-    requireVersion(call, FEATURE_VERSIONS.uniqueOptions, 'an orderBy that ignores case')
   const limit = request.limit === null ? Number.MAX_SAFE_INTEGER : offset + request.limit
   const fields = withKeyField(tableOf(collection), output?.fields ?? [])
   for (const { field } of request.orderBy) if (!fields.includes(field)) fields.push(field)
@@ -68,7 +58,7 @@ export function planRowQuery(
     footprint: null,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
-      const filter = rowFilterOf(call, current, request.filter)
+      const filter = rowFilterOf(current, request.filter)
       if (output === null) return { kind: 'count', draft, filter }
       const query = { kind: 'query', draft, filter, fields, limit, orderBy, after } as const
       return skip === 0 ? query : { ...query, skip }
@@ -87,19 +77,14 @@ export function planRowQuery(
 }
 
 /** Plans an aggregate that must see its transaction's writes. The views compute any other aggregate without a plan. */
-export function planAggregate(
-  call: PlanContext,
-  collection: Collection,
-  filter: Filter,
-  aggregation: Aggregation,
-): PurePlan {
+export function planAggregate(collection: Collection, filter: Filter, aggregation: Aggregation): PurePlan {
   return {
     ...routeValues(collection, valuesOfFilter(collection.schema, filter)),
     content: NO_CONTENT,
     footprint: null,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
-      return { kind: 'aggregate', draft, filter: rowFilterOf(call, current, filter), ...aggregation }
+      return { kind: 'aggregate', draft, filter: rowFilterOf(current, filter), ...aggregation }
     },
     summarize: (effects) => ({ count: 0, rows: null, groups: effects.flatMap(({ groups = [] }) => groups) }),
   }

@@ -75,7 +75,7 @@ export type RowPlan = Route & {
 export type Planner = (call: Call, collection: Collection) => RowPlan
 
 /** What the planning of a read uses of its call. The views' thread can supply it too. */
-export type PlanContext = Pick<Call, 'clusterVersion'> & { readonly random: Pick<Call['random'], 'u32'> }
+export type PlanContext = { readonly random: Pick<Call['random'], 'u32'> }
 /** A plan that never waits and needs no part of the node, so a view can build it. Every read has such a plan. */
 export type PurePlan = Omit<RowPlan, 'operationIn'> & { operationIn(shard: PlannedShard): RowOperation }
 

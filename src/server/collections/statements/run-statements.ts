@@ -8,7 +8,7 @@
 
 import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import { type Comparison, executeProgram } from '../../../collections/executor/execute.ts'
+import { executeProgram } from '../../../collections/executor/execute.ts'
 import {
   type Execution,
   type Program,
@@ -28,15 +28,8 @@ import { attemptOn, type ShardAttempt } from './shard-attempt.ts'
 /** A larger write runs on the gateway, so that its rows do not cross the threads twice. */
 const WRITE_BYTES_MAX = 2 * 1024 * 1024
 
-/**
- * Executes a program. `attempts` has its shards, in the order of their drafts. A `compare` function cannot cross threads,
- * so it keeps the program on the gateway.
- */
-export async function runStatements(
-  attempts: readonly ShardAttempt[],
-  program: Program,
-  compare?: Comparison,
-): Promise<Execution> {
+/** Executes a program. `attempts` has its shards, in the order of their drafts. */
+export async function runStatements(attempts: readonly ShardAttempt[], program: Program): Promise<Execution> {
   attempts[0]?.call.tracked?.onProgram(attempts, program)
   const sequences = new Set<Promise<number>>()
   let givenBytes = 0
@@ -54,7 +47,7 @@ export async function runStatements(
       }
   if (sequences.size > 0)
     await (sequences.size === 1 ? sequences.values().next().value : Promise.all(sequences))
-  if (sequences.size > 0 && compare === undefined && givenBytes <= WRITE_BYTES_MAX / 2) {
+  if (sequences.size > 0 && givenBytes <= WRITE_BYTES_MAX / 2) {
     const { call } = attempts[0] as ShardAttempt
     const request: ProgramRequest = {
       kind: 'program',
@@ -73,7 +66,7 @@ export async function runStatements(
     }
   }
   const stores = attempts.map((attempt) => new GatewayStore(attempt))
-  const execute = (): Promise<Execution> => runOnGateway(executeProgram(program, stores, compare), stores)
+  const execute = (): Promise<Execution> => runOnGateway(executeProgram(program, stores), stores)
   if (sequences.size === 0) return execute()
   // A write must check the catalog for new fields. Start that now, so that it overlaps the reads of the rows.
   const checks = attempts.map((one) => program.goal !== 'read' && one.sequence !== null && one.isOutdated())

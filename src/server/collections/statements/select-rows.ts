@@ -17,7 +17,6 @@ import { shardKeyOf } from '../../../collections/sharding.ts'
 import { ascendingKeys, type Key } from '../../../collections/values/cells.ts'
 import { narrow } from '../../../collections/values/exact-json.ts'
 import type { Footprint } from '../conflict-loop.ts'
-import type { Call } from '../service/call.ts'
 import { choiceOf, partitionIdsOf, requireLoaded } from '../service/read-rows.ts'
 import type { PlannedShard } from './shard-attempt.ts'
 import {
@@ -81,22 +80,21 @@ export function selectRows(
  * filter, because a lookup by key would find their rows too.
  */
 export function selectionIn(
-  { call, collection, number }: PlannedShard,
+  { collection, number }: PlannedShard,
   { filter, named, keys, route }: Selected,
 ): RowSelection {
   requireLoaded(collection)
   return named !== null && partitionIdsOf(collection, []) === null
     ? keysInShard(route, keys, number)
-    : rowFilterOf(call, collection, filter)
+    : rowFilterOf(collection, filter)
 }
 
 export function rowFilterOf(
-  call: Pick<Call, 'clusterVersion'>,
   collection: Collection,
   filter: Filter,
   partitionNames: readonly string[] = [],
 ): RowFilter {
-  const { expression, values, partitions } = choiceOf(call, collection, filter, partitionNames)
+  const { expression, values, partitions } = choiceOf(collection, filter, partitionNames)
   return { expression, values: [...values], partitions }
 }
 

@@ -6,7 +6,6 @@
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { ShardOutput } from '../../../collections/executor/program.ts'
@@ -19,9 +18,7 @@ import type { ShardWrite } from '../write-batcher.ts'
 import { readAfterRound } from './leader-reads.ts'
 
 /** The part of an attempt that the planning of a read uses. */
-export type PlannedShard = Pick<ShardAttempt, 'collection' | 'number' | 'draft'> & {
-  readonly call: Pick<Call, 'clusterVersion'>
-}
+export type PlannedShard = Pick<ShardAttempt, 'collection' | 'number' | 'draft'>
 
 export class ShardAttempt {
   readonly call: Call
@@ -95,7 +92,7 @@ export class ShardAttempt {
     }
     if (sequence !== null) guards.unchangedSince = sequence
     if (watches.length > 0) guards.watches = watches
-    if (narrowed !== null && this.call.clusterVersion() >= FEATURE_VERSIONS.claims) guards.narrowed = narrowed
+    if (narrowed !== null) guards.narrowed = narrowed
     if (revision > 0) guards.constraintRevision = revision
     if (givenKeys.length > 0) guards.givenKeys = coverRanges(givenKeys)
     if (generatedKeys.length > 0) guards.generatedKeys = generatedKeys

@@ -1,7 +1,6 @@
 /** Plans an upsert by a unique constraint or by the key. It validates and routes the rows, and generates their IDs, as an insert does. */
 
 import assert from 'node:assert/strict'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { Collection, UniqueRule } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, identifyingRule } from '../../../collections/catalog/constraints.ts'
 import type { Assignment } from '../../../collections/executor/program.ts'
@@ -20,7 +19,6 @@ import {
 import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
 import { blockBytes, type RowBlock } from '../../../collections/values/row-block.ts'
 import type { Footprint } from '../conflict-loop.ts'
-import { requireVersion } from '../service/call.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { inRequestOrder } from './upsert-declared.ts'
@@ -52,8 +50,6 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
 export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
   const { given, generated, returned, update } = options
   return (call, collection) => {
-    if (update !== undefined) requireVersion(call, FEATURE_VERSIONS.upsertUpdates, 'an upsert with update')
-    requireVersion(call, FEATURE_VERSIONS.upsertBy, 'an upsert with by')
     const { schema, hasPartitionKey, partitions } = collection
     const names = options.isByKey ? keyFieldsOf(schema).map(({ name }) => name) : options.by
     const fields = names.map(

@@ -26,7 +26,7 @@ import {
 } from '../../../collections/values/row-block.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
 import type { Footprint } from '../conflict-loop.ts'
-import { type Call, partitionOf, requireVersion3 } from '../service/call.ts'
+import { type Call, partitionOf } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import {
   allocateRowIds,
@@ -121,7 +121,6 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
       timeZone: timeZoneOf(properties),
     })
     const arrays = [...(operationsOn?.(schema, toRows(schema, rows)) ?? NO_OPERATIONS)]
-    if (arrays.length > 0) requireVersion3(call, 'an upsert with field_ops')
     const partition = writtenPartition(collection, partitionName)
     const parameters = ['Upsert', partition, isPartial, ...arrays]
     const isReserved = call.metadata(RESERVED_KEYS_HEADER) !== undefined && !hasCompositeKey(schema)

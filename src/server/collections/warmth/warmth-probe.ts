@@ -7,7 +7,6 @@
 import { slotOfShard } from '../../../base/buckets.ts'
 import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { GroupId, ReplicaId } from '../../../base/ids.ts'
 import { isCount, objectWith } from '../../../base/json/json-shape.ts'
 import { readJson } from '../../../base/json/read-json.ts'
@@ -38,7 +37,6 @@ type Sources = {
   readonly feeds: ShardFeeds
   readonly self: () => ReplicaId | null
   readonly groupHere: (group: GroupId) => AnyGroup | null
-  readonly clusterVersion: () => number
 }
 
 export class WarmthProbe {
@@ -55,8 +53,7 @@ export class WarmthProbe {
 
   /** The shards of a local replica that a move must keep warm. One that does not fit into memory here has no view to lose. */
   shardsOf(group: GroupId, slots?: Pick<SlotMove, 'first' | 'last'>): readonly ByteString[] {
-    const { feeds, clusterVersion } = this.#sources
-    if (clusterVersion() < FEATURE_VERSIONS.warmViews) return []
+    const { feeds } = this.#sources
     return feeds
       .feedsOf(group)
       .filter((feed) => feed.shortage === null && isServed(feed.group.store.scope, feed.shard))
