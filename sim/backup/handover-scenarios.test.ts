@@ -329,3 +329,14 @@ test('an idle instance reads the record once a second, and writes it only for a 
   t.diagnostic(`${hours} h: ${JSON.stringify(Object.fromEntries(counts))}`)
   assert(renewals < hours * 3_600 * 1.05 && writes <= Math.floor(hours) * 3)
 })
+
+test('at 50 ms per request, the requests of a handover pause writes for less than 3 s', async (t) => {
+  const { world, first, insert } = await prepare()
+  world.latencyMs = () => 25
+  void world.keepInserting(first, () => 20)
+  const next = await world.deploy()
+  await insert(next)
+  const pauseMs = Math.round(world.nowMs - (first.acknowledged.at(-1)?.timeMs ?? 0))
+  t.diagnostic(`${pauseMs} ms of virtual time`)
+  assert(pauseMs < 3_000)
+})
