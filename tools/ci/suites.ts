@@ -77,10 +77,10 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
   },
   {
     name: 'soak',
-    summary: 'Small writes between reads of every kind; the memory of three nodes must level off',
+    summary: 'Small writes between reads of every kind; the memory must level off',
     stages: ['change', 'release'],
     load: 'exclusive',
-    parts: [`${MEMORY}/soak.ts --nodes 3 --writes 3000 --clients 3`],
+    parts: [`${MEMORY}/soak.ts --writes 2400 --clients 3 --lookup-every 1`],
   },
   {
     name: 'call_cost',

@@ -3,8 +3,9 @@
  * intervals. The data has a fixed size, so the memory must level off: after a garbage collection, no thread or process may stay much
  * above its peak of the first half throughout the last third. That allows for the Raft log, which grows until it is compacted.
  *
- *   node test/faults/memory-limit/soak.ts [--nodes 1] [--writes 200000] [--clients 16] [--program MAIN_JS]
+ *   node test/faults/memory-limit/soak.ts [--nodes 1] [--writes 200000] [--clients 16] [--lookup-every 5] [--program MAIN_JS]
  *
+ * One round in `--lookup-every` looks up 150 members of a set, which is slow. The others read a string instead.
  * `--program` runs the nodes from another checkout.
  */
 import assert from 'node:assert/strict'
@@ -26,7 +27,7 @@ const DIMENSION = 64
 const PAGE_BYTES = 20_000
 const HANG_TIMEOUT_MS = 300_000
 /** Allows for compiled code, for the allocator, and for a run that ends before the log's first compaction. */
-const GROWTH_MIB_MAX = { heap: 8, buffers: 4, RSS: 48 } as const
+const GROWTH_MIB_MAX = { heap: 8, buffers: 2, RSS: 48 } as const
 const URLS = Array.from({ length: 150 }, (_, at) => `https://example.com/${'articles/'.repeat(20)}${at}`)
 const SCRIPT = "return {redis.call('GET', KEYS[1]), ARGV[1]}"
 const PROBE = new URL('../../../bench/probes/memory-probe.ts', import.meta.url).href
@@ -39,6 +40,7 @@ const { values } = parseArgs({
     nodes: { type: 'string', default: '1' },
     writes: { type: 'string', default: '200000' },
     clients: { type: 'string', default: '16' },
+    'lookup-every': { type: 'string', default: '5' },
     program: { type: 'string' },
   },
 })
@@ -95,7 +97,7 @@ async function createData(db: Database): Promise<string> {
 
 async function readEveryKind(db: Database, round: number, jobId: string): Promise<void> {
   const [table, id] = [db.tables.get('rows'), round % ROWS]
-  const isLookup = round % 5 === 0
+  const isLookup = round % Number(values['lookup-every']) === 0
   const [keys, script, rows, hits, job] = await Promise.all([
     isLookup ? db.keys.command('SMISMEMBER', 'seen', ...URLS) : db.keys.get('page'),
     db.keys.command('EVAL_RO', SCRIPT, 1, 'counter', URLS[0] as string),
