@@ -119,20 +119,7 @@ export class NodeContext {
       () => this.upgrade.v1MaxValueBytes,
     )
     this.peerAccess = wirePeerAccess(this)
-    this.transport = new Transport(
-      { ...world, credentials: this.peerAccess },
-      this.transportIdentity({ host: options.advertiseHost, port: 0 }),
-      {
-        onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
-        onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
-        onPeerClosed: (peer) => this.host?.onPeerClosed(peer),
-        onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
-        onUnreachable: (peer) => this.host?.onUnreachable(peer),
-        onReceiving: (peer) => this.host?.onReceiving(peer),
-        onAllocated: (bytes) => this.workingMemory.charge(bytes),
-        onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
-      },
-    )
+    this.transport = this.#wireTransport()
     this.fence = this.#wireFence()
     this.configuration = { password: utf8ToBytes(options.password ?? '') }
     this.access = wireAccess(this)
@@ -170,6 +157,24 @@ export class NodeContext {
       groupHere: (group) => this.groupHere(group),
       replicasOf: (group) => this.cluster.replicasOf(group),
     })
+  }
+
+  #wireTransport(): Transport {
+    const { world, options } = this
+    return new Transport(
+      { ...world, credentials: this.peerAccess },
+      this.transportIdentity({ host: options.advertiseHost, port: 0 }),
+      {
+        onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
+        onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
+        onPeerClosed: (peer) => this.host?.onPeerClosed(peer),
+        onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
+        onUnreachable: (peer) => this.host?.onUnreachable(peer),
+        onReceiving: (peer) => this.host?.onReceiving(peer),
+        onAllocated: (bytes) => this.workingMemory.charge(bytes),
+        onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
+      },
+    )
   }
 
   #wireFence(): FenceKeeper {
