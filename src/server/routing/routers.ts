@@ -83,10 +83,7 @@ export class Routers {
     }
     const clusterForwarder = new Forwarder({ clock, transport, localGroup, ...ofCluster })
     const pending = new PendingWrites()
-    // A leader logs the cluster version that it knows before a command. Below the minimum, it must therefore accept no data
-    // command from a gateway, which expects the results of a later version.
-    const servingGroup: RoutersOptions['localGroup'] = (group) =>
-      clusterVersion() < CLUSTER_VERSION_MIN ? null : localGroup(group)
+    const servingGroup = servingReplicas(options)
     const keysForwarder = new Forwarder({ clock, transport, localGroup: servingGroup, pending, ...ofKeys })
     const sending = { clock, transport, self, incarnation, localGroup, answerTimeoutMs: attemptTimeoutMs }
     this.#clusterProposals = new ProposalSender({ ...sending, ...ofCluster })
@@ -159,6 +156,14 @@ function usableReplicas({ localGroup, isMovingAway }: RoutersOptions): RoutersOp
     const group = localGroup(id)
     return group !== null && !group.isLeader && isMovingAway(id) ? null : group
   }
+}
+
+/**
+ * Hides every replica below `CLUSTER_VERSION_MIN`. A leader logs the cluster version that it knows before a command, so until
+ * then it must accept no data command from a gateway, which expects the results of a later version.
+ */
+function servingReplicas({ localGroup, clusterVersion }: RoutersOptions): RoutersOptions['localGroup'] {
+  return (id) => (clusterVersion() < CLUSTER_VERSION_MIN ? null : localGroup(id))
 }
 
 /** The group no longer accepts this session's commands (kv/sessions/session.ts). */
