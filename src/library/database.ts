@@ -22,6 +22,8 @@ import { createTemporaryDirectory, removeAbandonedDirectories } from './temporar
 import { CLOSED, type Transport } from './transport.ts'
 
 const TEMPORARY = ':memory:'
+/** The standalone server of Next.js changes to this directory, so a relative `dataDir` lies inside the build output. */
+const NEXT_OUTPUT = /[\\/]\.next[\\/]standalone([\\/]|$)/
 
 type Handle = { readonly onLog: (entry: LogEntry) => void }
 
@@ -60,6 +62,10 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
   if (typeof shared !== 'boolean') throw invalidArgument('shared must be a boolean')
   const isTemporary = options.dataDir === TEMPORARY
   const directory = absolutePathOf(isTemporary ? createTemporaryDirectory() : options.dataDir)
+  if (!isTemporary && NEXT_OUTPUT.test(directory))
+    throw invalidArgument(
+      `dataDir is ${directory}, which next build deletes; pass an absolute path outside .next, and move any data there`,
+    )
   const nodeOptions = {
     ...given,
     dataDir: directory,
