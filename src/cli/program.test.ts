@@ -57,7 +57,39 @@ test('a repeated flag warns only if it loses a value', async (t) => {
       /(?<=warning: ).*(?= is repeated)/g,
     )
   assert.equal(await warned('--table=c --ignore a --ignore b --rename a=x --rename b=y'), null)
-  assert.deepEqual(await warned('--table=d --table=e --rename a=x --rename a=y'), ['--table', '--rename a'])
+  assert.deepEqual(await warned('--database=d --database=e --rename a=x --rename a=y'), [
+    '--database',
+    '--rename a',
+  ])
+})
+
+test('a second table, pattern or job is refused where a command takes one', async (t) => {
+  const missing = `${await temporaryFile(t, '')}.missing`
+  for (const [line, flag] of [
+    ['backup restore --table a --table b', '--table'],
+    ['import redis --match a* --match b* --from none', '--match'],
+    ['queues retry mail --id 1 --id 2', '--id'],
+  ] as const) {
+    const { code, err } = await run(...line.split(' '), '--config', missing)
+    assert.equal(code, 1)
+    assert.match(err, new RegExp(`${flag} takes one value here; run the command once for each`))
+  }
+  const { err } = await run(
+    'export',
+    'sqlite',
+    `${missing}.db`,
+    '--table=a',
+    '--table=b',
+    '--config',
+    missing,
+  )
+  assert.match(err, /configuration file/)
+})
+
+test('config check refuses a placeholder in data-dir, as a start does', async (t) => {
+  const { code, err } = await run('config', 'check', await temporaryFile(t, 'data-dir: $STATE/holdfast'))
+  assert.notEqual(code, 0)
+  assert.match(err, /option data-dir: the path contains the placeholder/)
 })
 
 test('help, -h and --help print the same text for every command and subcommand', async () => {

@@ -21,7 +21,7 @@ import { addExportCommand } from './commands/export.ts'
 import { addImportCommand } from './commands/import.ts'
 import { addLogDumpCommand } from './commands/log-dump.ts'
 import { addQuarantineCommand } from './commands/quarantine.ts'
-import { watchRepeatedFlags } from './commands/repeated-flags.ts'
+import { refuseRepeatedSelection, watchRepeatedFlags } from './commands/repeated-flags.ts'
 import { addResumeCommand } from './commands/resume.ts'
 import { addSnapshotCommand } from './commands/snapshot.ts'
 import { addStartCommand } from './commands/start.ts'
@@ -87,15 +87,15 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   for (const command of program.commands)
     command.copyInheritedSettings(program).helpOption('-h, --help', 'print this help')
   // A node writes these warnings to its log, which may be JSON.
-  for (const command of program.commands)
-    if (command.name() !== 'start') warnOfRepeatedFlags(command, context)
+  for (const command of program.commands) if (command.name() !== 'start') checkRepeatedFlags(command, context)
   return program
 }
 
-function warnOfRepeatedFlags(command: Command, context: CommandContext): void {
+function checkRepeatedFlags(command: Command, context: CommandContext): void {
+  refuseRepeatedSelection(command)
   const warnings = watchRepeatedFlags(command)
   command.hook('preAction', () => {
     for (const warning of warnings) context.writeError(`warning: ${warning}\n`)
   })
-  for (const subcommand of command.commands) warnOfRepeatedFlags(subcommand, context)
+  for (const subcommand of command.commands) checkRepeatedFlags(subcommand, context)
 }

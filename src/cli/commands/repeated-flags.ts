@@ -17,6 +17,22 @@ export function watchRepeatedFlags(command: Command): ReadonlySet<string> {
   return warnings
 }
 
+/** Flags that select what a command copies or changes. A user who repeats one expects the command to cover every value. */
+const SELECTING_FLAGS = new Set(['table', 'match', 'id'])
+
+/** Fails the command at the second value of a selecting flag that is not `repeatable`. */
+export function refuseRepeatedSelection(command: Command): void {
+  for (const option of command.options) {
+    if (!SELECTING_FLAGS.has(option.name()) || Array.isArray(option.defaultValue)) continue
+    let first: string | undefined
+    command.on(`option:${option.name()}`, (value: string) => {
+      first ??= value
+      if (value !== first)
+        command.error(`error: --${option.name()} takes one value here; run the command once for each`)
+    })
+  }
+}
+
 /** Adds `--filter`. The action receives one expression that requires all of them. */
 export function withFilterFlag(
   command: Command,

@@ -3,7 +3,7 @@ import { statSync } from 'node:fs'
 import { PeerCertificates } from '../../env-node/network/peer-certificates.ts'
 import { parseRootBundle, readPemFile } from '../../env-node/network/pem-files.ts'
 import { ClientCertificates } from '../tls/client-certificates.ts'
-import { loadBackupKey, loadPassword } from './load-options.ts'
+import { findUnexpandedDataDirectory, loadBackupKey, loadPassword } from './load-options.ts'
 import type { OptionProblem } from './option-problem.ts'
 import { OPTION_NAMES, type OptionName, specOf } from './option-table.ts'
 import { findValueWarnings } from './option-warnings.ts'
@@ -13,7 +13,7 @@ import { storeKind } from './value-kinds.ts'
 
 export async function checkFiles(resolved: ResolvedOptions): Promise<Omit<Resolution, 'resolved'>> {
   const { values } = resolved
-  const problems: OptionProblem[] = []
+  const problems = [...findUnexpandedDataDirectory(resolved)]
   const warnings: OptionProblem[] = []
   const check = async (name: OptionName, findings: OptionProblem[], run: () => unknown): Promise<void> => {
     try {

@@ -91,6 +91,14 @@ describe('loading options', () => {
       assert.equal((await load(`password: ${text}`)).values.password, text)
   })
 
+  test('a placeholder in data-dir is an error, unless that directory exists', async () => {
+    for (const path of [`\${DATA_DIR}`, '$STATE/holdfast', '/srv/$(NODE)', '{{ path }}'])
+      await assert.rejects(load(`data-dir: "${path}"`), /option data-dir: .*set HOLDFAST_DATA_DIR/, path)
+    assert.equal((await load('data-dir: ./a$b')).values['data-dir'], './a$b')
+    mkdirSync('$KEPT')
+    assert.match((await load('data-dir: $KEPT')).warnings, /used literally/)
+  })
+
   test('an empty or misspelled variable of a secret is an error, unless the secret is set or waived', async () => {
     for (const [variable, value, secret] of [
       ['HOLDFAST_PASSWORD', '', 'password'],

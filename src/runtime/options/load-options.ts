@@ -1,11 +1,13 @@
 /** Loads the files that options refer to: the configuration file, the password file and the backup key file. */
 
+import { existsSync } from 'node:fs'
 import { storageError } from '../../base/errors/errors.ts'
 import { BackupKey } from '../../storage/objects/backup-key.ts'
 import { CONFIG_FILE_BYTES_MAX, type ConfigFile, parseConfigFile } from './config-file.ts'
 import { expandHome } from './expand-home.ts'
-import { configurationError, describeProblem } from './option-problem.ts'
+import { configurationError, describeProblem, type OptionProblem } from './option-problem.ts'
 import { environmentVariable, OPTIONS, type OptionName } from './option-table.ts'
+import { describePlaceholder } from './option-warnings.ts'
 import type { OptionInputs } from './resolve-options.ts'
 import { resolveOptions } from './resolve-options.ts'
 import { type ResolvedOptions, sourceOf } from './resolved-options.ts'
@@ -20,8 +22,26 @@ export async function loadOptions(
 ): Promise<ResolvedOptions> {
   const { resolved, problems, warnings } = resolveOptions(await readOptionInputs(flags, context.environment))
   for (const warning of warnings) context.writeError(`holdfast: warning: ${describeProblem(warning)}\n`)
-  if (problems.length > 0) throw configurationError(problems)
+  const all = [...problems, ...findUnexpandedDataDirectory(resolved)]
+  if (all.length > 0) throw configurationError(all)
   return resolved
+}
+
+/**
+ * With an unexpanded variable in `data-dir`, the node would start empty, outside the volume that the operator meant. A directory
+ * that already has such a name still opens.
+ */
+export function findUnexpandedDataDirectory(resolved: ResolvedOptions): readonly OptionProblem[] {
+  const path = resolved.values['data-dir']
+  const placeholder = describePlaceholder(path, false)
+  if (placeholder === null || existsSync(path)) return []
+  return [
+    {
+      where: sourceOf(resolved, 'data-dir'),
+      message: `option data-dir: the path contains ${placeholder}, and Holdfast does not expand variables`,
+      allowed: 'write the path itself, or set HOLDFAST_DATA_DIR to it',
+    },
+  ]
 }
 
 /** Reads the configuration file that the flags or the environment name, if any. */

@@ -40,7 +40,7 @@ export function findValueWarnings(name: OptionName, text: string, where: string)
   return []
 }
 
-function describePlaceholder(text: string, isSecret: boolean): string | null {
+export function describePlaceholder(text: string, isSecret: boolean): string | null {
   const name = /\$[{(]([A-Za-z_]\w*)(:?[-?=][^})]*)?[})]/.exec(text)?.[1]
   if (name !== undefined) return `a reference to the variable ${name}`
   const bare = /^\$[A-Z_][A-Z\d_]*(?=\/|$)|^%[A-Z_]+%|\{\{.*\}\}/.exec(text)?.[0]

@@ -16,7 +16,7 @@ Set an option as a flag (\`--redis-port 6379\`), an environment variable (\`HOLD
 (\`redis-port: 6379\`) in the YAML file named by \`--config\` or \`HOLDFAST_CONFIG\`. Flags override the environment, which
 overrides the file. \`password\` and \`password-file\` count as one setting for this purpose, as do \`backup-key\` and
 \`backup-key-file\`. An invalid value is an error even if it is overridden. Empty variables and Kubernetes service links
-(\`HOLDFAST_PEER_PORT=tcp://…\`) are ignored.
+(\`HOLDFAST_PEER_PORT=tcp://…\`) are ignored, but an empty variable of a secret is [an error](../operations/security.md#a-missing-secret).
 
 \`\`\`yaml
 # holdfast.yaml
@@ -41,7 +41,8 @@ For a three-node cluster, see [Deployment](../operations/first-cluster.md).
 | List | \`n1,n2\`, \`[n1, n2]\` | \`join: []\` is the same as omitting \`join\`. |
 | Path | \`./data\`, \`~/data\` | Relative to the working directory. \`~\` is expanded unless the literal path already holds data. |
 
-References such as \`\${NAME}\` are not expanded and cause a warning. Configuration, password and key files may be UTF-8 or
+References such as \`\${NAME}\` are not expanded. They are an error in \`password\` and in a \`data-dir\` that does not exist, and
+otherwise cause a warning. Configuration, password and key files may be UTF-8 or
 UTF-16 with a byte order mark, and may have any line ending.
 `
 
