@@ -189,6 +189,10 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
   close(): Promise<void>
 }
 
+/** Not a handle, so the compiler prints this text at its first use. */
+type DatesNeedSchema =
+  "A table without a schema returns a Date as a string. Declare the field as 'date' in a schema, or as a string in the row type."
+
 type UntypedOptions = CollectionOptions & { readonly schema?: undefined }
 // `typeof create<O>` checks O against every overload, so the sharded ones constrain their parameter instead of O. With `string`
 // here, inference would remove the identical member of ShardedOptions from O.
@@ -217,8 +221,8 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
     name: string,
     options: O & KnownConstraints<O>,
   ): Promise<TypedCollection<O>>
-  /** @deprecated A Date in `R` is returned as a string. Declare the field as `'date'` in `schema`, or as a string in `R`. */
-  create<R extends object = Row>(name: string, options: UntypedOptions & IfDates<R>): Promise<Collection<R>>
+  /** Refuses a Date in `R`, which would be returned as a string. The result is the compiler's message. */
+  create<R extends object = Row>(name: string, options: UntypedOptions & IfDates<R>): Promise<DatesNeedSchema>
   /**
    * Creates, indexes and loads a collection whose rows can have any further JSON fields; `R` is not checked against them.
    * Returns the existing collection if it has the same options.
@@ -269,8 +273,8 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
    * const events = db.tables.get('events', { schema: { at: 'date' } })
    */
   get<const O extends TableOptions>(name: string, options: O): TypedCollection<O>
-  /** @deprecated A Date in `R` is returned as a string. Declare the field as `'date'` in `schema`, or as a string in `R`. */
-  get<R extends object = Row>(name: string & IfDates<R>): Collection<R>
+  /** Refuses a Date in `R`, which would be returned as a string. The result is the compiler's message. */
+  get<R extends object = Row>(name: string & IfDates<R>): DatesNeedSchema
   /**
    * A handle on a collection or alias, including one that a Milvus client created. Each call resolves the name.
    *

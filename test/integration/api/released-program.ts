@@ -60,8 +60,10 @@ export async function runReleasedProgram(db: Database): Promise<void> {
   const widened: Collection = db.tables.get<{ id: number; title: string }>('released')
   const [named] = ['released'].map((name) => db.tables.get<Note>(name))
   assert.deepEqual<Note[] | undefined>(await named?.get(ids), [{ id: 1, vector: [1, 2], title: 'one' }])
+  // @ts-expect-error A Date in the row type would be returned as a string.
   const dated: Collection<Dated> = await db.tables.create<Dated>('released', options)
   await dated.insert([{ id: 3, vector: [0, 0], at: new Date(0) }])
+  // @ts-expect-error The same holds for a handle on an existing table.
   const events: Dated[] = await db.tables.get<Dated>('released').get([3])
   assert.deepEqual(
     events.map(({ at }) => new Date(at)),
