@@ -103,11 +103,26 @@ test('a write that a frozen instance had accepted is not acknowledged after the 
   const clock = first.node.clock ?? assert.fail()
   const session = first.node.running?.openKeySession() ?? assert.fail()
   const reply = session.execute(internalCommand(['set', 'late', '1']))
+  // The write enters the log in this time, but the disk has not synced it.
+  await world.cluster.run(0.01)
   clock.freeze()
-  await world.deploy()
+  // Thaw before the write's deadline, which would fail it anyway.
+  const next = world.start()
+  await world.until('the takeover', () => next.takeover !== null)
   clock.thaw()
   assert.notEqual(await world.settle(reply), 'ok')
   assert.match(JSON.stringify(await reply), /unknown|taken over/i)
+})
+
+test('a write is not acknowledged if the lease ends while the write commits', async () => {
+  const { world, first } = await prepare()
+  world.onCall = unreachable
+  await world.cluster.run(100)
+  const reply = first.node.running?.openKeySession().execute(internalCommand(['set', 'late', '1']))
+  await world.cluster.run(0.01)
+  // After a suspension of the host, only the wall clock has advanced.
+  first.node.clock?.jump(LEASE_MS)
+  assert.match(JSON.stringify(await world.settle(reply ?? assert.fail())), /outcomeUnknown/)
 })
 
 test('an upload that arrives after the takeover is rejected', async () => {

@@ -39,8 +39,8 @@ const BUGS: readonly Bug[] = [
   ],
   [
     'reply-without-lease',
-    'a frozen instance acknowledges nothing after a takeover',
-    handover('a write that a frozen instance had accepted'),
+    'an instance acknowledges a write only under a current lease',
+    handover('a write is not acknowledged if the lease ends'),
     edit(
       'src/replica/write/proposer.ts',
       'if (gate === null) responder.reply(reply)',

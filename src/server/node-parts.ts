@@ -508,8 +508,10 @@ export class NodeParts implements RunningNode {
     this.#state = 'draining'
     const drained = await Promise.allSettled([this.#handOverAndDrain(), otherPorts])
     const stored = await Promise.allSettled([storeLastWrites(this.#node)])
-    await this.close()
-    for (const result of [...stored, ...drained]) if (result.status === 'rejected') throw result.reason
+    // A failure to close must not hide that writes were lost.
+    const closed = await Promise.allSettled([this.close()])
+    for (const result of [...stored, ...closed, ...drained])
+      if (result.status === 'rejected') throw result.reason
   }
 
   async #handOverAndDrain(): Promise<void> {

@@ -368,6 +368,8 @@ test('after the directory was deleted, close() stores the last writes or rejects
   const writeAndDelete = async (item: string, ...others: readonly string[]) => {
     const dataDir = volume()
     const db = await start({}, { dataDir })
+    // The archiver's first round must not include the write.
+    await db.backup({})
     const length = await db.keys.command('RPUSH', 'list', item)
     for (const directory of [...others, dataDir]) await rm(directory, { recursive: true })
     await until(async () => (await db.health()).problems.some(({ code }) => code === 'dataDirectoryLost'))
@@ -384,9 +386,8 @@ test('no node joins an instance', OPTIONS, async (t) => {
   const data = volume()
   await startNodeProcess(t, data, flags)
   const join = `--join=127.0.0.1:${(await readEndpointsJson(data)).peer.port}`
-  await startHoldfast(t, ['start', '--data-dir', volume(), ...ANY_PORTS, join]).waitForOutput(
-    /only member of its cluster/,
-  )
+  const { err } = await runHoldfast(t, ['start', '--data-dir', volume(), ...ANY_PORTS, join])
+  assert.match(err, /joinRefused.*only member of its cluster/)
 })
 
 test('the option needs backup-to, and a single node', async (t) => {
