@@ -14,6 +14,8 @@ export type Declaration = {
   readonly fields: readonly SchemaField[]
   /** The names of `fields`, and `id`, `vector` and `text` if the table has them. */
   readonly names: readonly string[]
+  /** Whether the handle declares `id: 'auto'`. */
+  readonly hasAutoId?: boolean
   readonly shardBy?: string | undefined
   readonly unique?: readonly DeclaredUnique[] | undefined
   readonly expiryField?: string | undefined
@@ -71,6 +73,7 @@ export function declarationOf(options: HandleOptions | undefined): Declaration {
   return {
     fields,
     names,
+    hasAutoId: options.id === 'auto',
     shardBy: options.shardBy,
     expiryField: options.expiryField ?? undefined,
     unique: declaredUnique(options, fields),

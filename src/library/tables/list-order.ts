@@ -42,7 +42,7 @@ function keyNamesOf(
     // A key of a sharded table has two fields, but the application may pass a whole row as one.
     return Object.keys(first).length === 2 ? Object.keys(first) : null
   }
-  if (declaration !== UNTYPED) return ['id']
+  if (declaration !== UNTYPED && Object.hasOwn(rows[0] as Row, 'id')) return ['id']
   // A Milvus client may have given the primary key any name, but each row has a listed value in it.
   const listed = new Set(ids.map(textOf))
   const [name, ...others] = Object.keys(rows[0] as Row).filter((field) =>

@@ -80,16 +80,16 @@ function insertOf(
   given: readonly object[],
   options: unknown,
 ): RowChange {
-  const { rules, strictFields } = declaration
+  const { rules, hasAutoId = false } = declaration
   const rows = converted(
     rules === null || !Array.isArray(given)
       ? given
       : given.map((row, at) => rules.apply('Insert', row, `row ${at}`)),
   )
   const own = optionsOf(options)
-  // Without the option, a node replaces the row with the same key. An ID that the node generates is never taken, but only
-  // a handle with a schema knows that `id` is the key.
-  const isGenerated = strictFields !== null && rows.every(({ id }) => id === undefined)
+  // Without the option, a node replaces the row with the same key. An ID that the node generates is never taken. Rows without
+  // `id` do not prove that it generates one, because the table's key may have another name.
+  const isGenerated = hasAutoId && rows.every(({ id }) => id === undefined)
   const checked = isGenerated || own.onConflict !== undefined ? own : { ...own, onConflict: 'error' as const }
   // Send the names of the required fields only if a row lacks one. The node needs them for nothing else.
   return ['Insert', name, rows, rows.every((row) => hasValues(row, required)) ? [] : required, checked]

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { HoldfastError, open } from '../../../src/index.ts'
+import { type Collection, HoldfastError, open } from '../../../src/index.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'holdfast-library-'))
 const dataDir = join(root, 'data')
@@ -219,6 +219,29 @@ test('every field type of a collection that a Milvus client created round-trips'
   assert.deepEqual(data, [{ id: '2', fArray: [1, 2] }])
   await assert.rejects(typed.insert([{ id: 3, typo: 1 }]), /no field 'typo'/)
   await assert.rejects(typed.search(values.FloatVector), /vectorField must be one of/)
+})
+
+test('a handle with a schema checks and orders a primary key of another name', async (t) => {
+  const client = new MilvusClient({
+    address: `127.0.0.1:${db.endpoints.milvus?.port}`,
+    token: 'root:library-test',
+  })
+  t.after(() => client.closeConnection())
+  await client.createCollection({
+    collection_name: 'articles',
+    fields: [
+      { name: 'sku', data_type: DataType.Int64, is_primary_key: true },
+      { name: 'stock', data_type: DataType.Int64 },
+      { name: 'vector', data_type: DataType.FloatVector, dim: 2, nullable: true },
+    ],
+    index_params: [{ field_name: 'vector', index_type: 'AUTOINDEX', metric_type: 'L2' }],
+  })
+  const schema = { sku: 'integer', stock: 'integer' } as const
+  const articles = tables.get('articles', { schema }) as unknown as Collection
+  const rows = [3, 1].map((sku) => ({ sku, stock: 10 * sku }))
+  await articles.insert(rows)
+  await assert.rejects(articles.insert([{ sku: 1, stock: 0 }]), { code: 'uniqueViolation' })
+  assert.deepEqual(await articles.get([3, 1]), rows)
 })
 
 test('update() keeps rows in their partitions and shards, and sets and clears a nullable vector', async (t) => {
