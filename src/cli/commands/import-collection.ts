@@ -186,7 +186,7 @@ function withFileFlags(command: Command): Command {
     )
     .option(
       '--time-zone <ZONE>',
-      'time zone of the times in text that have no UTC offset, such as UTC or America/New_York',
+      'time zone of the times that have no UTC offset, such as UTC or America/New_York',
     )
     .addOption(pairs('--rename <COLUMN=FIELD>', 'store a column in a field of another name; repeatable'))
     .addOption(repeatable('--ignore <COLUMN>', 'do not import a column; repeatable', 'none'))

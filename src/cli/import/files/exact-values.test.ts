@@ -10,6 +10,7 @@ import {
   makeVector,
   Table,
   TimeMillisecond,
+  TimestampMillisecond,
   tableToIPC,
   Utf8,
   vectorFromArray,
@@ -333,4 +334,24 @@ test('a time without an offset needs --time-zone, and a day is midnight UTC in e
     for (const zone of [undefined, 'America/New_York'])
       assert.equal(await at(cell, zone), '2024-01-31T00:00:00Z')
   await assert.rejects(at('2024-01-31', 'BST'), /not the name of a time zone/)
+})
+
+test('a timestamp column without a zone needs --time-zone in Parquet and Arrow', async () => {
+  const noonMs = Date.UTC(2024, 0, 31, 12)
+  const filesOf = (isAdjustedToUTC: boolean): [string, Uint8Array][] => {
+    const type = { type: 'INT64', logical_type: { type: 'TIMESTAMP', unit: 'NANOS', isAdjustedToUTC } }
+    const x = vectorFromArray([noonMs], new TimestampMillisecond(isAdjustedToUTC ? 'Asia/Tokyo' : null))
+    return [
+      ['t.parquet', parquet(type, [BigInt(noonMs) * 1_000_000n + 1n])],
+      ['t.arrow', tableToIPC(new Table({ x }))],
+    ]
+  }
+  const timeZone = 'America/New_York'
+  for (const file of filesOf(false)) {
+    await assert.rejects(read(...file), /has no UTC offset; pass --time-zone/)
+    assert.deepEqual(valuesOf(await read(...file, { timeZone })), ['2024-01-31T17:00:00Z'])
+  }
+  for (const file of filesOf(true))
+    for (const options of [{}, { timeZone }])
+      assert.match(String(valuesOf(await read(...file, options))), /^2024-01-31T12:00:00(\.0+1)?Z$/)
 })

@@ -31,6 +31,7 @@ import {
   textOrBytes,
   timestampText,
   unsupportedColumn,
+  wallClockText,
   withPandasIndex,
 } from './typed-values.ts'
 
@@ -183,7 +184,8 @@ function presentValueReader(data: Data): ValueAt {
   const vector = new Vector([data])
   if (ArrowType.isTimestamp(type)) {
     const values = data.values as BigInt64Array
-    return (row) => timestampText((values[row] as bigint) * (NANOSECONDS[type.unit] as bigint))
+    const format = type.timezone ? timestampText : wallClockText
+    return (row) => format((values[row] as bigint) * (NANOSECONDS[type.unit] as bigint))
   }
   if (ArrowType.isDate(type)) return (row) => timestampText(BigInt(Number(vector.get(row))) * 1_000_000n)
   if (ArrowType.isDecimal(type)) return (row) => scaledDecimal(BigInt(String(vector.get(row))), type.scale)

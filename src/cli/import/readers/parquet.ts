@@ -31,6 +31,7 @@ import {
   textOrBytes,
   timestampText,
   unsupportedColumn,
+  wallClockText,
   withPandasIndex,
 } from './typed-values.ts'
 
@@ -48,13 +49,12 @@ const COMPRESSORS: Compressors = {
 /** Replaces the default parsers, which round timestamps to milliseconds and large JSON integers to doubles. */
 const PARSERS: ParquetParsers = {
   ...DEFAULT_PARSERS,
-  timestampFromMilliseconds: (value) => timestampText(value * 1_000_000n),
-  timestampFromMicroseconds: (value) => timestampText(value * 1_000n),
-  timestampFromNanoseconds: timestampText,
+  ...timestampParsers(timestampText),
   dateFromDays: (days) => timestampText(BigInt(days) * 86_400_000_000_000n),
   stringFromBytes: (bytes) => bytes && textOrBytes(bytes),
   jsonFromBytes: (bytes) => bytes && textOrBytes(bytes),
 }
+const WALL_CLOCK_PARSERS: ParquetParsers = { ...PARSERS, ...timestampParsers(wallClockText) }
 
 const PHYSICAL_TYPES: Readonly<Record<string, DataType>> = {
   BOOLEAN: DataType.bool,
@@ -108,6 +108,14 @@ export async function openParquet(path: string): Promise<FileReader> {
     )
   } finally {
     await file.close()
+  }
+}
+
+function timestampParsers(format: (nanoseconds: bigint) => string): Partial<ParquetParsers> {
+  return {
+    timestampFromMilliseconds: (value) => format(value * 1_000_000n),
+    timestampFromMicroseconds: (value) => format(value * 1_000n),
+    timestampFromNanoseconds: format,
   }
 }
 
@@ -213,7 +221,13 @@ function columnReader(
     if (pathInSchema[0] !== node.element.name) return []
     const schemaPath = getSchemaPath(schema, pathInSchema)
     const { element } = schemaPath.at(-1) as SchemaTree
-    const options = { parsers: PARSERS, compressors: COMPRESSORS, utf8: false }
+    // The older timestamp types have no logical type, and are in UTC.
+    const isWallClock = element.logical_type?.type === 'TIMESTAMP' && !element.logical_type.isAdjustedToUTC
+    const options = {
+      parsers: isWallClock ? WALL_CLOCK_PARSERS : PARSERS,
+      compressors: COMPRESSORS,
+      utf8: false,
+    }
     const cursor = new LeafCursor(file, chunk, { pathInSchema, type, codec, element, schemaPath, ...options })
     return [{ name: pathInSchema.join('.'), cursor, isFlat: isFlatColumn(schemaPath) }]
   })

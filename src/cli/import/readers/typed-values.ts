@@ -19,6 +19,11 @@ export function timestampText(nanoseconds: bigint): string {
   return `${text.slice(0, 19)}.${text.slice(20, -1).padEnd(6, '0')}${String(rest).padStart(3, '0')}Z`
 }
 
+/** Formats the timestamp of a column without a zone. The text has no UTC offset, so the importer needs a zone to read it. */
+export function wallClockText(nanoseconds: bigint): string {
+  return timestampText(nanoseconds).replace(/Z$/, '')
+}
+
 /** Decodes UTF-8 as text. Other bytes are returned unchanged, so that the importer can report their column. */
 export function textOrBytes(bytes: Uint8Array): string | Uint8Array {
   return isUtf8(bytes) ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString() : bytes
