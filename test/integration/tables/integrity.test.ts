@@ -92,11 +92,13 @@ test('a constraint with options replaces a plain one without a gap, and schema c
     warnings.join('\n'),
     /dropIndex\(\) dropped nothing: 'replaced' indexes these fields with options/,
   )
+  await users.dropIndex('email', { ignoreCase: true })
+  assert.match(warnings.at(-1) ?? '', /dropped nothing: .* with other options, as email \{"ignoreCase"/)
   await assert.rejects(
     db.tables.alterField('replaced', 'deletedAt', { default: new Date(0) }),
     /unique constraint/,
   )
-  await users.dropIndex('email', { ...USERS.unique[0], fields: undefined, permanent: true } as never)
+  await users.dropIndex('email', { ignoreCase: true, where: { deletedAt: null }, permanent: true })
   await db.tables.create('replaced', USERS)
   assert.deepEqual(await users.listIndexes(), [])
 
@@ -326,13 +328,13 @@ test('an upsert cannot take the referenced value from a parent that it finds by 
   }
 })
 
-test('an update is checked if it gives a renamed field the name that the handle does not declare', async () => {
+test('an update is refused if it gives a renamed field the name that the handle does not declare', async () => {
   const { posts } = await createBlog('renamed')
   await posts.insert([{ id: 1, title: 'a', authorId: 1 }])
   await db.tables.renameField('renamed_posts', 'authorId', 'writerId')
-  await assert.rejects(posts.update([1], { writerId: 9 } as never), ORPHAN)
-  await assert.rejects(posts.update([1], { writerId: increment(8) } as never), ORPHAN)
-  assert.equal(await posts.update([1], { writerId: 2 } as never), 1)
+  for (const writerId of [9, increment(8)])
+    await assert.rejects(posts.update([1], { writerId } as never), /handle has no field 'writerId'/)
+  assert.equal(await posts.update([1], { authorId: 2 }), 1)
 })
 
 test('a checked write returns a renamed field once, under the name that the handle declares', async () => {

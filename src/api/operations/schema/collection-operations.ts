@@ -106,11 +106,11 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
     createIndex: (name, field) => createIndex(caller, name, field),
     createUnique: (name, field) => addConstraint(caller, name, field),
     retireIndex: (name, field) =>
-      caller.run('DropIndex', name, (call, target) =>
-        declaresOptions(field)
+      caller.run('DropIndex', name, async (call, target) => {
+        await (declaresOptions(field)
           ? removeUnique(call, target, field, 'retire')
-          : retireIndex(call, target, field),
-      ),
+          : retireIndex(call, target, field))
+      }),
     listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
     dropIndex: (name, field) =>
       caller.run('DropIndex', name, (call, target) =>

@@ -82,9 +82,15 @@ export async function dropScalarIndex(
     })
   if (unique !== undefined || hasIndex(collection, fields)) return undefined
   const ids = fieldsOfIndex(wanted).map(({ id }) => id)
-  const other = constraintsOf(collection).unique.find((rule) => rule.fields.join() === ids.join())
-  if (other !== undefined) return nameOfRule(collection.schema, other)
-  return 'field' in wanted ? undefined : reorderedIndex(collection, wanted)
+  return (
+    nameOfUniqueOn(collection, ids) ?? ('field' in wanted ? undefined : reorderedIndex(collection, wanted))
+  )
+}
+
+/** The name of a constraint on these fields, whatever its options. */
+export function nameOfUniqueOn(collection: Collection, fields: readonly number[]): string | undefined {
+  const rule = constraintsOf(collection).unique.find((one) => one.fields.join() === fields.join())
+  return rule && nameOfRule(collection.schema, rule)
 }
 
 function reorderedIndex(collection: Collection, { columns }: CompoundIndex): string | undefined {

@@ -25,7 +25,7 @@ import {
 } from '../../../server/collections/service/call.ts'
 import { addUnique, constrain } from '../../../server/collections/service/define-constraints.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
-import { fieldsOfIndex, namesDroppedField, parseIndex } from './scalar-indexes.ts'
+import { fieldsOfIndex, nameOfUniqueOn, namesDroppedField, parseIndex } from './scalar-indexes.ts'
 
 /** Separates the fields, as `parseIndex` takes them, from the options. */
 function partsOfUnique(given: unknown): {
@@ -96,17 +96,22 @@ export function requireCoverage(schema: Schema, rule: UniqueRule): void {
     )
 }
 
-/** `retire` writes the constraint's tombstone, and `drop` removes the constraint. Neither has an effect if it does not exist. */
+/**
+ * `retire` writes the constraint's tombstone, and `drop` removes the constraint. If it does not exist, neither has an effect, and
+ * the result is the name of a constraint that has its fields and other options.
+ */
 export async function removeUnique(
   call: Call,
   target: OfCollection,
   given: unknown,
   step: 'retire' | 'drop',
-): Promise<undefined> {
+): Promise<string | undefined> {
   const collection = await describedCollection(call, target)
-  if (readsDroppedField(collection, given)) return
-  const found = uniqueOn(collection, parseUnique(collection.schema, given))
-  if (found === undefined) return
+  if (readsDroppedField(collection, given)) return undefined
+  const wanted = parseUnique(collection.schema, given)
+  const found = uniqueOn(collection, wanted)
+  if (found === undefined) return nameOfUniqueOn(collection, wanted.fields)
   if (step === 'drop') await constrain(call, collection, { kind: 'drop', id: found.id })
   else await alterSchema(call, collection, { kind: 'removeIndex', index: tombstoneOfRule(collection, found) })
+  return undefined
 }
