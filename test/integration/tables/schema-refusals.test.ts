@@ -227,3 +227,36 @@ for (const [from, to] of [
     )
     await assert.rejects(report, { code: 'transactionExpired', message: /^[^#]+$/ })
   })
+
+test('writes by name get the rules of a rebuild only once it has succeeded', async () => {
+  await tables.create('states', { schema: { state: 'string' }, validate: { state: ['old'] } })
+  const named = tables.get('states')
+  const next = {
+    schema: { state: 'string', rank: 'integer' },
+    defaults: { rank: () => 1 },
+    validate: { state: ['new'] },
+  } as const
+  await named.insert([{ id: 1, state: 'old' }])
+  await assert.rejects(
+    tables.rebuild('states', next, () => assert.fail('no value'), { key: 'rank' }),
+    /no value/,
+  )
+  await named.insert([{ id: 2, state: 'old' }])
+  await assert.rejects(named.update([2], { state: 'new' }), /is invalid/)
+  await tables.rebuild('states', next, () => ({ state: 'new' as const }), { key: 'rank' })
+  await assert.rejects(named.update([2], { state: 'old' }), /is invalid/)
+})
+
+test('an upsert that cannot keep a generated value names the calls that work', async () => {
+  await tables.create('loose', { dimension: 2 })
+  const loose = tables.get('loose', {
+    dimension: 2,
+    schema: { made: 'integer' },
+    defaults: { made: () => 1 },
+  })
+  const row = { id: 1, vector: [1, 0] }
+  await assert.rejects(loose.upsert([row]), /give the field a value, or insert with onConflict: 'replace'/)
+  await loose.upsert([{ ...row, made: 2 }])
+  await loose.insert([row], { onConflict: 'replace' })
+  assert.deepEqual(await loose.get([1]), [{ ...row, made: 1 }])
+})

@@ -167,7 +167,7 @@ function assignedFields(schema: Schema, given: Names, generated: Names): number[
     if (!generated.includes(name)) assigned.add(field.id)
     else if (field.isDynamic)
       refuse(
-        `an upsert with by cannot keep the generated field '${name}', because the collection has no column for it`,
+        `an upsert cannot keep the generated field '${name}', because the collection has no column for it; give the field a value, or insert with onConflict: 'replace'`,
       )
   }
   return [...assigned]
