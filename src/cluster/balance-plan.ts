@@ -24,7 +24,7 @@ export type NodeView = {
   /** Null: the node has not reported, or its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
-  /** The node's disk is much slower than those of its peers. A node before release 0.10 does not report this. */
+  /** The node's disk is much slower than those of its peers. */
   readonly isDiskSlow?: boolean
 }
 

@@ -4,7 +4,7 @@ import { formatBytes, formatDuration, MISSING } from './format.ts'
 import type { DashboardState, RecoveryView } from './state.ts'
 import { badge, card, progressBar, table } from './widgets.ts'
 
-export function recoveriesCard({ recoveries = [] }: DashboardState): ComponentChildren {
+export function recoveriesCard({ recoveries }: DashboardState): ComponentChildren {
   if (recoveries.length === 0) return null
   return card(
     'Recoveries',

@@ -9,7 +9,7 @@ export type DashboardState = {
   /** The node runs inside an application, and can have no peers. */
   readonly isEmbedded: boolean
   readonly clusterId: string | null
-  readonly clusterVersion: number | null
+  readonly clusterVersion: number
   /** `unavailable`: some group has no known leader. */
   readonly health: 'healthy' | 'degraded' | 'unavailable'
   readonly problems: readonly Problem[]
@@ -19,8 +19,7 @@ export type DashboardState = {
   readonly moves: readonly MoveView[]
   readonly balancing: BalancingView | null
   readonly replicaMoves: readonly ReplicaMoveView[]
-  /** Absent before release 0.10: an open page can outlive a rollback of its node. */
-  readonly recoveries?: readonly RecoveryView[]
+  readonly recoveries: readonly RecoveryView[]
   /** Nodes and groups that are being added or removed. */
   readonly changes: readonly string[]
   readonly collections: Listing<CollectionView>
@@ -163,7 +162,6 @@ export type QueueView = {
   /** The key as the data browser displays it. */
   readonly name: string
   readonly db: number
-  /** A node of release 0.5 does not report these. */
   readonly limits?: string
   readonly paused?: boolean
   readonly schedules?: readonly ScheduleView[]

@@ -4,6 +4,7 @@ import { createSimClock } from '../../sim/world/clock.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
 import { NO_SNAPSHOTS } from '../../src/collections/snapshot/snapshot-state.ts'
@@ -28,6 +29,8 @@ export const LOCAL: LocalReplicaStatus = {
   applied: makeLogIndex(41),
   applyLag: 1,
   logEntries: 40,
+  stateBytes: 0,
+  commitStalledMs: 0,
   healthy: true,
   reason: null,
 }
@@ -63,6 +66,26 @@ export const STATUS: NodeStatus = {
   clusterId: '0'.repeat(32),
   nodeId: N1,
   uptimeMs: 61_000,
+  searchKernel: 'portable',
+  logsDebug: false,
+  eventLoopDelayMs: 0,
+  foreignPeers: [],
+  unreadyReplicas: [],
+  migrations: [],
+  replicaMoves: [],
+  recoveries: [],
+  copyRate: { bytesPerSecond: null, source: 'option' },
+  crossGroupCalls: 0,
+  clockOffsetMs: 0,
+  collections: { total: 0, loaded: 0 },
+  upgrade: {
+    clusterVersion: CLUSTER_VERSION_MAX,
+    supported: { min: CLUSTER_VERSION_MIN, max: CLUSTER_VERSION_MAX },
+    hold: null,
+    blockers: [],
+    maxValueBytes: 2 ** 26,
+  },
+  balancing: { state: 'balanced', detail: null, mode: 'full', unreachable: [] },
   nodes: [
     {
       id: N1,
@@ -72,6 +95,7 @@ export const STATUS: NodeStatus = {
       http: null,
       roles: ['control', 'data', 'gateway'],
       state: 'serving',
+      roundTrip: null,
     },
   ],
   moves: 0,
@@ -83,14 +107,18 @@ export const STATUS: NodeStatus = {
     reason: null,
     troubles: [],
     logBytes: 5,
+    logHistoryBytes: 0,
     freeBytes: 6,
+    availableBytes: 6,
     totalBytes: 7,
     freeInodes: 8,
     totalInodes: 9,
     syncs: 8,
+    syncLatency: null,
+    slowDisk: false,
     scrub: { part: null, bytes: 0, lastPassMs: null, found: 0, findings: [] },
   },
-  clients: { connections: 1, commands: 2, errors: 3, refusedConnections: 4 },
+  clients: { connections: 1, commands: 2, errors: 3, refusedConnections: 4, slowCallsPerMinute: 0 },
   alerts: [],
   backup: {
     proof: {

@@ -33,8 +33,8 @@ async function write(scenario: Scenario, node: SimNode, count: number): Promise<
 }
 
 /**
- * Returns the reasons why the node cannot be stopped. Also checks that statuses from an older release, which reports no
- * readiness, give the same number of reasons.
+ * Returns the reasons why the node cannot be stopped. Also checks that the other fields of the statuses give the same number
+ * of reasons without the nodes' readiness.
  */
 async function blockersOf({ cluster }: Scenario, { host }: SimNode): Promise<readonly string[]> {
   const round = (): NodeStatus[] => cluster.nodes.flatMap(({ running }) => running?.status() ?? [])
@@ -42,8 +42,8 @@ async function blockersOf({ cluster }: Scenario, { host }: SimNode): Promise<rea
   await cluster.run(250)
   const after = round()
   const blockers = findStopBlockers(makeNodeId(host), before, after)
-  const older = after.map(({ unreadyReplicas: _unknown, ...status }) => status)
-  assert.equal(findStopBlockers(makeNodeId(host), before, older).length, blockers.length)
+  const allReady = after.map((status) => ({ ...status, unreadyReplicas: [] }))
+  assert.equal(findStopBlockers(makeNodeId(host), before, allReady).length, blockers.length)
   return blockers.map(({ group, reason }) => `${group}: ${reason}`)
 }
 

@@ -102,10 +102,10 @@ export class Rehearsal {
       'become healthy and catch up',
       (status) =>
         status.storage.state === 'healthy' &&
-        status.storage.slowDisk !== true &&
+        !status.storage.slowDisk &&
         findNotReady(status).length === 0 &&
         status.groupsElsewhere.length === 0 &&
-        status.unreadyReplicas?.length === 0,
+        status.unreadyReplicas.length === 0,
     )
     this.note('healed', `${node.id} is healthy and has caught up`)
   }

@@ -34,12 +34,11 @@ export async function withAllGroups(status: NodeStatus, tls?: TlsSettings): Prom
   const others = newestOfGroups(peerGroups.filter(({ gid }) => missing.has(gid)))
   const groups = [...status.groups, ...others.map((group) => ({ ...group, local: null }))]
   const silent = status.groupsElsewhere.filter((gid) => !others.some((group) => group.gid === gid))
-  const all = [status, ...peers]
   return {
     ...status,
     nodes,
     groups: groups.sort((left, right) => left.gid - right.gid),
     groupsElsewhere: silent,
-    ...(all.some(({ recoveries }) => recoveries !== undefined) && { recoveries: mergeRecoveries(all) }),
+    recoveries: mergeRecoveries([status, ...peers]),
   }
 }

@@ -1,9 +1,11 @@
 /** Fetches `/status` from a node. */
 
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
+import { PREVIOUS_RELEASE } from '../../base/format-versions.ts'
+import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { findTlsAdvice } from '../../client/tls-socket.ts'
 import { isUnixSocket } from '../../env/network.ts'
-import type { NodeStatus } from '../../server/monitoring/node-status.ts'
+import { isFromOldRelease, type NodeStatus } from '../../server/monitoring/node-status.ts'
 import { TARGET_HINT } from '../ask-node.ts'
 import { withSockets } from '../target/shared-node.ts'
 import { type HttpTarget, httpGet, urlOf } from './http-get.ts'
@@ -31,6 +33,12 @@ export async function askStatus(
     throw storageError('peerProtocol', {
       message: `the server at ${url} is not a Holdfast node`,
       hint: 'Check the address; it must be the HTTP port of a node.',
+    })
+  }
+  if (isFromOldRelease(value)) {
+    throw storageError('notSupported', {
+      message: `${who} runs release ${value.version}, but this command (${HOLDFAST_VERSION}) requires ${PREVIOUS_RELEASE} or later`,
+      hint: "Use the holdfast command of the node's release.",
     })
   }
   const status = isUnixSocket(target.address) ? withSockets(value, target.address) : value

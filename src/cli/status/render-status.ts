@@ -28,7 +28,7 @@ export function renderStatus(status: NodeStatus): string {
       groups.map(groupRow),
     ) +
     silent +
-    renderRecoveries(status.recoveries ?? [])
+    renderRecoveries(status.recoveries)
   )
 }
 
@@ -58,13 +58,12 @@ function recoveryRow(recovery: ReplicaRecoveryStatus): readonly Cell[] {
 
 /** Empty on a single node, which copies nothing, unless an operator has set the cluster's limit. */
 function renderCopyRate({ copyRate, nodes }: NodeStatus): string {
-  if (copyRate === undefined || (nodes.length < 2 && copyRate.source === 'option')) return ''
+  if (nodes.length < 2 && copyRate.source === 'option') return ''
   const limit = copyRate.bytesPerSecond === null ? 'unlimited' : `${showBytes(copyRate.bytesPerSecond)}/s`
   return `copy rate: ${limit} (${copyRate.source === 'cluster' ? 'set for the cluster' : "this node's option"})\n`
 }
 
 function renderData({ groups, groupsElsewhere, collections }: NodeStatus): string {
-  if (collections === undefined) return ''
   const counts = groups.filter(({ gid }) => gid !== CONTROL_GROUP).map(({ keys }) => keys ?? Number.NaN)
   const total = counts.reduce((sum, count) => sum + count, 0)
   const keys =
@@ -77,11 +76,10 @@ export function counted(count: number, noun: string): string {
 }
 
 function renderKernel({ searchKernel }: NodeStatus): string {
-  return searchKernel === undefined ? '' : `search kernel: ${searchKernel}\n`
+  return `search kernel: ${searchKernel}\n`
 }
 
 function renderUpgrade({ upgrade }: NodeStatus): string {
-  if (upgrade === undefined) return ''
   return renderVersionLine(upgrade.clusterVersion, upgrade.supported.max, upgrade.blockers)
 }
 
@@ -114,7 +112,7 @@ function renderBackup({ backup }: NodeStatus): string {
 }
 
 function renderChanges({ changes, moves, balancing, nodes }: NodeStatus): string {
-  const state = balancing === undefined || nodes.length < 2 ? '' : renderBalancing(balancing, showUptime)
+  const state = nodes.length < 2 ? '' : renderBalancing(balancing, showUptime)
   const lines = state + changes.map((change) => `${change}\n`).join('')
   return moves === 0
     ? lines

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { RECOVERY } from '../../../test/support/node-status.ts'
+import { STATUS as HEALTHY, LOCAL, RECOVERY } from '../../../test/support/node-status.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -28,10 +28,21 @@ const silent: Logger = { debug() {}, info() {}, warning() {}, error() {}, with: 
 
 function summary(id: typeof N1, change: Partial<NodeSummary>): NodeSummary {
   const address = { host: '127.0.0.1', port: 7400 }
-  return { id, pid: 7, address, redis: null, http: null, roles: ['data'], state: 'serving', ...change }
+  return {
+    id,
+    pid: 7,
+    address,
+    redis: null,
+    http: null,
+    roles: ['data'],
+    state: 'serving',
+    roundTrip: null,
+    ...change,
+  }
 }
 
 const STATUS: NodeStatus = {
+  ...HEALTHY,
   backup: null,
   version: '0.1.0',
   clusterId: 'c0ffee',
@@ -56,6 +67,7 @@ const STATUS: NodeStatus = {
       commit: makeLogIndex(42),
       slots: [[0, 16_383]],
       local: {
+        ...LOCAL,
         role: 'follower',
         applied: makeLogIndex(41),
         applyLag: 1,
@@ -66,6 +78,7 @@ const STATUS: NodeStatus = {
     },
   ],
   storage: {
+    ...HEALTHY.storage,
     state: 'degraded',
     reason: '2002 diskFull',
     troubles: [],
@@ -83,7 +96,6 @@ const STATUS: NodeStatus = {
       findings: [{ atMs: 1, part: 'engine 1', what: '7.sst changed', fate: 'replacing' }],
     },
   },
-  clients: { connections: 1, commands: 2, errors: 3, refusedConnections: 4 },
   alerts: [
     {
       name: 'HoldfastNoLeader',
@@ -129,10 +141,15 @@ test('the tables show nodes, groups, lag and problems', () => {
   assert.equal(
     renderStatus(STATUS),
     'cluster c0ffee, reported by n1 (version 0.1.0, up 1 h 2 min)\n' +
+      'data: key count unavailable, 0 tables (0 loaded)\n' +
+      `cluster version ${STATUS.upgrade.clusterVersion}\n` +
       'storage degraded (2002 diskFull): WAL 5.00 MiB, 0 B free of 1.00 TiB\n' +
       'scrub: last completed 2026-07-01T00:00:00.000Z, scanning log; 2 errors since startup\n' +
       '  corruption in engine 1, replacing: 7.sst changed\n' +
       '  and 1 earlier\n' +
+      "copy rate: unlimited (this node's option)\n" +
+      'search kernel: portable\n' +
+      'balancing: balanced\n' +
       '2 slot ranges migrating; see holdfast cluster show\n' +
       '\n' +
       'ALERT     SINCE                     LABELS   NAME              SUMMARY\n' +
@@ -251,10 +268,8 @@ test('each recovery is shown once, with the progress that its replica reports an
   )
 })
 
-test('the copy rate, the log history and the recoveries are omitted for a node that reports none', async () => {
-  const earlier = await withAllGroups(STATUS)
-  assert.ok(!('recoveries' in earlier))
-  assert.doesNotMatch(renderStatus(earlier), /copy rate|log history|RECOVERING/)
+test('the copy rate, the log history and the recoveries are omitted for a single node that has none', () => {
+  assert.doesNotMatch(renderStatus(HEALTHY), /copy rate|log history|RECOVERING/)
   const copyRate = { bytesPerSecond: null, source: 'cluster' } as const
   const text = renderStatus({ ...STATUS, copyRate, storage: { ...STATUS.storage, logHistoryBytes: 2_048 } })
   assert.match(text, /, log history 2\.00 KiB, /)
@@ -274,6 +289,17 @@ test('an unresponsive node is skipped; if no node responds, the error names it',
   const error = await failureOf(findStatus({ dataDir: join(dataDir, 'a') }, { environment: {} }))
   assert.equal(error.name, 'connectionRefused')
   assert.match(error.message, /^node n1 .* is not responding at http:/)
+})
+
+test('a node of an older release than the previous one is refused, with both releases', async (t) => {
+  const ask = async (version: string, max?: number): Promise<unknown> => {
+    const upgrade = max === undefined ? undefined : { ...STATUS.upgrade, supported: { min: 1, max } }
+    const body = JSON.stringify({ ...STATUS, version, upgrade })
+    return askStatus({ address: await serve(t, { status: 200, headers: {}, body }), who: 'node n1' })
+  }
+  await assert.rejects(ask('0.1.0'), /node n1 runs release 0\.1\.0, but this command \(\d/)
+  await assert.rejects(ask('0.10.0', 10), /node n1 runs release 0\.10\.0, but this command \(\d/)
+  await assert.doesNotReject(ask('0.11.0', 11))
 })
 
 test('a starting node is distinguished from a server that is not a Holdfast node', async (t) => {

@@ -5,7 +5,6 @@
  * Failure model: a killed node leaves sockets that refuse connections. The next holder of the directory lock removes them.
  */
 
-import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
@@ -81,11 +80,7 @@ export async function listenLocally(
   defer(async () => {
     if ((await fence.check()) === null) await rm(published, RECURSIVELY)
   })
-  await attached.admit(
-    greeting,
-    () => node.status().upgrade ?? assert.fail('the node reports no version'),
-    logger,
-  )
+  await attached.admit(greeting, () => node.status().upgrade, logger)
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
  * The peer request `balance`: the control leader sends the balancing status, and perhaps a leadership transfer, and the node
- * replies with what it observes. Both bodies are JSON. It is sent from cluster version 3 on.
+ * replies with what it observes. Both bodies are JSON.
  */
 
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -26,7 +26,10 @@ export type BalanceRequest = {
   /** True if the control leader balances leaders cluster-wide. The receiving node then suspends its own leader balancing. */
   readonly balancesLeaders: boolean
   readonly transfer: LeaderTransfer | null
-  /** The nodes that report a slow disk, for the node that next adds a group or removes a node. Absent before release 0.10. */
+  /**
+   * The nodes that report a slow disk, for the node that next adds a group or removes a node. A leader before release 0.10 omits
+   * it, and a node can hear from one until it has refused to start beside it.
+   */
   readonly slowDisks?: readonly ReplicaId[]
 }
 
@@ -36,8 +39,7 @@ export type NodeReport = {
   /** The node's available disk space, or null if its storage is unhealthy. */
   readonly availableBytes: number | null
   readonly isDiskFull: boolean
-  /** Absent before release 0.10. */
-  readonly isDiskSlow?: boolean
+  readonly isDiskSlow: boolean
   readonly led: readonly (GroupView & { readonly group: GroupId; readonly term: number })[]
 }
 

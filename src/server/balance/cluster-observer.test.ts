@@ -18,7 +18,13 @@ function watch(observer: ClusterObserver, fromMs: number, toMs: number, isSeenBy
       [1, [2]],
       [2, isSeenBySecond ? [1, 3] : [1]],
     ] as const) {
-      const report = { connected: peers.map(makeReplicaId), availableBytes: 1, isDiskFull: false, led: [] }
+      const report = {
+        connected: peers.map(makeReplicaId),
+        availableBytes: 1,
+        isDiskFull: false,
+        isDiskSlow: false,
+        led: [],
+      }
       observer.record(makeReplicaId(node), report, nowMs)
     }
     verdict = observer.observe(CATALOG, nowMs).nodes.get(makeReplicaId(3))?.liveness

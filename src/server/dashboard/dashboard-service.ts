@@ -74,7 +74,7 @@ export class DashboardService {
       servedBy: nodeId,
       isEmbedded: this.#node.options.isStandalone === true,
       clusterId,
-      clusterVersion: upgrade?.clusterVersion ?? null,
+      clusterVersion: upgrade.clusterVersion,
       changes,
       ...clusterViews(own.status, catalog, new Map([[nodeId, own], ...reports])),
       ...this.#inventory.read(),

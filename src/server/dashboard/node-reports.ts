@@ -1,6 +1,6 @@
 /**
  * The peer request `report`, with which the node that serves the dashboard collects the status of the others. The request
- * has no body, and the response is a `NodeReport` as JSON. A node of an earlier release rejects it.
+ * has no body, and the response is a `NodeReport` as JSON.
  */
 
 import { MalformedBytes } from '../../base/byte-reader.ts'
@@ -12,7 +12,7 @@ import type { Clock } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
+import { isFromOldRelease, type NodeStatus } from '../monitoring/node-status.ts'
 
 const TIMEOUT_MS = 2_000
 
@@ -20,10 +20,10 @@ export type NodeReport = {
   readonly status: NodeStatus
   readonly traffic: Traffic
   readonly memoryBytes: number | null
-  /** Absent before release 0.5. */
   readonly queues?: readonly QueueView[]
 }
 
+/** `unsupported`: the peer runs a release before the previous one. A node meets such a peer only until it refuses to start. */
 export type ReportOutcome = NodeReport | 'disconnected' | 'timeout' | 'unsupported'
 
 export function serveReports(transport: Transport, report: () => NodeReport): void {
@@ -46,9 +46,10 @@ export function requestReport(transport: Transport, clock: Clock, peer: ReplicaI
   })
 }
 
-function parseReport(bytes: Buffer): NodeReport {
+function parseReport(bytes: Buffer): ReportOutcome {
   try {
-    return JSON.parse(bytes.toString()) as NodeReport
+    const report = JSON.parse(bytes.toString()) as NodeReport
+    return isFromOldRelease(report.status) ? 'unsupported' : report
   } catch {
     throw new MalformedBytes('a node report is not JSON')
   }

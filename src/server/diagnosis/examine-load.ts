@@ -7,7 +7,7 @@ import type { Finding } from './finding.ts'
 
 export function isSaturated({ clients, alerts }: NodeStatus): boolean {
   const isAlerted = alerts.some(({ name }) => name === SATURATION.alert)
-  return isAlerted || (clients.slowCallsPerMinute ?? 0) > SATURATION.slowCalls
+  return isAlerted || clients.slowCallsPerMinute > SATURATION.slowCalls
 }
 
 /** `queries` has the costliest first. */

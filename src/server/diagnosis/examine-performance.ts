@@ -1,6 +1,6 @@
 /**
  * Checks of disk latency, inodes, peer round trips, commit progress, slot and replica moves, and debug logging. They use
- * each node's status and add no load. A node of an earlier release reports none of these measurements and passes the checks.
+ * each node's status and add no load.
  */
 import type { NodeId } from '../../base/ids.ts'
 import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
@@ -109,7 +109,7 @@ function slowRoundTrips(
 }
 
 function debugLogging({ nodeId, logsDebug }: NodeStatus): readonly Finding[] {
-  if (logsDebug !== true) return []
+  if (!logsDebug) return []
   const action =
     'It costs CPU time and disk space. holdfast log-level shows whether it expires; if not, set the log-level option to info and restart the node.'
   return [{ severity: 'warning', about: `node ${nodeId}`, what: 'debug logging is enabled', action }]
@@ -146,7 +146,7 @@ function stuckMoves(status: NodeStatus): readonly Finding[] {
   )
 }
 
-function stuckReplicaMoves({ nodeId, replicaMoves = [] }: NodeStatus): readonly Finding[] {
+function stuckReplicaMoves({ nodeId, replicaMoves }: NodeStatus): readonly Finding[] {
   return replicaMoves
     .filter(({ stalledMs }) => stalledMs >= MOVE_STALL_MS)
     .map(({ group, to, stalledMs }) => ({

@@ -25,7 +25,7 @@ export function examineQuorum(members: readonly Member[], nodeFlags: string): re
   )
   if (lost.length === 0) return []
   const isSupported = statuses.some(
-    ({ upgrade }) => (upgrade?.clusterVersion ?? 1) >= FEATURE_VERSIONS.quorumRecovery,
+    ({ upgrade }) => upgrade.clusterVersion >= FEATURE_VERSIONS.quorumRecovery,
   )
   const flags = `${nodeFlags}${missing.length > 0 ? ` --lost ${missing.join()}` : ''}${withoutReplica.length > 0 ? ' --from-backup' : ''}`
   const remedy = isSupported

@@ -10,9 +10,7 @@ import type { Finding } from './finding.ts'
  */
 export function mergeRecoveries(statuses: readonly NodeStatus[]): readonly ReplicaRecoveryStatus[] {
   const reported = (isOwn: boolean): readonly ReplicaRecoveryStatus[] =>
-    statuses.flatMap(({ nodeId, recoveries = [] }) =>
-      recoveries.filter(({ node }) => (node === nodeId) === isOwn),
-    )
+    statuses.flatMap(({ nodeId, recoveries }) => recoveries.filter(({ node }) => (node === nodeId) === isOwn))
   const byReplica = Map.groupBy(
     [...reported(true), ...reported(false)],
     ({ group, node }) => `${group} ${node}`,

@@ -50,9 +50,12 @@ test('an unreachable node is reported', () => {
 
 test('the first finding of a lost quorum names the recovery, whether the nodes are down or empty', () => {
   const groups = WHOLE.groups.map((group) => ({ ...group, leader: null }))
-  const withoutLeader = (at: number): Examined => cluster(at, { groups })[at] as Examined
+  // A cluster below version 11 has no online recovery.
+  const old = { ...STATUS.upgrade, clusterVersion: 10 }
+  const withoutLeader = (at: number): Examined => cluster(at, { groups, upgrade: old })[at] as Examined
   const down = (at: number): Examined => ({ ...withoutLeader(at), answer: null, silence: 'refused' })
-  const empty = (at: number): Examined => cluster(at, { clusterId: null, groups: [] })[at] as Examined
+  const empty = (at: number): Examined =>
+    cluster(at, { clusterId: null, groups: [], upgrade: { ...old, clusterVersion: 1 } })[at] as Examined
   for (const lost of [down, empty]) {
     const [first] = examine([withoutLeader(0), lost(1), lost(2)])
     assert.equal(first?.what, 'quorum lost in group 1; unreachable or empty nodes: n2, n3')

@@ -109,7 +109,7 @@ function clusterIdMismatch(nodes: readonly Examined[]): readonly Finding[] {
   const statuses = nodes.flatMap(({ answer }) => (answer === null ? [] : [answer.status]))
   const members = statuses.map(({ nodeId, clusterId }) => ({ clusterId, name: String(nodeId) }))
   const callers = statuses
-    .flatMap(({ foreignPeers = [] }) => foreignPeers)
+    .flatMap(({ foreignPeers }) => foreignPeers)
     .filter(
       (peer) => !members.some(({ name, clusterId }) => name === peer.nodeId && clusterId === peer.clusterId),
     )
@@ -289,9 +289,7 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
 
 /** Findings about an unfinished rolling upgrade. */
 function upgradeWarnings(statuses: readonly NodeStatus[]): readonly Warning[] {
-  const nodes = statuses.flatMap(({ nodeId, upgrade }) =>
-    upgrade === undefined ? [] : [{ nodeId, ...upgrade }],
-  )
+  const nodes = statuses.map(({ nodeId, upgrade }) => ({ nodeId, ...upgrade }))
   const version = Math.max(1, ...nodes.map(({ clusterVersion }) => clusterVersion))
   const warnings: Warning[] = []
   const blocked = nodes.find(({ supported, blockers }) => supported.max > version && blockers.length > 0)

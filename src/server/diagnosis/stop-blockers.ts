@@ -63,7 +63,7 @@ function findVoterProblem(voter: ReplicaStatus, leader: GroupStatus, round: Stat
   const { gid } = leader
   const fault = status.storage.troubles.find(({ part }) => part === 'log' || part === `group ${gid}`)
   if (fault !== undefined) return `${nodeId}: ${fault.message}`
-  const unready = status.unreadyReplicas?.find((replica) => replica.gid === gid)
+  const unready = status.unreadyReplicas.find((replica) => replica.gid === gid)
   if (unready !== undefined) return `${nodeId}: ${unready.reason}`
   const group = groupOf(status, gid)
   if (!group?.local || group.local.role === 'learner') return `${nodeId} is not a voter yet`

@@ -27,13 +27,13 @@ export function nodeMetrics(status: NodeStatus): readonly Metric[] {
       'gauge',
       'holdfast_clock_offset_seconds',
       'How far the clock was set back, until it is corrected or accepted',
-      (status.clockOffsetMs ?? 0) / 1_000,
+      status.clockOffsetMs / 1_000,
     ),
     single(
       'gauge',
       'holdfast_recent_cross_group_calls',
       'Library calls of the last ten minutes that failed because the key slots are split',
-      status.crossGroupCalls ?? 0,
+      status.crossGroupCalls,
     ),
   ]
 }
@@ -264,7 +264,7 @@ function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] 
     gauge(
       'holdfast_group_state_bytes',
       'Size of the local engine, and roughly of a Raft snapshot',
-      local(({ stateBytes = 0 }) => stateBytes),
+      local(({ stateBytes }) => stateBytes),
     ),
     gauge(
       'holdfast_group_healthy',
@@ -280,7 +280,7 @@ function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] 
 }
 
 function progressMetrics(status: NodeStatus): readonly Metric[] {
-  const { groups, nodes, replicaMoves = [] } = status
+  const { groups, nodes, replicaMoves } = status
   const migrations = allMigrations(status)
   return [
     gauge(
@@ -367,7 +367,7 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       'gauge',
       'holdfast_storage_slow_disk',
       '1 while the disk is hung or much slower than those of the peers',
-      bit(storage.slowDisk === true),
+      bit(storage.slowDisk),
     ),
     ...memoryMetrics(storage),
     single('gauge', 'holdfast_storage_log_bytes', 'Size of the write-ahead log', storage.logBytes),
@@ -376,7 +376,7 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       'gauge',
       'holdfast_storage_available_bytes',
       'Free space beyond the space budget, plus the log history; at 0, writes that add data are rejected',
-      storage.availableBytes ?? storage.freeBytes,
+      storage.availableBytes,
     ),
     single(
       'gauge',
@@ -418,7 +418,7 @@ function clientMetrics({ clients }: NodeStatus): readonly Metric[] {
       'gauge',
       'holdfast_slow_calls_per_minute',
       'Row calls of the last minute that took over 1 s, were abandoned after 250 ms, or failed with overloaded',
-      clients.slowCallsPerMinute ?? 0,
+      clients.slowCallsPerMinute,
     ),
   ]
 }

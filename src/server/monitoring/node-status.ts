@@ -5,6 +5,7 @@
  */
 
 import type { ErrorName } from '../../base/errors/error-catalogue.ts'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
@@ -54,57 +55,59 @@ export type NodeState = 'starting' | 'serving' | 'draining' | 'degraded' | 'need
 
 export type NodeStatus = {
   readonly version: string
-  /** Absent before release 0.10. */
-  readonly searchKernel?: SearchKernel
+  readonly searchKernel: SearchKernel
   readonly clusterId: string | null
   /** The reporting node, which is also listed in `nodes`. */
   readonly nodeId: NodeId
   readonly uptimeMs: number
-  /** `log-level` is `debug`. Absent before release 0.3.0. */
-  readonly logsDebug?: boolean
-  /** The 99th percentile of the event loop delay over the last minute. Absent before release 0.10. */
-  readonly eventLoopDelayMs?: number
+  /** `log-level` is `debug`. */
+  readonly logsDebug: boolean
+  /** The 99th percentile of the event loop delay over the last minute. */
+  readonly eventLoopDelayMs: number
   readonly nodes: readonly NodeSummary[]
-  /** Members of other clusters that this node met recently. Absent in the status of an older release. */
-  readonly foreignPeers?: readonly ForeignPeer[]
+  /** Members of other clusters that this node met recently. */
+  readonly foreignPeers: readonly ForeignPeer[]
   /** The groups with a replica on this node. */
   readonly groups: readonly GroupStatus[]
   /** The other groups, which their own nodes report. */
   readonly groupsElsewhere: readonly GroupId[]
-  /** Replicas assigned to this node that are not caught-up voters. Absent in the status of an older release. */
-  readonly unreadyReplicas?: readonly UnreadyReplica[]
+  /** Replicas assigned to this node that are not caught-up voters. */
+  readonly unreadyReplicas: readonly UnreadyReplica[]
   /** The number of slot ranges and buckets that are migrating between groups. */
   readonly moves: number
-  /** The moves of key slots in detail. Absent before release 0.3.0. */
-  readonly migrations?: readonly MigrationStatus[]
+  /** The moves of key slots in detail. */
+  readonly migrations: readonly MigrationStatus[]
   /** The moves of buckets. Absent if there are none. */
   readonly bucketMigrations?: readonly MigrationStatus[]
-  /** Incoming replicas of the groups that this node leads. Absent before release 0.3.0. */
-  readonly replicaMoves?: readonly ReplicaMoveStatus[]
-  /** This node's recovering replicas, and those of the groups that it leads. Absent before release 0.10. */
-  readonly recoveries?: readonly ReplicaRecoveryStatus[]
-  /** The limit on the copies that this node sends. Absent before release 0.10. */
-  readonly copyRate?: CopyRateStatus
+  /** Incoming replicas of the groups that this node leads. */
+  readonly replicaMoves: readonly ReplicaMoveStatus[]
+  /** This node's recovering replicas, and those of the groups that it leads. */
+  readonly recoveries: readonly ReplicaRecoveryStatus[]
+  /** The limit on the copies that this node sends. */
+  readonly copyRate: CopyRateStatus
   /** Human-readable descriptions of the nodes and groups that are joining or leaving. */
   readonly changes: readonly string[]
-  /** Library calls that spanned groups in the last ten minutes; 0 unless the key slots are split. Absent before release 0.7.0. */
-  readonly crossGroupCalls?: number
-  /** How far the clock was set back, until it is corrected or accepted. Absent before release 0.9. */
-  readonly clockOffsetMs?: number
-  /** Counts only, because the HTTP port is unauthenticated. Absent from nodes of the first release. */
-  readonly collections?: { readonly total: number; readonly loaded: number }
+  /** Library calls that spanned groups in the last ten minutes; 0 unless the key slots are split. */
+  readonly crossGroupCalls: number
+  /** How far the clock was set back, until it is corrected or accepted. */
+  readonly clockOffsetMs: number
+  /** Counts only, because the HTTP port is unauthenticated. */
+  readonly collections: { readonly total: number; readonly loaded: number }
   readonly storage: StorageStatus
   readonly clients: ClientStatus
   /** The alerts that fire on this node. Each node evaluates its own. */
   readonly alerts: readonly AlertStatus[]
   /** null: this node makes no backups. */
   readonly backup: BackupStatus | null
-  /** Absent in the status of a node of the first release. */
-  readonly upgrade?: UpgradeStatus
-  /** Absent in the status of an older release. */
-  readonly balancing?: BalanceStatus
+  readonly upgrade: UpgradeStatus
+  readonly balancing: BalanceStatus
   /** Present while stale data that this node replaced is still in quarantine. */
   readonly rebuild?: RebuildStatus
+}
+
+/** Whether the status comes from a release before the previous one, and may therefore lack fields. Release 0.1 reports no `upgrade`. */
+export function isFromOldRelease({ upgrade }: Partial<NodeStatus>): boolean {
+  return (upgrade?.supported.max ?? 1) < CLUSTER_VERSION_MIN
 }
 
 export type RebuildStatus = {
@@ -126,10 +129,7 @@ export type UnreadyReplica = {
 /** Only the leader of the source group reports `progress`, once it has begun the move. */
 export type MigrationStatus = ReportedMove & { readonly progress: MoveProgress | null }
 
-export function allMigrations({
-  migrations = [],
-  bucketMigrations = [],
-}: NodeStatus): readonly MigrationStatus[] {
+export function allMigrations({ migrations, bucketMigrations = [] }: NodeStatus): readonly MigrationStatus[] {
   return [...migrations, ...bucketMigrations]
 }
 
@@ -151,8 +151,8 @@ export type NodeSummary = {
    */
   readonly isGatewayOnly?: true
   readonly state: NodeState
-  /** Recent pings from the reporting node. Null for itself and for unreachable nodes; absent before release 0.3.0. */
-  readonly roundTrip?: DurationSummary | null
+  /** Recent pings from the reporting node. Null for itself and for unreachable nodes. */
+  readonly roundTrip: DurationSummary | null
   /** Only for an unreachable node: the address that the reporting node dials, and why it rejected the last answer. */
   readonly link?: { readonly address: Address; readonly rejection: string | null }
 }
@@ -163,7 +163,7 @@ export type GroupStatus = {
   /** null: this node currently knows no leader. */
   readonly leader: NodeId | null
   readonly replicas: readonly ReplicaStatus[]
-  /** A membership change is uncommitted or in its joint phase. Never reported by an older release. */
+  /** A membership change is uncommitted or in its joint phase. */
   readonly isChangingMembers?: true
   readonly commit: LogIndex
   /** Keys in the reporting replica; null for the control group, and while the count is not in memory. */
@@ -193,11 +193,11 @@ export type LocalReplicaStatus = {
   readonly applyLag: number
   /** The number of this group's entries in the WAL. */
   readonly logEntries: number
-  /** The size of its engine, which approximates that of a Raft snapshot. Absent before release 0.3.0. */
-  readonly stateBytes?: number
-  /** How long entries have waited while the commit index did not advance. Absent before release 0.3.0. */
-  readonly commitStalledMs?: number
-  /** Absent for the control group, and before release 0.7.0. */
+  /** The size of its engine, which approximates that of a Raft snapshot. */
+  readonly stateBytes: number
+  /** How long entries have waited while the commit index did not advance. */
+  readonly commitStalledMs: number
+  /** Absent for the control group. */
   readonly views?: Warmth
   readonly healthy: boolean
   /** Why the replica is unhealthy; null if it is healthy. */
@@ -263,22 +263,19 @@ export type StorageStatus = {
     readonly limitBytes: number
   }
   readonly logBytes: number
-  /** The size of the directory `log-history`. Absent before release 0.10. */
-  readonly logHistoryBytes?: number
+  /** The size of the directory `log-history`. */
+  readonly logHistoryBytes: number
   readonly freeBytes: number
-  /**
-   * Free space beyond the space budget, plus the log history, which gives way to writes. Zero while the disk is full. Absent on
-   * nodes of the first release.
-   */
-  readonly availableBytes?: number
+  /** Free space beyond the space budget, plus the log history, which gives way to writes. Zero while the disk is full. */
+  readonly availableBytes: number
   readonly totalBytes: number
   readonly freeInodes: number
   readonly totalInodes: number
   readonly syncs: number
-  /** Recent WAL syncs. Null before the first; absent before release 0.3.0. */
-  readonly syncLatency?: DurationSummary | null
-  /** The disk is hung, or much slower than those of the peers. Absent before release 0.9.0. */
-  readonly slowDisk?: boolean
+  /** Recent WAL syncs. Null before the first. */
+  readonly syncLatency: DurationSummary | null
+  /** The disk is hung, or much slower than those of the peers. */
+  readonly slowDisk: boolean
   readonly scrub: ScrubStatus
 }
 
@@ -288,6 +285,5 @@ export type ClientStatus = {
   readonly commands: number
   readonly errors: number
   readonly refusedConnections: number
-  /** Absent before release 0.8. */
-  readonly slowCallsPerMinute?: number
+  readonly slowCallsPerMinute: number
 }

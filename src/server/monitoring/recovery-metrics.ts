@@ -5,7 +5,7 @@ import type { ReplicaRecoveryStatus } from './recovery-progress.ts'
 
 const MS_PER_SECOND = 1_000
 
-export function recoveryMetrics({ recoveries = [], copyRate, storage }: NodeStatus): readonly Metric[] {
+export function recoveryMetrics({ recoveries, copyRate, storage }: NodeStatus): readonly Metric[] {
   const each = (read: (recovery: ReplicaRecoveryStatus) => number | null): readonly Sample[] =>
     recoveries.flatMap((recovery) => {
       const value = read(recovery)
@@ -48,10 +48,10 @@ export function recoveryMetrics({ recoveries = [], copyRate, storage }: NodeStat
     gauge(
       'holdfast_copy_limit_bytes_per_second',
       'Limit on the copies that this node sends; 0 if there is none',
-      [{ labels: {}, value: copyRate?.bytesPerSecond ?? 0 }],
+      [{ labels: {}, value: copyRate.bytesPerSecond ?? 0 }],
     ),
     gauge('holdfast_storage_log_history_bytes', 'Size of the log history', [
-      { labels: {}, value: storage.logHistoryBytes ?? 0 },
+      { labels: {}, value: storage.logHistoryBytes },
     ]),
   ]
 }

@@ -25,8 +25,8 @@ export function recoveryReportsOf(group: AnyGroup, host: Host, space: Space): re
 }
 
 /**
- * The leader's view of a copy. It stands in for the receiver's report, which is missing while that node starts, or if it runs
- * an earlier release. It names no source, because a former leader may be the sender.
+ * The leader's view of a copy. It stands in for the receiver's report, which is missing while that node starts.
+ * It names no source, because a former leader may be the sender.
  */
 function outgoingCopy(
   group: AnyGroup,

@@ -65,7 +65,7 @@ export class SharedLag {
 /** A node of a release that does not report its readiness counts as ready. */
 function isReady(outcome: ReportOutcome): boolean {
   if (typeof outcome === 'string') return outcome === 'unsupported'
-  const { nodeId, nodes, unreadyReplicas = [] } = outcome.status
+  const { nodeId, nodes, unreadyReplicas } = outcome.status
   const isServing = nodes.some(({ id, state }) => id === nodeId && state === 'serving')
   return isServing && unreadyReplicas.every(({ isIncoming }) => isIncoming)
 }

@@ -102,7 +102,7 @@ export class StartupUpgrade {
     if (!isHeld && older.length === 0) return
     // This node may only be lagging in a cluster that has reached the version.
     const statuses = await this.#askPeers()
-    const version = Math.max(this.#version, ...statuses.map(({ upgrade }) => upgrade?.clusterVersion ?? 1))
+    const version = Math.max(this.#version, ...statuses.map(({ upgrade }) => upgrade.clusterVersion))
     if (version >= CLUSTER_VERSION_MIN) return
     if (isHeld) throw holdError(version, hold, this.#node.options.holdClusterVersion ?? null)
     // A member that supports the version may have it in its WAL, and reports it only once it has started.
