@@ -17,7 +17,7 @@ export type BackupInfo = {
   readonly storedBytes: number
   /**
    * Whether all groups were captured at one consistent cut: if the backup has a write, it has every write that was acknowledged
-   * before that one began. Absent if the node runs a release before 0.8.
+   * before that one began.
    */
   readonly isConsistent?: boolean
   /** The backup can be restored, but it has no consistent cut, or a later step such as deleting expired backups failed. */

@@ -121,8 +121,7 @@ export class Subscriptions {
 
   /** Returns the number of deliveries. Clients that subscribed after `latestMs` are skipped. */
   deliver(message: Message, latestMs = Number.POSITIVE_INFINITY): number {
-    // Check for forged Sentinel events again, because messages from transactions and from nodes of older releases were not
-    // filtered.
+    // Check for forged Sentinel events again, because messages from transactions were not filtered.
     if (this.refusalOf(message) !== null) return 0
     const { channel, payload, isSharded } = message
     let count = 0

@@ -18,10 +18,9 @@ export type FieldDescription = {
   readonly name: string
   /** For example `Int64`, `FloatVector(768)` or `Array<VarChar>`. */
   readonly type: string
-  /** The type as `schema` declares it, such as `string?`. Absent before release 0.7, as are the other optional members. */
+  /** The type as `schema` declares it, such as `string?`. */
   readonly declaredType?: string
   readonly isSortable?: boolean
-  /** Absent before release 0.8. */
   readonly hasMicroseconds?: true
   readonly isVector: boolean
   /** For example `primary key` or `nullable`. */

@@ -167,7 +167,7 @@ export async function readWithNewFields<Result>(
   for (let used = collection; ; used = newestVersion(call, used)) {
     try {
       const result = await action(call, used)
-      // A replica before release 0.6 does not detect the field.
+      // The catalog may have gained a field during the read.
       if (newestVersion(call, used).nextFieldId <= used.nextFieldId) return result
     } catch (error) {
       if (!call.detectsNewFields || (error as Error | null)?.message !== UNKNOWN_FIELD) throw error

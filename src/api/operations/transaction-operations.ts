@@ -54,7 +54,7 @@ export function transactionOperations(context: OperationContext): TransactionOpe
       const { priority } = transaction
       if (
         priority !== undefined &&
-        !(isCount(priority?.owner) && isCount(priority.attemptMs) && isCount(priority.ticket ?? 0))
+        !(isCount(priority?.owner) && isCount(priority.attemptMs) && isCount(priority.ticket))
       )
         throw invalidArgument('the priority of a transaction has an owner and a duration')
       const keys = parseKeyChanges(context, checks, commands)

@@ -35,10 +35,10 @@ type Placement = {
     readonly replicas?: GroupRecord['replicas']
     readonly leader?: string | null
   })[]
-  /** The leader of group 0. Absent before release 0.9. */
+  /** The leader of group 0. */
   readonly controlLeader?: string | null
   readonly pinReason?: string | null
-  /** Null if each node uses its option. Absent before release 0.10. */
+  /** Null if each node uses its option. */
   readonly copyRate?: CopyRate | null
   readonly changes?: readonly string[]
   readonly moves?: readonly Move[]

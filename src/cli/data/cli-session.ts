@@ -51,7 +51,5 @@ function explainFailure(target: NodeTarget, error: Error): Error {
   const text = bytesToUtf8(error.message)
   if (text.startsWith('ERR this port requires TLS')) return noAnswer(target, error)
   if (text.startsWith('NOPERM ')) return new HoldfastError({ code: 'NOPERM', message: text.slice(7) })
-  if (!text.startsWith('ERR unknown command')) return refusal(target, text)
-  const hint = 'Upgrade the node, or use a Redis or Milvus client.'
-  return new HoldfastError({ code: 'unimplemented', message: 'the node is too old for this command', hint })
+  return refusal(target, text)
 }

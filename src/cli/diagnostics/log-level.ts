@@ -1,6 +1,5 @@
 /** Shows the log level of one node, or overrides it for a limited time. */
 import { showDuration } from '../../base/display/show-quantity.ts'
-import { storageError } from '../../base/errors/errors.ts'
 import type { LogLevel } from '../../base/log-levels.ts'
 import type { LogLevelState } from '../../redis/monitoring/diagnostics-request.ts'
 import { askNode } from '../ask-node.ts'
@@ -17,15 +16,7 @@ export async function runLogLevel(
 ): Promise<void> {
   const target = await findNode(flags, context)
   const override = wanted === undefined ? [] : [wanted, String(flags.duration)]
-  const reply = await askNode(target, ['HOLDFAST.DIAGNOSTICS', 'LOGLEVEL', ...override]).catch(
-    (error: Error) => {
-      if (!error.message.includes('ERR unknown')) throw error
-      throw storageError('requestRefused', {
-        message: 'the node is too old for this command',
-        hint: 'Upgrade the node, or restart it with --log-level.',
-      })
-    },
-  )
+  const reply = await askNode(target, ['HOLDFAST.DIAGNOSTICS', 'LOGLEVEL', ...override])
   const { level, configured, remainingMs } = JSON.parse(reply) as LogLevelState
   const nodeId = /^holdfast_node_id:(.*)$/m.exec(await askNode(target, ['INFO']))?.[1]
   const expiry =

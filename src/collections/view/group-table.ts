@@ -14,7 +14,6 @@ import type { OrderKey } from './row-order.ts'
 
 type Operand = Pick<OrderKey, 'field' | 'path'>
 export type Measure = Operand & { readonly kind: 'sum' | 'min' | 'max' }
-/** `period` requires cluster version 8. */
 export type GroupKey = Operand & { readonly period?: Period }
 export type Aggregation = { readonly by: readonly GroupKey[]; readonly measures: readonly Measure[] }
 /** A sum has `count` values, and an exact and a floating-point part. The latter is text, because JSON lacks Infinity. */

@@ -105,7 +105,7 @@ export function encodeData(data: unknown): string {
   return text
 }
 
-/** The command that adds one job. A job without a group uses QADD, which also works at cluster version 5. */
+/** The command that adds one job. Only QENQUEUE accepts a group. */
 export function addCommand(queue: string, data: unknown, options: JobOptions = {}): Argument[] {
   checkOptions('a job', options, [...SHARED_OPTIONS, 'dedupeKey'])
   const name = options.group === undefined ? 'holdfast.qadd' : 'holdfast.qenqueue'

@@ -3,7 +3,7 @@ import type { FieldHistory } from '../../api/operations/schema/alter-operations.
 import { hasCode } from '../queues/queue-calls.ts'
 import type { Transport } from '../transport.ts'
 
-/** Returns null if the table does not exist, or if the user or the node cannot describe it. */
+/** Returns null if the table does not exist, or if the user may not describe it. */
 export async function historyOf(
   transport: Pick<Transport, 'call'>,
   table: string,
@@ -11,8 +11,7 @@ export async function historyOf(
   try {
     return await transport.call('fieldHistory', table)
   } catch (error) {
-    if (['collectionNotFound', 'unimplemented', 'permissionDenied'].some((code) => hasCode(error, code)))
-      return null
+    if (['collectionNotFound', 'permissionDenied'].some((code) => hasCode(error, code))) return null
     throw error
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Collects the activity of all nodes, and cancels a read on any of them, with the peer request `activity`.
  *
- * Failure model: no step needs a quorum. A node that does not answer, or is older than release 0.8, is listed as missing.
+ * Failure model: no step needs a quorum. A node that does not answer is listed as missing.
  */
 
 import type { Principal } from '../../auth/access.ts'

@@ -148,7 +148,7 @@ export class CollectionCatalog {
   }
 
   /**
-   * Returns a catalog that includes the change, and possibly later ones. With `collectionId`, which needs cluster version 4,
+   * Returns a catalog that includes the change, and possibly later ones. With `collectionId`,
    * the change applies only to that collection.
    */
   async change(change: CollectionsChange, collectionId?: number): Promise<Collections> {

@@ -43,7 +43,7 @@ export type RetryGuards = Pick<WriteGuards, 'reserve' | 'ignoresReservation' | '
 export type Attempted<Result> =
   { readonly result: Result } | { readonly refusal: Refusal; readonly shard: ByteString }
 
-export function leaseFor(attemptMs: number): number {
+function leaseFor(attemptMs: number): number {
   return Math.min(LEASE_MS_MAX, LEASE_MS_MIN + Math.ceil(LEASE_FACTOR * attemptMs))
 }
 

@@ -1,5 +1,5 @@
 /**
- * Words a refused change of the catalog for the library. The reply of the control group, which may come from an older node,
+ * Words a refused change of the catalog for the library. The reply of the control group
  * has only the text for Milvus clients. The node that proposed the change knows its fields, so it builds the wordings that
  * the change can cause, and picks the one that the reply has.
  */

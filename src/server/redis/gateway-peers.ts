@@ -2,7 +2,7 @@
  * Calls between the Redis gateways of a cluster, for pub/sub, blocking commands, key reservations and client tracking. A request is the array
  * `[method, arguments…]` and a response is any reply, both in the encoding of kv/reply-codec.ts.
  *
- * Failure model: a call is made once. An unreachable peer, or one of an earlier release, gives no response.
+ * Failure model: a call is made once. An unreachable peer gives no response.
  */
 
 import { MalformedBytes } from '../../base/byte-reader.ts'

@@ -42,21 +42,19 @@ export class KeyReservations {
   }
 
   /** Replaces the owner's keys on all reachable gateways. */
-  async reserve(owner: number, keys: readonly WatchedKey[], leaseMs: number, given?: number): Promise<void> {
+  async reserve(owner: number, keys: readonly WatchedKey[], leaseMs: number, ticket: number): Promise<void> {
     if (keys.length === 0 && !this.#owners.has(owner)) return
     const names = keys.map(({ key, database }) => nameOf(key, database))
-    const ticket = given ?? this.#owners.get(owner)?.ticket ?? Math.floor(this.#clock.wallMs())
     this.#set(owner, ticket, leaseMs, names)
     await this.#peers.callOthers('reserve', [owner, ticket, leaseMs, names])
   }
 
-  /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` has a ticket. Null if there are none. */
-  wait(commands: readonly Command[], owner = -1, given?: number): Promise<unknown> | null {
+  /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` passes its `own` ticket. Null if there are none. */
+  wait(commands: readonly Command[], owner = -1, own = Number.POSITIVE_INFINITY): Promise<unknown> | null {
     if (this.#owners.size === 0) return null
     const written = commands
       .filter(mayWrite)
       .flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
-    const own = given ?? this.#owners.get(owner)?.ticket ?? Number.POSITIVE_INFINITY
     const ends = [...this.#owners].flatMap(([other, { ticket, names, ended }]) =>
       (ticket - own || other - owner) < 0 && written.some((name) => names.has(name)) ? ended.promise : [],
     )

@@ -53,9 +53,9 @@ export type FieldHistory = {
   readonly createdMs: number
   readonly hasNamedPartitions: boolean
   readonly shardBy?: string | undefined
-  /** The current names. A node before release 0.8 omits them. */
+  /** The current names. */
   readonly fields?: readonly string[]
-  /** Whether rows expire, by a field or by their age. A node before release 0.11 omits it. */
+  /** Whether rows expire, by a field or by their age. */
   readonly expires?: true
 }
 

@@ -56,7 +56,7 @@ import {
 } from './unique-constraints.ts'
 
 export type CollectionOperations = {
-  /** Resolves with warnings. A node before release 0.7 returns none. `restores`: it also creates the indexes that were dropped. */
+  /** Resolves with warnings. `restores`: it also creates the indexes that were dropped. */
   create(name: string, options: CreateOptions, restores?: boolean): Promise<string[] | undefined>
   list(): Promise<string[]>
   load(name: string): Promise<void>

@@ -42,7 +42,7 @@ export type SchemaOptions = {
 type Options = SchemaOptions & NamingOptions & ReadOptions
 type Notify = (subject: string, message: string) => void
 
-/** The definition of the `icu` analyzer, whose name clusters below version 5 do not know. */
+/** The definition of the `icu` analyzer. */
 const ICU_ANALYZER = { tokenizer: 'icu', filter: ['lowercase', 'removepunct'] }
 
 const BM25_ALTERNATIVES_MAX = 3

@@ -168,11 +168,9 @@ export class KeyCopier {
   }
 
   #pages(server: ServerConnection, { key, name, type, pageItems, losses }: Found): AsyncIterable<Page> {
-    const { source, hasFieldExpiry } = this.#settings
+    const { hasFieldExpiry } = this.#settings
     const reading = { server, key, pageItems, loses: (what: string) => losses.add(what) }
-    return name === 'hash' && hasFieldExpiry
-      ? readExpiringHash(reading, server !== source)
-      : type.read(reading)
+    return name === 'hash' && hasFieldExpiry ? readExpiringHash(reading) : type.read(reading)
   }
 
   async #digest(server: ServerConnection, found: Found): Promise<bigint> {

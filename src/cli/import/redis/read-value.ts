@@ -67,19 +67,16 @@ async function* readHash(reading: Reading): AsyncIterable<Page> {
     yield { commands: [['HSET', reading.key, ...items]], facts: pairsOf(items) }
 }
 
-/**
- * For Redis 7.4 and later. `mayRefuse`: the server is Holdfast, which refuses HPEXPIRETIME below cluster version 4 and
- * then has no field expiries.
- */
-export async function* readExpiringHash(reading: Reading, mayRefuse: boolean): AsyncIterable<Page> {
+/** For Redis 7.4 and later. */
+export async function* readExpiringHash(reading: Reading): AsyncIterable<Page> {
   const { server, key } = reading
   for await (const items of scan(reading, 'HSCAN')) {
     const pairs = pairsOf(items)
     const ask = ['HPEXPIRETIME', key, 'FIELDS', String(pairs.length), ...pairs.map(([field]) => field)]
-    const times = await (mayRefuse ? server.tryCall<ByteString[]>(...ask) : server.call<ByteString[]>(...ask))
+    const times = await server.call<ByteString[]>(...ask)
     // -1: no expiry. -2: the field has expired since the scan.
     const fields = pairs
-      .map(([field, value], at) => [field, value, times?.[at] ?? '-1'] as const)
+      .map(([field, value], at) => [field, value, times[at] ?? '-1'] as const)
       .filter(([, , time]) => time !== '-2')
     if (fields.length === 0) continue
     const expiries = fields

@@ -19,9 +19,9 @@ import type { Resolved, RowRequest } from './resolve-statements.ts'
 
 /**
  * A transaction sends this after repeated conflicts. If the attempt is stale, the shards reserve its rows for the next
- * one. Clients before release 0.7 send no `ticket`.
+ * one. `ticket` is the time at which the transaction began.
  */
-export type Priority = { readonly owner: number; readonly attemptMs: number; readonly ticket?: number }
+export type Priority = { readonly owner: number; readonly attemptMs: number; readonly ticket: number }
 
 /** The commands and the collection names of one commit in a group, and the rows or keys of the change to each name. */
 export type MemberTargets = {

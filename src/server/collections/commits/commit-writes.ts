@@ -1,14 +1,13 @@
 /**
  * Builds the write that a commit sends to one shard: its rows, and the guards on its reads. A transaction that keeps
- * conflicting could starve, so its stale attempt also reserves what it has read. It does so with a claim, or with a
- * coarser reservation if the client or the cluster version has no claims.
+ * conflicting could starve, so its stale attempt also claims what it has read.
  */
 
 import assert from 'node:assert/strict'
 import type { ShardOutput } from '../../../collections/executor/program.ts'
 import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import type { Commit } from '../commit-router.ts'
-import { claimFor, leaseFor } from '../conflict-loop.ts'
+import { claimFor } from '../conflict-loop.ts'
 import { callerRights } from '../service/call.ts'
 import type { ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
@@ -38,24 +37,11 @@ export async function commitWriteOf(
   if (priority === undefined) return { shard, batches, guards: Object.assign(checked, shared) }
   const { owner, ticket, attemptMs } = priority
   const holdsRows = omits === 'keys' && mayDelayWrites(attempt)
-  if (ticket !== undefined) {
-    const reads = holdsRows && output.claimed !== null && { reads: output.claimed }
-    return {
-      shard,
-      batches,
-      guards: { ...checked, ...shared, claim: { owner, ticket, leaseMs: claimFor(attemptMs), ...reads } },
-    }
-  }
-  const holds = holdsRows ? keysToHold(guards) : undefined
+  const reads = holdsRows && output.claimed !== null && { reads: output.claimed }
   return {
     shard,
     batches,
-    guards: {
-      ...checked,
-      ...shared,
-      reserve: { owner, leaseMs: leaseFor(attemptMs) },
-      ...(holds && { holds }),
-    },
+    guards: { ...checked, ...shared, claim: { owner, ticket, leaseMs: claimFor(attemptMs), ...reads } },
   }
 }
 
@@ -68,12 +54,4 @@ function mayDelayWrites({ call, collection: { database, name } }: ShardAttempt):
   return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
     callerRights(call).allows(privilege, database, name),
   )
-}
-
-/** The key hashes that a reservation holds. It can name only primary keys, so any other read reserves the whole shard. */
-function keysToHold({ watches, keyField }: WriteGuards): WriteGuards['holds'] {
-  if (watches === undefined || watches === 'all') return watches
-  return watches.every(({ fields }) => fields.join() === String(keyField))
-    ? watches.flatMap(({ hashes }) => hashes)
-    : 'all'
 }
