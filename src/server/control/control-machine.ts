@@ -133,7 +133,8 @@ export function isClusterCommand(command: ControlCommand): command is ClusterCom
     isSnapshotCommand(command) ||
     isHistoryCommand(command) ||
     isOfCollections(command) ||
-    command.kind === 'skipIds'
+    command.kind === 'skipIds' ||
+    command.kind === 'setClusterKey'
   )
 }
 
