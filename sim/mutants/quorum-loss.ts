@@ -143,6 +143,14 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'recovery-ignores-late-drops',
+    source: 'a table loses the values of a dropped field whose copies in another table are lost',
+    isDirectedOnly: true,
+    edits: [
+      edit('src/server/quorum-loss/table-conflicts.ts', 'shard.completeUntilMs < mark.timeMs', 'false'),
+    ],
+  },
+  {
     name: 'recovery-ignores-unmarked-changes',
     source: 'the same for the changes of release 0.11',
     isDirectedOnly: true,
@@ -220,6 +228,10 @@ export const QUORUM_LOSS_TESTS = {
   },
   'restore-job-outlives-a-recovery': { file: SCENARIOS, title: 'a restore job whose rows a survivor lacks' },
   'recovery-ignores-row-marks': {
+    file: SCHEMAS,
+    title: 'a survivor that lacks the writes on which a change relies',
+  },
+  'recovery-ignores-late-drops': {
     file: SCHEMAS,
     title: 'a survivor that lacks the writes on which a change relies',
   },

@@ -55,6 +55,9 @@ export function initialRows(): Row[] {
   })
 }
 
+/** The table to which `extracted` moves the names, without a write to its own rows. */
+const copyOf = (table: string): string => `${table}_copy`
+
 const touch = ({ step, table }: Changing, values: object): Promise<void> =>
   step.backfill(table, () => values, { name: 'touch' })
 
@@ -122,6 +125,21 @@ export const TABLE_CHANGES: Readonly<Record<string, TableChange>> = {
     whenBehind: /dropped the field name/,
     whenAhead: LOST_CHANGE,
   },
+  extracted: {
+    prepare: ({ db, table, options }) => db.tables.create(copyOf(table), options),
+    async run({ db, step, table, scope }) {
+      for (const row of initialRows()) {
+        const place = 'tenant' in scope ? { tenant: row.tenant } : scope
+        await step.transaction((tx) => tx.table(copyOf(table)).insert([row]), {
+          name: `copy ${row.id}`,
+          ...place,
+        })
+      }
+      await db.tables.dropField(table, 'name')
+    },
+    whenBehind: /dropped the field name/,
+    whenAhead: LOST_CHANGE,
+  },
   expiring: {
     prepare: (changing) => touch(changing, { endsAt: new Date(0) }),
     async run(changing) {
@@ -165,13 +183,14 @@ export const TABLE_CHANGES: Readonly<Record<string, TableChange>> = {
   },
 }
 
-/** The table has the name of every row, in some field. Only the duplicate may be deleted. */
+/** The table or its copy has the name of every row, in some field. Only the duplicate may be deleted. */
 export async function checkValues(db: Database, table: string): Promise<void> {
   const rows = await db.tables.get<Row>(table).query({ limit: 100 })
+  const copies = table === 'extracted' ? await db.tables.get<Row>(copyOf(table)).query({ limit: 100 }) : []
   for (const { id, name } of initialRows()) {
     const row = rows.find((one) => one.id === id)
     if (row === undefined && id === DUPLICATE) continue
-    const value = row?.name ?? row?.label ?? row?.slug
+    const value = row?.name ?? row?.label ?? row?.slug ?? copies.find((one) => one.id === id)?.name
     assert.equal(value?.toLowerCase(), name?.toLowerCase(), `table ${table} has lost the name of row ${id}`)
   }
 }

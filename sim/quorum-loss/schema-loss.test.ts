@@ -20,6 +20,7 @@ for (const lagging of ['survivor', 'backup'] as const)
   test(`a ${lagging} that lacks the writes on which a change relies is refused for that table`, async () => {
     assert.deepEqual(await refusedIn({ lagging }), [
       'expiring',
+      'extracted',
       'moved',
       'partitioned',
       'rebuilt',
@@ -32,6 +33,7 @@ for (const lagging of ['survivor', 'backup'] as const)
 test('a survivor that has missed changes without marks is refused for those tables', async () => {
   assert.deepEqual(await refusedIn({ isUnmarked: true }), [
     'expiring',
+    'extracted',
     'moved',
     'rebuilt',
     'required',
@@ -48,6 +50,7 @@ for (const isUnmarked of [false, true])
 test('a catalog that has missed changes which a shard shows is refused for those tables', async () => {
   assert.deepEqual(await refusedIn({ lagging: 'catalog' }), [
     'backfilled',
+    'extracted',
     'loosened',
     'moved',
     'rebuilt',

@@ -83,6 +83,8 @@ export type RowMark = {
   readonly kind: 'unique' | 'required' | 'droppedField' | 'droppedPartition' | 'expiry'
   /** The ID of the constraint or the field, or else 0. */
   readonly id: number
+  /** The wall time of the change. */
+  readonly timeMs: number
   /** For each shard, its next sequence number and the logical time of its last write. */
   readonly positions: readonly (readonly [next: number, writtenMs: number])[]
 }

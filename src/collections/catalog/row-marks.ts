@@ -94,7 +94,7 @@ function marksAfter(
       : subject.kind === 'unique' && isInEffect(old, subject)
   if (isRepeated) return known
   const others = known.marks.filter(({ kind, id }) => kind !== subject.kind || id !== subject.id)
-  if (positions !== undefined) return { ...known, marks: [...others, { ...subject, positions }] }
+  if (positions !== undefined) return { ...known, marks: [...others, { ...subject, timeMs, positions }] }
   // The gateway had not yet learned that the cluster version allows marks.
   return { marks: others, unmarkedUntilMs: timeMs, unmarkedRevision: constraintsOf(changed).revision }
 }

@@ -52,11 +52,21 @@ export async function findUnsupportedChanges(
 ): Promise<readonly MarkSubject[]> {
   // An empty shard has no value to lose, and breaks no rule.
   if (shard.next === EMPTY_HEAD.next && !shard.hasUnapplied) return []
-  const missed = rowMarksOf(table).marks.filter((mark) => !hasReached(shard, mark))
+  const { marks } = rowMarksOf(table)
+  const missed = marks.filter((mark) => !hasReached(shard, mark))
+  // The dropped values may have been copied to another table or to keys, which the shard's position does not show.
+  const lateDrops = marks.filter(
+    (mark) => isDrop(mark) && !missed.includes(mark) && shard.completeUntilMs < mark.timeMs,
+  )
+  const unsupported = [...missed, ...(await findRemainingValues(table, shard, lateDrops))]
   return [
-    ...missed.map(({ kind, id }) => ({ kind, id })),
+    ...unsupported.map(({ kind, id }) => ({ kind, id })),
     ...(await findUnmarkedChanges(table, shard, catalogMs)),
   ]
+}
+
+function isDrop({ kind }: MarkSubject): boolean {
+  return kind === 'droppedField' || kind === 'droppedPartition'
 }
 
 /** A log with a later entry has the write too. That test also covers a shard whose sequence an earlier recovery has set back. */
