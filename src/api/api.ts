@@ -11,6 +11,7 @@ import type { SchemaChanges } from './alter-types.ts'
 import type { AtomicOperation } from './atomic-types.ts'
 import type { BackupInfo, BackupOptions } from './backup-types.ts'
 import type { Collection } from './collection-types.ts'
+import type { KnownConstraints } from './known-constraints.ts'
 import type { Keys } from './key-types.ts'
 import type { MigrateOptions, Migration, RebuildOptions, RowTransform } from './migration-types.ts'
 import type { Queues } from './queue-types.ts'
@@ -19,7 +20,6 @@ import type { ReplaceOptions, RestoreFrom, RestoreOptions } from './restore-type
 import type {
   IfDates,
   KeyedRowOf,
-  KnownConstraints,
   ShardedCollection,
   ShardedOptions,
   TableOptions,

@@ -129,20 +129,8 @@ async function start(
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const takeover = await restoreIfAsked({ resolved, fence, processId, logger, defer })
-  const composed = composeWorld({
-    fence,
-    isTemporary: host.isTemporary === true,
-    logger,
-    measurements,
-    electionTimeoutMs: values['election-timeout'],
-    limits,
-    watchdog,
-    loop,
-    peerCertificates: values['peer-tls-dir'],
-    redisGate: tls?.redis,
-    storeEndpoints: storeEndpointsFrom(values),
-    wrapDevices: host.wrapDevices,
-  })
+  const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
+  const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())
   const options = nodeOptionsFrom(values, {
     httpAddress: http.address,
@@ -181,6 +169,16 @@ async function start(
   const endpoints = await publish(node)
   const local = { node, fence, routes, limits, logger, drainMs }
   return { node, endpoints, fence, share: (...args) => listenLocally(local, ...args, defer) }
+}
+
+function worldSettings(values: ResolvedOptions['values'], host: Partial<RuntimeHost>) {
+  return {
+    isTemporary: host.isTemporary === true,
+    electionTimeoutMs: values['election-timeout'],
+    peerCertificates: values['peer-tls-dir'],
+    storeEndpoints: storeEndpointsFrom(values),
+    wrapDevices: host.wrapDevices,
+  }
 }
 
 function hostOptions(host: Partial<RuntimeHost>, listeners: Listeners): Partial<NodeOptions> {

@@ -57,7 +57,6 @@ export class Routers {
     const { world, transport, self, incarnation, machines, localGroup, replicasOf, logFailure } = options
     const { haveSlotsMoved, hasEnded, clusterVersion, maxValueBytes } = options
     const { clock, random } = world
-    const { attemptTimeoutMs } = options.retryPolicy
     const session = new GatewaySession(clock, random)
     const common = {
       clock,
@@ -82,10 +81,10 @@ export class Routers {
         this.keys.hear(group, term, leader),
     }
     const clusterForwarder = new Forwarder({ clock, transport, localGroup, ...ofCluster })
-    const pending = new PendingWrites()
-    const servingGroup = servingReplicas(options)
+    const [pending, servingGroup] = [new PendingWrites(), servingReplicas(options)]
     const keysForwarder = new Forwarder({ clock, transport, localGroup: servingGroup, pending, ...ofKeys })
-    const sending = { clock, transport, self, incarnation, localGroup, answerTimeoutMs: attemptTimeoutMs }
+    const answerTimeoutMs = options.retryPolicy.attemptTimeoutMs
+    const sending = { clock, transport, self, incarnation, localGroup, answerTimeoutMs }
     this.#clusterProposals = new ProposalSender({ ...sending, ...ofCluster })
     this.#keysProposals = new ProposalSender({ ...sending, ...ofKeys, localGroup: servingGroup })
     transport.handle(RequestKind.propose, (from, body: ByteReader, respond: Respond) => {

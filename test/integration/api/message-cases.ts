@@ -35,21 +35,21 @@ export const MESSAGE_CASES: Cases = {
       ],
     })
     for (const call of [
-      // @ts-expect-error
+      // @ts-expect-error The field is misspelt.
       () => tables.create('misspelt', { schema, unique: ['emial'] }),
-      // @ts-expect-error
+      // @ts-expect-error The field is misspelt.
       () => tables.create('misspelt', { schema, unique: [['age', 'emial']] }),
-      // @ts-expect-error
+      // @ts-expect-error The field is misspelt.
       () => tables.create('misspelt', { schema, unique: [{ fields: ['emial'] }] }),
-      // @ts-expect-error
+      // @ts-expect-error The field is misspelt.
       () => tables.create('misspelt', { schema, unique: [{ fields: ['email'], ignoreCase: ['emial'] }] }),
-      // @ts-expect-error
+      // @ts-expect-error The field is misspelt.
       () => tables.create('misspelt', { schema, unique: [partial] }),
-      // @ts-expect-error
+      // @ts-expect-error The field of the condition is misspelt.
       () => users.createIndex('email', { unique: true, where: { activ: true } }),
-      // @ts-expect-error
+      // @ts-expect-error Only a string has a lower case.
       () => users.query({ orderBy: { 'lower(age)': 'asc' }, limit: 1 }),
-      // @ts-expect-error
+      // @ts-expect-error Only a string has a lower case.
       () => users.page({ orderBy: { 'lower(active)': 'asc' } }),
     ])
       await assert.rejects(call, { code: 'parameterInvalid' })

@@ -81,7 +81,7 @@ test('a collection stores, filters, searches and deletes rows', async () => {
     { id: 2n ** 60n, vector: [3, 4], tag: hostile },
   ]
   assert.deepEqual(await points.insert(rows), [1, 2n ** 60n])
-  assert.deepEqual(await points.get([2n ** 60n, 1, 7]), rows)
+  assert.deepEqual(await points.get([2n ** 60n, 1, 7]), rows.toReversed())
   assert.deepEqual(await points.search(Float32Array.of(9, 3, 4).subarray(1), { fields: ['tag'] }), [
     { id: 2n ** 60n, score: 0, row: { id: 2n ** 60n, tag: hostile } },
     { id: 1, score: 25, row: { id: 1, tag: 'a' } },

@@ -190,7 +190,7 @@ test('lower() orders inside with, over the rows of a transaction and in JSON, an
   })
   const { next } = await posts.page({ orderBy, limit: 1 })
   await assert.rejects(posts.page({ orderBy: { title: 'asc' }, after: next as string }), /same orderBy/)
-  // @ts-expect-error
+  // @ts-expect-error Only a string has a lower case.
   await assert.rejects(posts.page({ orderBy: { 'lower(authorId)': 'asc' } }), /cannot ignore the case/)
 
   const loose = await db.tables.create('order_loose', { id: 'string', shardBy: 'id' })

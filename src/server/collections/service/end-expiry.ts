@@ -106,8 +106,11 @@ async function deleteExpired(
 
 /** A row that was written since `attempt` began may be newer than the change, so it must stay. Bisection isolates its conflict. */
 async function deleteLate(attempt: ShardAttempt, field: Field, endMs: number): Promise<void> {
-  const { writer } = attempt.call
-  const parts = [await expiredRows(attempt, field, endMs, Number.MAX_SAFE_INTEGER)]
+  const { call, collection, number } = attempt
+  const { writer } = call
+  // The change has raised the schema's revision, and a view refuses a read with the earlier one.
+  const current = attemptOn(call, newestVersion(call, collection), number)
+  const parts = [await expiredRows(current, field, endMs, Number.MAX_SAFE_INTEGER)]
   for (const [at, rows] of parts.entries()) {
     if (rows.count === 0 || at === LATE_PROPOSALS_MAX) return
     const hasConflict = await writer.conflicts.run<boolean>(async (guards) => {

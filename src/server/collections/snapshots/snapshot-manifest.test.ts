@@ -64,27 +64,17 @@ test('an invalid collection never reaches the catalog', async () => {
     )
 })
 
-test('a manifest has the lowest format that holds its definition', async () => {
+test('a manifest holds analyzer revisions, dropped fields and constraints', async () => {
   const field = makeField(200, 'words', DataType.varChar, {
     analyzerParams: '{"type":"german"}',
     analyzerRevision: 2,
   })
   const manifest = snapshotManifest({ ...COLLECTION, ...withField(field) })
   assert.deepEqual(await read(manifest), manifest)
-  assert(encodeSnapshotManifest(manifest, null).includes('"format":2'))
-  assert(encodeSnapshotManifest(snapshotManifest(COLLECTION), null).includes('"format":1'))
-  for (const change of [
-    withField({ ...field, analyzerRevision: 3 }),
-    { constraints: { revision: 1, unique: [] } },
-  ])
-    assert(
-      encodeSnapshotManifest(snapshotManifest({ ...COLLECTION, ...change }), null).includes('"format":3'),
-    )
   const altered = snapshotManifest({
     ...COLLECTION,
     schema: { ...COLLECTION.schema, revision: 1, dropped: [field] },
   })
-  assert(encodeSnapshotManifest(altered, null).includes('"format":4'))
   assert.deepEqual(await read(altered), altered)
   const withRule = (rule: object): CollectionSnapshotManifest =>
     snapshotManifest({

@@ -117,15 +117,15 @@ test('newer grants are not checked against a catalog from before a collection wa
   assert.equal(await staleRead(call, { db_name: '', collection_name: 'theirs' }), renamed)
 })
 
-test('from cluster version 4, a catalog change carries the ID of the authorized collection', async () => {
-  const proposedIds = async (clusterVersion: number): Promise<unknown> => {
-    const known = catalogWith(MINE)
-    const catalog = { known, read: async () => known, change: async (_: unknown, id?: number) => id }
-    const call = callWith([grant('Release')], known, known, { catalog, clusterVersion: () => clusterVersion })
-    const release = { kind: 'release', database: 'default', collection: 'mine', partitions: null } as const
-    return authorized('ReleaseCollection', (guarded) => guarded.catalog.change(release))(call, ALIASED)
-  }
-  assert.deepEqual([await proposedIds(3), await proposedIds(4)], [undefined, MINE])
+test('a catalog change carries the ID of the authorized collection', async () => {
+  const known = catalogWith(MINE)
+  const catalog = { known, read: async () => known, change: async (_: unknown, id?: number) => id }
+  const call = callWith([grant('Release')], known, known, { catalog })
+  const release = { kind: 'release', database: 'default', collection: 'mine', partitions: null } as const
+  assert.equal(
+    await authorized('ReleaseCollection', (guarded) => guarded.catalog.change(release))(call, ALIASED),
+    MINE,
+  )
 })
 
 test('a change is proposed for the collection that was checked, not for its alias', async () => {

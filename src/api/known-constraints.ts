@@ -1,0 +1,36 @@
+/** The compiler's check of the field names in a table's unique constraints. Part of the public API. */
+import type { TableOptions } from './schema-types.ts'
+
+/** Requires the unique constraints of `O` to name only its fields. Names whose type is `string` are checked at run time. */
+export type KnownConstraints<O extends TableOptions> = NoInfer<{
+  readonly unique?: readonly (
+    | ConstrainedName<O>
+    | readonly ConstrainedName<O>[]
+    | {
+        readonly fields: readonly ConstrainedName<O>[]
+        readonly ignoreCase?: boolean | readonly ConstrainedName<O>[]
+        readonly where?: { readonly [Name in Exclude<TestedName<O>, ConstrainedName<O>>]?: never }
+      }
+    | { readonly fields: readonly (keyof OpenSchema<O>)[] }
+  )[]
+}>
+
+/** Has every key if the fields of `O` are unknown, as in a generic function that passes its options on. */
+type OpenSchema<O> = O extends { readonly schema: infer S } ? (string extends keyof S ? S : unknown) : unknown
+type ConstraintOf<O extends TableOptions> = NonNullable<O['unique']>[number]
+type TestedName<O extends TableOptions, C = ConstraintOf<O>> = C extends { readonly where: infer Tests }
+  ? string extends keyof Tests
+    ? never
+    : keyof Tests
+  : never
+type NamesIn<C> = C extends string
+  ? C
+  : C extends readonly (infer Name)[]
+    ? Name
+    : Extract<C[keyof C & ('fields' | 'ignoreCase')], readonly string[]>[number]
+type ConstrainedName<O extends TableOptions> =
+  | (O extends { readonly schema: infer S } ? keyof S & string : never)
+  | keyof OpenSchema<O>
+  | 'id'
+  | 'text'
+  | (string extends NamesIn<ConstraintOf<O>> ? string : never)
