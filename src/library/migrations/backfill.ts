@@ -31,7 +31,7 @@ import { declaredFields } from '../tables/collections.ts'
 import { WHOLE_ROWS } from '../tables/row-changes.ts'
 import { historyOf } from '../tables/table-history.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
-import { entryOf } from './named-changes.ts'
+import { entryOf, refuseOtherTableName } from './named-changes.ts'
 import {
   currentStep,
   keepPrecision,
@@ -109,6 +109,7 @@ async function backfill(
   const history = await historyOf(transport, name)
   // The key includes the table's creation time, so it does not apply to another table of the same name.
   entry.target = history?.createdMs ?? 0
+  refuseOtherTableName(step, entry)
   const key = `backfill ${name} ${JSON.stringify(entry.number ?? entry.digest)} ${step.scope} ${entry.target}`
   const selects = digestOf(toWideJson(fixed))
   // An earlier release has recorded only which fields its function changed.

@@ -120,6 +120,21 @@ function refuseReplacement(step: RunningStep, change: Change, unreached: Entry):
   )
 }
 
+/** Refuses a new backfill that an earlier run has made under an alias or a former name of its table. */
+export function refuseOtherTableName(
+  step: RunningStep,
+  { name, digest, target, selects, isDone }: Entry,
+): void {
+  if (selects !== undefined || isDone) return
+  for (const earlier of step.record.unclaimed)
+    if (earlier.call === 'backfill' && earlier.digest === digest && earlier.target === target)
+      throw stopStep(
+        step,
+        `starts the backfill '${digest}' of '${name}', which an earlier run has made on the same table as '${earlier.name}'`,
+        `Keep '${earlier.name}' as the table of that call. If this is another backfill, give it a name of its own.`,
+      )
+}
+
 /** Stops a step whose entries show that an earlier release made changes that this one cannot recognize. */
 export function requireResumable(step: RunningStep): void {
   const { entries } = step.record
