@@ -198,11 +198,13 @@ test('config check reads the files that options name, and counts warnings', asyn
   const { code, out, err } = await run(
     'config',
     'check',
-    await temporaryFile(t, `password: \${SECRET}\nbackup-to: /nonexistent`),
+    await temporaryFile(t, `alert-webhook: http://127.0.0.1/\${HOOK}\nbackup-to: /nonexistent`),
   )
   assert.equal(code, 0)
   assert.match(out, /: 2 warnings, 2 options\n/)
-  assert.match(err, /SECRET.*\n.*backup-to/)
+  assert.match(err, /HOOK.*\n.*backup-to/)
+  const placeholder = await run('config', 'check', await temporaryFile(t, `password: \${SECRET}`))
+  assert.equal(placeholder.code, 1, 'a placeholder is no password')
 })
 
 test('config check says why a file cannot be read', async () => {

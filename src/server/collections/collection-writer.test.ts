@@ -225,6 +225,8 @@ async function remove(writer: CollectionWriter, target: Collection, keys: Column
 
 function writerOn(router: Pick<ShardRouter, 'ask'>): CollectionWriter {
   const clock = createSimClock(createScheduler())
+  // No test runs the scheduler.
+  clock.endOfTurn = (run) => void Promise.resolve().then(run)
   return new CollectionWriter({
     clock,
     random: createSimRandom(1),
