@@ -591,16 +591,3 @@ test('a sole open() takes the lock of its predecessor without waiting', async (t
   })
   assert.deepEqual(applied, ['step'])
 })
-
-test('a named backfill is refused under another name of its table, but runs on another table', async () => {
-  const [{ name, table, deploy, interrupt }, other] = [await setUp(), await setUp()]
-  const centsOf =
-    (target: string): Call =>
-    ({ backfill }) =>
-      backfill(target, cents, { name: 'cents' })
-  await tables.setAlias(`${name}_alias`, name)
-  await interrupt(centsOf(name))
-  await assert.rejects(deploy(centsOf(`${name}_alias`)), /which an earlier run has made on the same table/)
-  await deploy(centsOf(other.name), centsOf(name))
-  for (const one of [table, other.table]) assert.equal(await one.count({ where: { price: 500 } }), 40)
-})

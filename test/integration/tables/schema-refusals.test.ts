@@ -260,3 +260,24 @@ test('an upsert that cannot keep a generated value names the calls that work', a
   await loose.insert([row], { onConflict: 'replace' })
   assert.deepEqual(await loose.get([1]), [{ ...row, made: 1 }])
 })
+
+test('a named backfill is refused under another name of its table, but runs on another table', async () => {
+  await using own = await open({ dataDir: ':memory:' })
+  for (const name of ['first', 'second'])
+    await (await own.tables.create(name, PRICES)).insert([{ id: 1, price: 5 }])
+  await own.tables.setAlias('current', 'first')
+  const deploy = (...names: string[]) =>
+    own.migrate([
+      {
+        name: 'cents',
+        async run({ backfill }) {
+          for (const name of names) await backfill(name, times(100), { name: 'cents' })
+        },
+      },
+    ])
+  await assert.rejects(deploy('first', 'missing'), { code: 'collectionNotFound' })
+  await assert.rejects(deploy('current'), /which an earlier run has made on the same table/)
+  await deploy('second', 'first')
+  for (const name of ['first', 'second'])
+    assert.equal(await own.tables.get(name).count({ where: { price: 500 } }), 1)
+})
