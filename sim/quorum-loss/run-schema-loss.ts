@@ -188,7 +188,9 @@ function refusedTable(reason: string): [name: string, reason: string] {
 
 /** Fails if the refusal is for a harmless case. A table that the catalog does not list has a number. */
 function checkRefusal({ lagging, isUnmarked, tables }: SchemaLoss, name: string, reason: string): void {
-  assert.notEqual(lagging, 'nothing', `a survivor with all entries is refused: ${reason}`)
+  // An expiry rule without a mark leaves no trace in a shard, so an idle group looks the same as one that has missed writes.
+  const isUndecidable = isUnmarked && name === 'expiring'
+  assert(lagging !== 'nothing' || isUndecidable, `a survivor with all entries is refused: ${reason}`)
   const { whenBehind, whenUnmarked = whenBehind, whenAhead } = TABLE_CHANGES[name] ?? {}
   // A rebuild or a step may have created the table, and a rebuild or a drop may have removed it.
   const isUnlisted = /^\d+$/.test(name) && (lagging === 'catalog' || tables.includes('recreated'))
