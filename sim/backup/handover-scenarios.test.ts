@@ -223,6 +223,30 @@ test("an old copy of the holder's directory is refused once, and then replaced",
   assert.deepEqual(await rowsOf(await world.deploy(host, true)), [row, added])
 })
 
+test('every start from an image that contains the directory of a holder serves the newest data', async () => {
+  const { world, first, row, insert, rowsOf } = await prepare()
+  await world.settle(world.stop(first))
+  await world.cluster.run(1)
+  const image = first.node.copyDisk()
+  const second = await world.deploy(first.node, true)
+  const added = await insert(second)
+  const host = world.cluster.nodes[1] ?? assert.fail()
+  host.restoreDisk(image)
+  host.changes = { nodeId: null }
+  assert.deepEqual(await rowsOf(await world.deploy(host, true)), [row, added])
+})
+
+test('a holder that is killed before it has taken the lease again keeps its directory', async () => {
+  const { world, first, row, rowsOf } = await prepare({ backup: { archive: { intervalMs: 600_000 } } })
+  world.kill(first)
+  for (let kills = 0; kills < 2; kills++) {
+    const waiting = world.start(first.node, true)
+    await world.cluster.run(TAKEOVER_MS / 2)
+    world.kill(waiting)
+  }
+  assert.deepEqual(await rowsOf(await world.deploy(first.node, true)), [row])
+})
+
 for (const [what, isLost] of [
   ['the store is unreachable', () => true],
   ['the store rejects uploads', (operation: string) => operation === 'put'],

@@ -9,14 +9,19 @@ import { isCount, isString, objectWith, optional } from '../../base/json/json-sh
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
-import { readWriter } from '../../storage/backup/writer-record.ts'
+import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
 import { WRITER_MARKER_FILE } from '../../storage/identity.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 
 export type DirectoryMarker = {
   readonly location: string
-  /** While the writer record has this token, no other directory has held the lease since this one. Empty until the first start. */
+  /**
+   * While the writer record has this token, no other directory has held the lease since this one. Each start draws a new one, so that the
+   * copies of a directory, such as those of a container image, stop sharing it. Empty until the first start.
+   */
   readonly token: string
+  /** The token that the record had before the last start. It still has it if that start ended before it took the lease. */
+  readonly previousToken?: string
   /** Set by a restore that the operator chose: the restored history, and the location's epoch at that time, or 0. */
   readonly restored?: { readonly history: string; readonly epoch: number }
 }
@@ -25,6 +30,7 @@ const isMarker = objectWith({
   format: (format) => format === FORMAT_VERSIONS.backupWriter,
   location: isString,
   token: isString,
+  previousToken: optional(isString),
   restored: optional(objectWith({ history: isString, epoch: isCount })),
 })
 
@@ -32,6 +38,11 @@ const isMarker = objectWith({
 export async function readMarker(disk: Disk, location: string): Promise<DirectoryMarker | null> {
   const marker = (await readAdvice(disk, WRITER_MARKER_FILE)) as DirectoryMarker | null
   return isMarker(marker) && marker?.location === location ? marker : null
+}
+
+/** Whether the directory, or one of which it is a copy, was the last to hold the lease. */
+export function wasLastHolder(marker: DirectoryMarker | null, record: WriterRecord | null): boolean {
+  return record !== null && [marker?.token, marker?.previousToken].includes(record.directory)
 }
 
 export function writeMarker(disk: Disk, marker: DirectoryMarker): Promise<void> {

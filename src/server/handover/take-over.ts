@@ -19,7 +19,7 @@ import { readHistoryId, writeParent } from '../backup/backup-history-owner.ts'
 import { assertFit } from '../backup/backup-service.ts'
 import { beginRestore, finishRestore, finishResume, type RestoreWorld } from '../backup/restore-node.ts'
 import { linkGeneration } from '../backup/succession.ts'
-import { type DirectoryMarker, readMarker, writeMarker } from './directory-marker.ts'
+import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from './directory-marker.ts'
 import {
   chooseHistory,
   findLoss,
@@ -108,7 +108,7 @@ async function readDirectory(disk: Disk, location: string): Promise<Directory | 
 function chooseSource({ source, wanted }: StartRequest, location: Location, directory: Directory): Source {
   const { record, backups, candidates } = location
   const { clusterId, history, marker } = directory
-  const wasHolder = record !== null && record.directory === marker?.token
+  const wasHolder = wasLastHolder(marker, record)
   const isStored = [clusterId, history].some(
     (id) => id === record?.history || manifestsOf(backups, id).length > 0,
   )
@@ -142,11 +142,14 @@ async function keepDirectory(
 ): Promise<Takeover | null> {
   const { store } = source
   await assertFit(store)
-  const known = directory?.marker
-  // A restored directory gets its token only now, so that its copies do not share one.
-  const token = known?.token || randomHex(world.random, 16)
-  const marker = { ...known, location: store.location, token }
-  if (token !== known?.token) await writeMarker(world.disk, marker)
+  const known = directory?.marker ?? null
+  const marker: DirectoryMarker = {
+    location: store.location,
+    token: randomHex(world.random, 16),
+    ...(record !== null && wasLastHolder(known, record) && { previousToken: record.directory }),
+    ...(known?.restored && { restored: known.restored }),
+  }
+  await writeMarker(world.disk, marker)
   const lease = await WriterLease.acquire(
     { ...world, store },
     {
