@@ -27,7 +27,7 @@ const BASES_TRIED_MAX = 3
 export type Location = {
   readonly record: WriterRecord | null
   readonly backups: readonly StoredBackup[]
-  /** The histories that a new one would replace: the recorded history's relatives, or all if none is recorded. */
+  /** The histories that a new one would replace: all that have a backup, including those of unrelated clusters. */
   readonly family: Family
   /** The histories that may have the newest data. With several, the operator must choose. */
   readonly candidates: readonly string[]
@@ -38,13 +38,15 @@ export async function readLocation(source: RunSource, record: WriterRecord | nul
   const recorded = record?.history ?? null
   const family: Family[number][] = []
   const heads: string[] = []
-  for (const id of recorded === null ? byCluster(backups).keys() : [recorded]) {
+  for (const id of byCluster(backups).keys()) {
     if (family.some((one) => one.id === id)) continue
     const relatives = await readFamily(source, backups, id, { datesSoleHistory: true })
     family.push(...relatives)
     heads.push(...headsOf(relatives).map((head) => head.id))
   }
-  return { record, backups, family, candidates: findCandidates(backups, heads, record) }
+  // If the recorded history has lost its manifests, the histories that it replaced look like heads again.
+  const isLost = recorded !== null && !family.some(({ id }) => id === recorded)
+  return { record, backups, family, candidates: isLost ? [recorded] : findCandidates(backups, heads, record) }
 }
 
 /**

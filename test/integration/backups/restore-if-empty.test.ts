@@ -185,6 +185,20 @@ test('a node that had a volume begins to use the option', OPTIONS, async (t) => 
   assert.deepEqual(await append('b'), ['in no backup', 'b'])
 })
 
+test('a start is refused if a node with a volume has written to the location since', OPTIONS, async (t) => {
+  const { store, volume, start, append, refusal } = await prepare(t, {})
+  await append('a')
+  const dataDir = volume()
+  const db = await start({ 'restore-if-empty': false }, { dataDir })
+  await db.keys.command('RPUSH', 'list', 'on a volume')
+  await db.backup({})
+  await db.close()
+  assert.match(await refusal('invalidConfiguration'), /several histories/)
+  assert.match((await rejectionOf(start({}, { dataDir }))).message, /several histories/)
+  await (await start({ 'restore-cluster': (await historiesIn(store)).at(-1) }, { dataDir })).close()
+  assert.deepEqual(await append('b'), ['on a volume', 'b'])
+})
+
 test("the last writer's directory is not restored, and a shared database is", OPTIONS, async (t) => {
   const { volume, start, append } = await prepare(t, {})
   await append('a')
