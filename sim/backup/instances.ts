@@ -221,6 +221,7 @@ export class Instances {
           previousKey: null,
           nodeId: options.nodeId,
           wanted: null,
+          login: options,
           logSegmentBytes: SEGMENT_BYTES,
           onProgress: () => {},
         },

@@ -128,7 +128,8 @@ async function start(
   const closeMilvus = deferOnce(defer, () => milvus?.close(drainMs))
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
-  const takeover = await restoreIfAsked({ resolved, fence, processId, logger, defer })
+  const login = { password, allowsNoPassword: values['allow-no-password'], ...hostOptions(host, listeners) }
+  const takeover = await restoreIfAsked({ resolved, fence, processId, login, logger, defer })
   const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
   const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())

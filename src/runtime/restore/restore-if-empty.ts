@@ -15,6 +15,7 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { createObjectStores } from '../../env-node/object-store/open-object-store.ts'
+import type { PasswordOptions } from '../../server/access/required-secrets.ts'
 import { MANUAL } from '../../server/handover/newest-state.ts'
 import { type StartWorld, type Takeover, takeOver } from '../../server/handover/take-over.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
@@ -35,6 +36,7 @@ export type StartupRestore = {
   /** The caller holds the directory's lock. */
   readonly fence: DirectoryFence
   readonly processId: number
+  readonly login: PasswordOptions
   readonly logger: Logger
   /** Registers a cleanup that runs after the node has stopped, or failed to start. */
   readonly defer: (cleanup: () => void | Promise<void>) => void
@@ -42,7 +44,7 @@ export type StartupRestore = {
 
 /** Rejects unless the directory has the location's newest data, and this process holds the writer's lease. */
 export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover> {
-  const { resolved, fence, logger, defer } = request
+  const { resolved, fence, login, logger, defer } = request
   const { 'backup-to': url, 'restore-cluster': wanted, 'node-id': nodeId } = resolved.values
   const [clock, random] = [createNodeClock(), createNodeRandom()]
   const disk = createNodeDisk({ directory: fence.directory, fence })
@@ -56,7 +58,7 @@ export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover>
     const source = { store, codec: { compression: createNodeCompression(), key } }
     const takeover = await takeOver(
       { clock, random, logger, disk, replaceData: (fill) => replaceData(request, fill) },
-      { source, previousKey, nodeId, wanted, onProgress: logProgress(logger) },
+      { source, previousKey, nodeId, wanted, login, onProgress: logProgress(logger) },
     )
     defer(() => takeover.lease.end())
     return takeover

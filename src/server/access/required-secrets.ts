@@ -12,8 +12,13 @@ export const BACKUP_KEY_REQUIRED_FILE = 'backup-key.required'
 
 type SecretsWorld = { readonly disk: Disk; readonly logger: Logger }
 
+export type PasswordOptions = Pick<
+  NodeOptions,
+  'password' | 'allowsNoPassword' | 'hasClientPorts' | 'isStandalone'
+>
+
 /** Whether the node would let any process in, although the operator has not asked for that. */
-export function servesWithoutPassword(options: NodeOptions): boolean {
+export function servesWithoutPassword(options: PasswordOptions): boolean {
   const hasPorts = options.hasClientPorts !== false || options.isStandalone !== true
   return hasPorts && options.password === null && options.allowsNoPassword !== true
 }
@@ -34,9 +39,12 @@ export async function requireSecrets(world: SecretsWorld, options: NodeOptions):
   return { ...options, backup: { ...backup, isKeyMissing: hadKey && key === null && !allowsUnencrypted } }
 }
 
-export function passwordMissingError(reason: 'has had a password' | 'has users'): StorageError {
+export function passwordMissingError(
+  reason: 'has had a password' | 'has users',
+  subject = 'the data directory',
+): StorageError {
   return storageError('unsafeExposure', {
-    message: `the data directory ${reason}, but no password is set: every client would be an administrator`,
+    message: `${subject} ${reason}, but no password is set: every client would be an administrator`,
     hint: 'Set password-file, password or HOLDFAST_PASSWORD. To serve without a password, set allow-no-password (HOLDFAST_ALLOW_NO_PASSWORD=true).',
   })
 }

@@ -15,6 +15,11 @@ import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
 import { readIdentity, refuseUnlessEmpty } from '../../storage/identity.ts'
+import {
+  type PasswordOptions,
+  passwordMissingError,
+  servesWithoutPassword,
+} from '../access/required-secrets.ts'
 import { readHistoryId, writeParent } from '../backup/backup-history-owner.ts'
 import { assertFit } from '../backup/backup-service.ts'
 import { beginRestore, finishRestore, finishResume, type RestoreWorld } from '../backup/restore-node.ts'
@@ -47,6 +52,7 @@ export type StartRequest = RestoreInput & {
   readonly nodeId: NodeId | null
   /** The value of `restore-cluster`. */
   readonly wanted: string | null
+  readonly login: PasswordOptions
   readonly logSegmentBytes?: number
 }
 
@@ -74,7 +80,10 @@ export async function takeOver(world: StartWorld, request: StartRequest): Promis
   const { source, wanted } = request
   const directory = await readDirectory(world.disk, source.store.location)
   for (;;) {
-    const location = await readLocation(source, (await readWriter(source.store)).record)
+    const { record } = await readWriter(source.store)
+    if (record?.hadPassword && servesWithoutPassword(request.login))
+      throw passwordMissingError('has had a password', `the database in ${source.store.location}`)
+    const location = await readLocation(source, record)
     const from = directory === null ? 'location' : chooseSource(request, location, directory)
     const history = from === 'replacement' ? null : chooseHistory(source, location, wanted)
     // With a watermark, the restore itself finds out whether the remaining objects reach it.
@@ -120,7 +129,7 @@ function chooseSource({ source, wanted }: StartRequest, location: Location, dire
   if (newest === null) return 'directory'
   // Without the lease, only the node's comparison of its log with the archive can tell whether the directory is up to date.
   if (newest !== record?.history && newest === history) return 'directory'
-  if (wasHolder && newest === record.history && candidates.length === 1) return 'directory'
+  if (wasHolder && newest === record?.history && candidates.length === 1) return 'directory'
   if (!isForeign) return 'location'
   const { location: url } = source.store
   throw storageError('invalidConfiguration', {
@@ -134,7 +143,7 @@ function chooseSource({ source, wanted }: StartRequest, location: Location, dire
 /** Takes the lease for the directory as it is. Returns null if the location has changed meanwhile, which may make the directory stale. */
 async function keepDirectory(
   world: StartWorld,
-  { source }: StartRequest,
+  { source, login }: StartRequest,
   { record, family }: Location,
   directory: Directory | null,
   history: string | null,
@@ -155,6 +164,7 @@ async function keepDirectory(
     {
       directory: marker.token,
       history: history ?? marker.restored?.history ?? family.at(-1)?.id ?? null,
+      hasPassword: hasPassword(login),
       isWanted: (found) => found?.epoch === record?.epoch && found?.history === record?.history,
     },
   )
@@ -187,7 +197,7 @@ async function restoreLocation(
   location: Location,
   history: string,
 ): Promise<Takeover> {
-  const { source, nodeId } = request
+  const { source, nodeId, login } = request
   const { store } = source
   const plan = await planNewest(source, location, history, world.clock.wallMs())
   const token = randomHex(world.random, 16)
@@ -205,7 +215,7 @@ async function restoreLocation(
           for (const [, engine] of await restore.state.flush()) await engine.persist()
           if ((await restore.catchUp()) <= LAG_OBJECTS_MAX) break
         }
-        const wanted = { directory: token, history, isWanted: () => true }
+        const wanted = { directory: token, history, hasPassword: hasPassword(login), isWanted: () => true }
         result.lease = (await WriterLease.acquire({ ...world, store }, wanted)) as WriterLease
         // A previous holder that stopped during a backup would block this node's backups for minutes.
         const [parent] = await Promise.all([
@@ -253,6 +263,12 @@ async function restoreTail(
   return location.candidates.length === 1 && isResumable()
     ? null
     : linkGeneration(location.family, history, clock.wallMs())
+}
+
+/** Null if the node neither has a password nor waives it, as one without ports may. */
+function hasPassword({ password, allowsNoPassword }: PasswordOptions): boolean | null {
+  if (password !== null) return true
+  return allowsNoPassword === true ? false : null
 }
 
 async function endOnFailure(lease: WriterLease, work: () => Promise<Takeover>): Promise<Takeover> {

@@ -44,6 +44,8 @@ export type LeaseRequest = {
   readonly directory: string
   /** The history to record if the location has no record yet. */
   readonly history: string | null
+  /** Whether the record says that a password is required. Null leaves that as it is. */
+  readonly hasPassword: boolean | null
   /** Returns false if the caller no longer wants the lease on this record. */
   readonly isWanted: (record: WriterRecord | null) => boolean
 }
@@ -90,7 +92,8 @@ export class WriterLease {
         if (version === null || record?.state === 'released' || (hasExpired && record?.state !== 'held')) {
           previous = record
           const { epoch = 0, history = request.history, watermark = null } = record ?? {}
-          const taken = { epoch: epoch + 1, ...own, history, watermark }
+          const hadPassword = request.hasPassword ?? record?.hadPassword
+          const taken = { epoch: epoch + 1, ...own, history, watermark, ...(hadPassword && { hadPassword }) }
           const known = { record: taken, version: await replaceWriter(world, version, taken) }
           if (hasExpired) logger.warning('the previous instance did not answer; its lease has expired')
           return new WriterLease(world, previous, known, started)

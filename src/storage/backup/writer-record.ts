@@ -8,7 +8,7 @@
 import type { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { isCount, isString, nullable, objectWith, oneOf } from '../../base/json/json-shape.ts'
+import { isCount, isString, nullable, objectWith, oneOf, optional } from '../../base/json/json-shape.ts'
 import type { ObjectStore } from '../../env/object-store.ts'
 import { type Random, randomHex } from '../../env/random.ts'
 import { backupError } from '../objects/backup-error.ts'
@@ -40,6 +40,8 @@ export type WriterRecord = {
   readonly history: string | null
   /** Null until a holder of the lease has written that history. */
   readonly watermark: Watermark | null
+  /** Set once a holder has had a password, until one waives it. The data directory that would remember this does not last. */
+  readonly hadPassword?: true
 }
 
 export type FoundWriter = {
@@ -106,4 +108,5 @@ const isRecord = objectWith({
   state: oneOf(STATES),
   history: nullable(isString),
   watermark: nullable(objectWith({ backup: isString, sequence: isCount, nextRowId: isCount })),
+  hadPassword: optional((value) => value === true),
 })

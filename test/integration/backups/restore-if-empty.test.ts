@@ -199,6 +199,22 @@ test('a start is refused if a node with a volume has written to the location sin
   assert.deepEqual(await append('b'), ['on a volume', 'b'])
 })
 
+test(
+  'a start that has lost the password is refused, and the running instance serves on',
+  OPTIONS,
+  async (t) => {
+    const { start } = await prepare(t, {})
+    const listen = { redis: 0 }
+    await start({}, { listen, password: 'a long enough password' })
+    // An instance without a port needs no password, and does not make the location forget it.
+    const running = await start()
+    await assert.rejects(start({}, { listen }), { code: 'unsafeExposure' })
+    await running.keys.set('still', 'serving')
+    await start({ 'allow-no-password': true }, { listen })
+    assert.equal(await (await start({}, { listen })).keys.get('still'), 'serving')
+  },
+)
+
 test("the last writer's directory is not restored, and a shared database is", OPTIONS, async (t) => {
   const { volume, start, append } = await prepare(t, {})
   await append('a')
