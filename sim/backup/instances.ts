@@ -61,6 +61,7 @@ export class Instances {
   /** The clock of the store and of the clients, which no fault affects. */
   readonly clock: Clock
   readonly #backup: Partial<BackupOptions>
+  #connects = 0
 
   constructor({ seed, dataGroups = 1, backup = {} }: InstancesOptions) {
     this.cluster = createSimCluster({
@@ -143,10 +144,12 @@ export class Instances {
 
   async connect(instance: Instance): Promise<void> {
     const { clock, cluster } = this
-    const random = cluster.random.fork(`client-${instance.name}`)
+    // A client whose first attempt has failed connects again, and the network attaches each name only once.
+    const host = `client-${instance.name}.${this.#connects++}`
+    const random = cluster.random.fork(host)
     const sockets = {
       clock,
-      network: cluster.network.attach(`client-${instance.name}`, createSimClock(cluster.scheduler)),
+      network: cluster.network.attach(host, createSimClock(cluster.scheduler)),
       losesData: () => false,
     }
     const env = { clock, random: () => random.next(), uniqueId: () => randomHex(random, 16) }
