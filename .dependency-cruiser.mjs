@@ -124,7 +124,7 @@ export default {
     ban(
       'io-behind-env',
       'only env-node and the layers above it do I/O',
-      from('(?!env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
+      from('(?!adapters/|env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
       {
         dependencyTypes: ['core'],
         pathNot: PURE_NODE_MODULES,

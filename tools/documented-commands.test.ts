@@ -29,12 +29,13 @@ it('reports unknown commands and flags', () => {
 })
 
 it('the documents, deployment files, examples and messages name only existing commands and flags', () => {
-  const files = readSourceFiles().filter(({ path }) =>
-    /^(src|deploy|examples)\/(?!.*\.test\.)|\.md$/.test(path),
+  // The changelog also names the commands that have been removed.
+  const files = readSourceFiles().filter(
+    ({ path }) => /^(src|deploy|examples)\/(?!.*\.test\.)|\.md$/.test(path) && path !== 'CHANGELOG.md',
   )
   // The other pages also name the flags of benchmarks and tests.
   const manual = files.filter(({ path }) =>
-    /^(README|CHANGELOG|docs\/(?!internals|reference\/performance))/.test(path),
+    /^(README|docs\/(?!internals|reference\/performance))/.test(path),
   )
   assert(manual.length > 0)
   assert.deepEqual(

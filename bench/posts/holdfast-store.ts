@@ -86,7 +86,8 @@ export async function holdfastClient(
   const db = await connect(url, options)
   const posts = db.tables.get('posts', POSTS)
   // Up to release 0.11, `update` takes the conditions.
-  const { updateMany = posts.update as never } = posts as Partial<typeof posts>
+  const updateMany =
+    (posts as Partial<typeof posts>).updateMany?.bind(posts) ?? (posts.update.bind(posts) as never)
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
     publish: (draft, options) =>

@@ -78,7 +78,7 @@ function watch(path: string): void {
       renameSync(`${path}.tmp`, path)
       rmSync(`${path}.ask`)
     }
-    setTimeout(poll, POLL_MS).unref()
+    setTimeout(() => void poll(), POLL_MS).unref()
   }
   void poll()
 }

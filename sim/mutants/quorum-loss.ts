@@ -229,11 +229,11 @@ export const QUORUM_LOSS_TESTS = {
   'restore-job-outlives-a-recovery': { file: SCENARIOS, title: 'a restore job whose rows a survivor lacks' },
   'recovery-ignores-row-marks': {
     file: SCHEMAS,
-    title: 'a survivor that lacks the writes on which a change relies',
+    title: 'that lacks the writes on which a change relies',
   },
   'recovery-ignores-late-drops': {
     file: SCHEMAS,
-    title: 'a survivor that lacks the writes on which a change relies',
+    title: 'that lacks the writes on which a change relies',
   },
   'recovery-ignores-unmarked-changes': {
     file: SCHEMAS,

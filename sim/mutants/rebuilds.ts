@@ -1,5 +1,4 @@
 /** Bugs in rebuilds and migrations. */
-import type { DirectedTest } from './directed-tests.ts'
 import { edit, type Mutant } from './mutant.ts'
 
 const GUARDS = 'src/collections/shard/guarded-write.ts'
@@ -82,7 +81,7 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
 
 const STEPS = 'test/integration/tables/migration-steps.test.ts'
 
-export const REBUILD_TESTS: Readonly<Record<string, DirectedTest>> = {
+export const REBUILD_TESTS = {
   'migrations-rebuild-repeated': {
     file: 'sim/regressions/library/rebuilds.test.ts',
     title: 'a repeated key is skipped',

@@ -63,8 +63,8 @@ function wipe({ cluster }: Scenario, node: SimNode): void {
   node.wipe(cluster.nodes.filter((other) => other !== node).map(({ host }) => ({ host, port: PEER_PORT })))
 }
 
-function throttle({ cluster }: Scenario, node: SimNode): void {
-  for (const { host } of cluster.nodes) cluster.network.setLink(host, node.host, { bytesPerMs: 20 })
+function throttle({ cluster }: Scenario, node: SimNode, bytesPerMs = 20): void {
+  for (const { host } of cluster.nodes) cluster.network.setLink(host, node.host, { bytesPerMs })
 }
 
 test('nodes are wiped in turn, each when the previous one is ready, and no write fails', async () => {
@@ -97,11 +97,11 @@ test('a node that waits for a snapshot is not ready, and no other node can be st
   )
   assert.deepEqual(await blockersOf(scenario, node), [])
   const commit = raftOf(leader, 1)?.commit ?? assert.fail()
-  throttle(scenario, node)
+  throttle(scenario, node, 5)
   node.start()
-  // The snapshot blocks the link for a second, until the leader reconnects. Sample well before that.
   await scenario.cluster.run(600)
   assert.match((await blockersOf(scenario, other)).join(), new RegExp(`1: ${node.host}`))
+  assert((raftOf(node, 1)?.appliedIndex ?? 0) < commit, 'the sample came before the snapshot')
   await scenario.cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
   assert((raftOf(node, 1)?.appliedIndex ?? 0) >= commit)
   assert.deepEqual(await blockersOf(scenario, other), [])

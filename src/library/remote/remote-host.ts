@@ -182,7 +182,7 @@ export class RemoteHost implements Endpoint {
     const connection = await this.open()
     try {
       const info = await connection.call(['info', 'server'])
-      return /^holdfast_version:(\S+)/m.exec(String(info))?.[1] ?? null
+      return /^holdfast_version:(\S+)/m.exec(typeof info === 'string' ? info : '')?.[1] ?? null
     } catch (error) {
       if (error instanceof ReplyError) return null
       throw error

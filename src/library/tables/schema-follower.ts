@@ -7,7 +7,7 @@ import type { SchemaField } from '../../api/field-types.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { FieldHistory } from '../../api/operations/schema/alter-operations.ts'
 import type { Row } from '../../api/value-types.ts'
-import type { HandleTransport } from '../handle-policy.ts'
+import type { Transport } from '../transport.ts'
 import { requiredNames } from './row-inputs.ts'
 
 /** Limits the field names that a follower remembers, because rows without a schema can have any number of them. */
@@ -19,8 +19,10 @@ const NO_HISTORY: Pick<FieldHistory, 'renamed' | 'relaxed'> = { renamed: [], rel
  */
 const UNAVAILABLE: readonly string[] = ['permissionDenied']
 
+type FollowerTransport = Pick<Transport, 'call'> & { readonly policy: { warnOnce(message: string): void } }
+
 export class SchemaFollower {
-  readonly #transport: HandleTransport
+  readonly #transport: FollowerTransport
   readonly #collection: string
   readonly #names: readonly string[]
   readonly #required: readonly string[]
@@ -33,7 +35,7 @@ export class SchemaFollower {
   #requestCount = 0
   #latestAnswer = 0
 
-  constructor(transport: HandleTransport, collection: string, fields: readonly SchemaField[]) {
+  constructor(transport: FollowerTransport, collection: string, fields: readonly SchemaField[]) {
     this.#transport = transport
     this.#collection = collection
     this.#names = fields.map(({ name }) => name)

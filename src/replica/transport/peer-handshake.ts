@@ -183,8 +183,8 @@ export class ListenerHandshake implements Handshake {
   #phase: 'opening' | 'challenged' | 'done' = 'opening'
   /** The caller's nonce, and then this side's. */
   #nonces: readonly ByteString[] = []
-  /** Null until the caller has proved a secret. */
-  #scope: Scope | 'keepalives' | null = null
+  /** Null until the caller has proved a secret. It is `'keepalives'` if the caller may send only those. */
+  #scope: Scope | null = null
   /** The caller was admitted at its hello, without a proof. */
   #isTolerated = false
 

@@ -34,7 +34,7 @@ type Purpose = 'caller' | 'listener' | 'key mask' | 'key id'
 
 export function digest(secret: Secret, purpose: Purpose, transcript: string): Buffer {
   return createHmac('sha256', Buffer.from(secret, 'hex'))
-    .update(`holdfast peer ${purpose}\0${transcript}`)
+    .update(`holdfast-peer ${purpose}\0${transcript}`)
     .digest()
 }
 

@@ -32,7 +32,7 @@ import { CLUSTER_KEY_FILE, readClusterKey, writeClusterKey } from './cluster-key
 import { LoginLimiter } from './login-limiter.ts'
 
 /** A node that joins does not know its cluster yet, so the salt is the same in all clusters. */
-const PASSWORD_SALT = bytesToBuffer('holdfast peer v1').toString('hex')
+const PASSWORD_SALT = bytesToBuffer('holdfast-peer v1').toString('hex')
 /** A node without a password trusts every peer, so its secret is public. */
 const EMPTY_PASSWORD_SECRET: Secret = '00'.repeat(SECRET_BYTES)
 const CREATE_INTERVAL_MS = 100

@@ -6,7 +6,7 @@ import type { StoredHeader } from '../../storage/archive/archive-object.ts'
 import type { Verification } from '../../storage/backup/manifest.ts'
 import { backupError } from '../../storage/objects/backup-error.ts'
 import type { BackupKey } from '../../storage/objects/backup-key.ts'
-import type { Takeover } from '../handover/take-over.ts'
+import type { Takeover } from '../handover/writer-lease.ts'
 
 /** The dependencies of backups, in addition to a node's `World`. */
 export type BackupWorld = {

@@ -19,7 +19,7 @@ import type { NodeContext } from '../wiring/node-context.ts'
 import { submitControl } from '../wiring/submit-control.ts'
 import { writeMarker } from './directory-marker.ts'
 import { joinError, LeaseGate } from './lease-gate.ts'
-import type { Takeover } from './take-over.ts'
+import type { Takeover } from './writer-lease.ts'
 import { TAKEOVER_MS, type WriterLease } from './writer-lease.ts'
 
 const GROUP_POLL_MS = 2

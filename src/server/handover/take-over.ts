@@ -35,7 +35,7 @@ import {
   watermarkOf,
 } from './newest-state.ts'
 import { type RestoreInput, StagedRestore } from './staged-restore.ts'
-import { type LeaseWorld, WriterLease } from './writer-lease.ts'
+import { type LeaseWorld, type Takeover, WriterLease } from './writer-lease.ts'
 
 /** The restore asks for the lease once it is at most this many archive objects behind, or after `CATCH_UPS_MAX` attempts to get there. */
 const LAG_OBJECTS_MAX = 2
@@ -54,15 +54,6 @@ export type StartRequest = RestoreInput & {
   readonly wanted: string | null
   readonly login: PasswordOptions
   readonly logSegmentBytes?: number
-}
-
-/** The result of a takeover. The caller starts the node with it, and ends the lease if that fails. */
-export type Takeover = {
-  readonly lease: WriterLease
-  /** Whether the archive already restores the state in the data directory. Otherwise the node stores that state before it serves. */
-  readonly isStored: boolean
-  /** Whether an earlier instance may have generated IDs that the state does not know. */
-  readonly mayHaveLostIds: boolean
 }
 
 /** `replacement`: the directory's data replaces that of the location, as the operator has asked. */

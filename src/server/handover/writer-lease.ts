@@ -255,3 +255,12 @@ export class WriterLease {
 function now(clock: Clock): Instant {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() }
 }
+
+/** The result of a takeover. The caller starts the node with it, and ends the lease if that fails. */
+export type Takeover = {
+  readonly lease: WriterLease
+  /** Whether the archive already restores the state in the data directory. Otherwise the node stores that state before it serves. */
+  readonly isStored: boolean
+  /** Whether an earlier instance may have generated IDs that the state does not know. */
+  readonly mayHaveLostIds: boolean
+}

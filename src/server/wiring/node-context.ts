@@ -36,7 +36,7 @@ import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
 import type { RecordWatcher } from '../control/record-watcher.ts'
 import { CutCoordinator } from '../cut/cut-coordinator.ts'
-import type { SoleWriter } from '../handover/sole-writer.ts'
+import type { LeaseGate } from '../handover/lease-gate.ts'
 import { type Machines, makeMachines } from '../machines.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import type { MoveService } from '../moves/move-service.ts'
@@ -49,6 +49,8 @@ import { UpgradeService } from '../upgrade/upgrade-service.ts'
 import { watchAccess, wireAccess, wirePeerAccess } from './wire-access.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
+
+type Writer = { readonly gate: LeaseGate; start(): Promise<void>; stop(): Promise<void>; close(): void }
 
 export class NodeContext {
   readonly world: NodeWorld
@@ -86,7 +88,7 @@ export class NodeContext {
   events: EventListener | null = null
   archiver: Archiver | null = null
   /** Set with `restore-if-empty`. */
-  writer: SoleWriter | null = null
+  writer: Writer | null = null
   logRetention: LogRetention | null = null
   /** Why the WAL accepts no writes; null while it does. */
   logFailure: Error | null = null

@@ -109,7 +109,7 @@ test('after retention, no listing starts among the deleted objects, and a wrong 
   assert.deepEqual([await archive.lastSequence(0), await archive.lastSequence(99)], [30, 30])
   await deleteArchive(store, CLUSTER, 21)
   const starts = list.mock.calls.map(({ arguments: [, page] }) => sequenceOf(page?.after ?? ''))
-  assert(starts.length > 0 && starts.every((start) => start >= 10), `listings started after ${starts}`)
+  assert(starts.length > 0 && starts.every((start) => start >= 10), `listings started after ${starts.join()}`)
 
   for (const hint of ['', 'x', '1\n', '15\n', '25\n', '500\n']) {
     await store.put(`log-bounds/${CLUSTER}/first`, Buffer.from(hint))

@@ -84,7 +84,7 @@ export const RELATION_CASES: Cases = {
 
   async 'a misspelt relation or a mismatched key neither compiles nor runs'(db) {
     const { posts, plain } = await createBlog(db, 'misspelt')
-    const relate = db.tables.relate
+    const relate = db.tables.relate.bind(db.tables)
     for (const call of [
       // @ts-expect-error An unknown relation.
       () => posts.get([0], { with: { comments: true, autor: true } }),
