@@ -1,10 +1,11 @@
 /** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
 
+import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { type StoreRounds, type Summary, summarize } from '../reports/rounds.ts'
 import type { Comparison, RunRecord } from '../results.ts'
 import { type DataSetName, PERCENTS, type Scope } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
-import type { StoreName } from './stores.ts'
+import { STORES, type StoreName } from './stores.ts'
 
 const RECALL_TARGETS = [0.99, 0.98, 0.95, 0.9, 0.8, 0] as const
 
@@ -41,6 +42,8 @@ export type StoreOutcome = StoreFigures | { readonly failure: 'timeout' | 'error
 export type VectorRun = RunRecord & {
   readonly rows: number
   readonly timeoutSeconds: number
+  /** The release of the stores `released` and `released-*`, if the run has any. */
+  readonly released?: string
   /** The duration of a round. */
   readonly seconds?: number
   readonly stores: Partial<Record<StoreName, StoreOutcome>>
@@ -127,6 +130,7 @@ export function searchComparison({
   stores,
   rows: _rows,
   timeoutSeconds: _timeout,
+  released: _released,
   seconds,
   ...record
 }: VectorRun): Comparison {
@@ -158,4 +162,10 @@ function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measu
   return (figures[scope]?.rounds ?? []).map(
     ({ one, eight }) => ({ rateOne: one.perSecond, rateEight: eight.perSecond, cpuUs: one.cpuUs })[measure],
   )
+}
+
+/** A store's name in a report. Saved results name the release that they measured, which may no longer be the previous one. */
+export function titleOf(results: VectorResults, store: StoreName): string {
+  const released = runWith(Object.values(results).flat(), store)?.released
+  return STORES[store].title.replace(LATEST_RELEASE.name, released ?? LATEST_RELEASE.name)
 }

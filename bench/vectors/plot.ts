@@ -1,7 +1,7 @@
 /** Recall against throughput as an SVG image: one panel for each data set, and one line for each store's sweep. */
-import { figuresOf, runWith, type SweepPoint, type VectorResults } from './figures.ts'
+import { figuresOf, runWith, type SweepPoint, titleOf, type VectorResults } from './figures.ts'
 import { type Column, columnsOf } from './report.ts'
-import { isLibrary, STORE_NAMES, STORES, type StoreName } from './stores.ts'
+import { isLibrary, STORE_NAMES, type StoreName } from './stores.ts'
 
 /** The Okabe-Ito palette, which colour-blind readers can distinguish. */
 const COLOURS: Readonly<Record<StoreName, string>> = {
@@ -44,11 +44,12 @@ export function renderPlot(results: VectorResults): string {
     '<title>Recall against searches per second, with one client</title>',
     `<rect width="${width}" height="${height}" fill="#fff"/>`,
     ...legend(
+      results,
       'Servers',
       plotted.filter((store) => !isLibrary(store)),
       18,
     ),
-    ...legend('In process', plotted.filter(isLibrary), 38),
+    ...legend(results, 'In process', plotted.filter(isLibrary), 38),
     ...panels,
     '</svg>\n',
   ].join('\n')
@@ -96,7 +97,12 @@ function panel(column: Column, ticks: readonly number[]): readonly string[] {
   ]
 }
 
-function legend(title: string, stores: readonly StoreName[], y: number): readonly string[] {
+function legend(
+  results: VectorResults,
+  title: string,
+  stores: readonly StoreName[],
+  y: number,
+): readonly string[] {
   return [
     `<text x="${PANEL.left}" y="${y}" dy="4" font-weight="bold">${title}</text>`,
     ...stores.map((store, at) => {
@@ -104,7 +110,7 @@ function legend(title: string, stores: readonly StoreName[], y: number): readonl
       return `${line(store, [
         [x, y],
         [x + 32, y],
-      ])}<text x="${x + 42}" y="${y}" dy="4">${STORES[store].title}</text>`
+      ])}<text x="${x + 42}" y="${y}" dy="4">${titleOf(results, store)}</text>`
     }),
   ]
 }

@@ -19,10 +19,11 @@ import {
   runsMeasuring,
   runWith,
   targetOf,
+  titleOf,
   type VectorResults,
   type VectorRun,
 } from './figures.ts'
-import { STORES, type StoreName } from './stores.ts'
+import type { StoreName } from './stores.ts'
 
 /** One data set, with or without the filter. */
 export type Column = {
@@ -120,7 +121,7 @@ function comparisonRows(
         .filter((peer) => measure.startsWith('rate') || !peer.startsWith('released'))
         .map(
           (peer): Row => [
-            `&emsp;÷ ${STORES[peer].title}`,
+            `&emsp;÷ ${titleOf(results, peer)}`,
             (column) => ratioCell(column, store, peer, measure),
           ],
         ),
