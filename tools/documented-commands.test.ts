@@ -34,9 +34,7 @@ it('the documents, deployment files, examples and messages name only existing co
     ({ path }) => /^(src|deploy|examples)\/(?!.*\.test\.)|\.md$/.test(path) && path !== 'CHANGELOG.md',
   )
   // The other pages also name the flags of benchmarks and tests.
-  const manual = files.filter(({ path }) =>
-    /^(README|docs\/(?!internals|reference\/performance))/.test(path),
-  )
+  const manual = files.filter(({ path }) => /^(README|docs\/(?!internals|reference\/performance))/.test(path))
   assert(manual.length > 0)
   assert.deepEqual(
     [
