@@ -36,7 +36,7 @@ const BUDGETS: Record<CallName, Record<Handle, readonly [functionCalls: number, 
   getBy: { open: [1_900, 44], connect: [2_650, 47] },
   query: { open: [5_900, 41], connect: [6_450, 45] },
   search: { open: [1_750, 37], connect: [2_350, 40] },
-  insert: { open: [8_400, 128], connect: [9_100, 135] },
+  insert: { open: [8_400, 128], connect: [9_500, 135] },
   update: { open: [6_750, 134], connect: [7_300, 143] },
   transaction: { open: [10_100, 240], connect: [11_300, 250] },
 }

@@ -21,6 +21,8 @@ const EXPECTED_FILES = [
   /^scrub\.json$/,
   /^erasures\.json$/,
   /^peers\.json$/,
+  /^cluster-key\.json$/,
+  /^(password|backup-key)\.required$/,
   /^replica-\d+\.tombstone$/,
   /^v1-value-limit\.json$/,
   /^log\/\d+\.segment$/,

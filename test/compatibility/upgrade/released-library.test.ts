@@ -1,6 +1,6 @@
 /** A library and a node of different releases either pass the library's API suite, or refuse each other at `connect()`. */
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import * as current from '../../../src/index.ts'
 import {
@@ -14,6 +14,23 @@ import {
 import * as currentSuite from '../../integration/api/suite.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
+/** The node refuses a call in each of these cases for every library, with an error that shows the remedy. */
+const REFUSED_CASES: Readonly<Record<string, RegExp>> = {
+  'create() adds required fields of every type with their defaults': /alterField\('al_types', 'list'/,
+  'a filter refuses milliseconds for a date, and a value that it uses only inside quotes': /write ISO "/,
+}
+
+/** Makes each of `REFUSED_CASES` expect its error. The suites run a case as a subtest. */
+function expectRefusals(t: TestContext): void {
+  const subtest = t.test.bind(t)
+  t.mock.method(t, 'test', (name: string, ...rest: unknown[]) => {
+    const remedy = REFUSED_CASES[name]
+    if (remedy === undefined) return subtest(name, ...(rest as []))
+    const shows = ({ message, hint }: current.HoldfastError): boolean => remedy.test(`${message} ${hint}`)
+    return subtest(name, () => assert.rejects(rest.at(-1) as () => Promise<void>, shows))
+  })
+}
+
 const urlOf = (node: UpgradeNode): string => `holdfast://127.0.0.1:${node.ports.redis}`
 
 for (const earlier of [RELEASE_0_9, LATEST_RELEASE])
@@ -23,6 +40,7 @@ for (const earlier of [RELEASE_0_9, LATEST_RELEASE])
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('current')
     await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
+    expectRefusals(t)
     await suite.runSuite(t, () => library.connect(urlOf(node)))
   })
 

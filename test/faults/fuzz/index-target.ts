@@ -168,8 +168,8 @@ export const INDEX_FORMATS: readonly Format[] = [
   built('one vector', { ...SHAPE, count: 1 }),
   built('empty', { ...SHAPE, count: 0 }),
   formatOf(
-    'version 2',
+    'stored file',
     { metric: 'L2', dimension: 16, count: 20, centre: 110 },
-    readFileSync(new URL('../../compatibility/fixtures/vector-index-2.index', import.meta.url)),
+    readFileSync(new URL('../../compatibility/fixtures/vector-index-3.index', import.meta.url)),
   ),
 ]
