@@ -16,6 +16,7 @@ import { PASSWORD, PeerCluster, receiveFrames } from './peer-cluster.ts'
 const NEW_PASSWORD = 'second-secret'
 const WRONG_PASSWORD = /cannot join through n\d:7400: .* different passwords/
 const HELD = { holdClusterVersion: 11 }
+const NO_PASSWORD = { password: null, allowsNoPassword: false }
 const REPORT = makeFrame(FrameType.request, (writer) => writer.raw(Buffer.of(1, RequestKind.report)))
 
 function memberIds({ running }: SimNode): readonly string[] {
@@ -54,13 +55,15 @@ test('a process without the password neither joins nor gets an answer, and one w
   await world.untilConnected([...world.members, world.spare])
   assert.match(world.keyOf(n1) ?? '', /^[0-9a-f]{64}$/)
   assert.equal(world.keyOf(world.spare), world.keyOf(n1))
+  assert.match((await world.restart(world.spare, NO_PASSWORD))?.message ?? '', /has had a password/)
 })
 
-test('a node with a password does not join a cluster without one', async () => {
+test('a node with a password does not join a cluster without one, and joins once the password is unset', async () => {
   const world = await PeerCluster.start('open cluster', { password: null })
   const [n1] = world.members
   assert.match((await world.tryToJoin(n1, PASSWORD))?.message ?? 'joined', WRONG_PASSWORD)
   assert.equal(memberIds(n1).length, 3)
+  assert.equal(await world.restart(world.spare, NO_PASSWORD), null)
 })
 
 test('the peer port limits guesses of the password, but not the members that have the key', async () => {

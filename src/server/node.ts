@@ -14,7 +14,7 @@ import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { assignReplica, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { prepareStart } from '../storage/space/prepare-start.ts'
-import { requireSecrets } from './access/required-secrets.ts'
+import { type CheckedSecrets, requireSecrets } from './access/required-secrets.ts'
 import type { Joined } from './control/join-request.ts'
 import { discoverCluster, isAskedToJoin } from './discovery/discover-cluster.ts'
 import { fenceStores } from './handover/fenced-stores.ts'
@@ -42,7 +42,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     world.measurements === undefined ? countingLogger(world.logger, measurements.errors) : world.logger
   const logger = counting.with({ node: identity.nodeId })
   if (identity.replicaId !== null) await refuseLostLog(world.disk, identity)
-  const checked = await requireSecrets({ disk: world.disk, logger }, options)
+  const secrets = await requireSecrets({ disk: world.disk, logger }, options)
   const logSegmentBytes = options.logSegmentBytes ?? segmentBytes
   const v1MaxValueBytes = await resolveV1Limit(
     { ...world, logger },
@@ -58,14 +58,14 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   })
   const parts = new NodeParts(
     { ...fenceBackups(world, options), clock: new ClusterClock(world.clock, logger), logger, measurements },
-    { ...checked, v1MaxValueBytes },
+    { ...secrets.options, v1MaxValueBytes },
     identity,
     log,
   )
   try {
     await parts.openPorts()
     await parts.checkDirectory()
-    await enterCluster(parts, world, options)
+    await enterCluster(parts, world, secrets)
     await untilCatalogKnown(parts, world)
     await parts.refuseCorruption()
     await parts.raiseVersion()
@@ -84,15 +84,23 @@ function fenceBackups(world: World, { backup }: NodeOptions): World {
   return { ...world, backups: { ...backups, stores: fenceStores(backups.stores, backup.takeover.lease) } }
 }
 
-async function enterCluster(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {
+async function enterCluster(
+  parts: NodeParts,
+  world: World,
+  { options, record }: CheckedSecrets,
+): Promise<void> {
   const { clusterId, replicaId } = parts.identity
-  if (replicaId !== null && clusterId !== null) return parts.begin(clusterId, replicaId, null)
+  if (replicaId !== null && clusterId !== null) {
+    await record()
+    return parts.begin(clusterId, replicaId, null)
+  }
   const joined = await discoverCluster(parts, world, options)
   if (options.isGatewayOnly === true && joined === null)
     throw storageError('invalidConfiguration', {
       message: 'a gateway-only node cannot bootstrap a cluster',
       hint: 'Set join to the peer addresses of the data nodes, and do not list gateway-only nodes in members.',
     })
+  await record()
   return joined === null ? bootstrap(parts, world, options) : join(parts, world, joined)
 }
 

@@ -7,7 +7,7 @@ import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { NodeOptions } from '../node-options.ts'
 
-const PASSWORD_REQUIRED_FILE = 'password.required'
+export const PASSWORD_REQUIRED_FILE = 'password.required'
 export const BACKUP_KEY_REQUIRED_FILE = 'backup-key.required'
 
 type SecretsWorld = { readonly disk: Disk; readonly logger: Logger }
@@ -23,20 +23,35 @@ export function servesWithoutPassword(options: PasswordOptions): boolean {
   return hasPorts && options.password === null && options.allowsNoPassword !== true
 }
 
-/**
- * Records the node's secrets, and throws if the password is missing. Returns the options with `backup.isKeyMissing`. Call it once the
- * identity exists, because a directory with other files does not count as empty.
- */
-export async function requireSecrets(world: SecretsWorld, options: NodeOptions): Promise<NodeOptions> {
+export type CheckedSecrets = {
+  /** The node's options, with `backup.isKeyMissing`. */
+  readonly options: NodeOptions
+  /**
+   * Records the secrets in the directory. Call it once the node has a cluster, and before it stores data: a directory that failed to join
+   * has nothing to protect, and may be started next with other secrets.
+   */
+  readonly record: () => Promise<void>
+}
+
+/** Throws if the password is missing. */
+export async function requireSecrets(world: SecretsWorld, options: NodeOptions): Promise<CheckedSecrets> {
   // A CLI command has neither secret of the directory's owner. It uses a random password of its own, and writes no backups.
-  if (options.isOffline === true) return options
+  if (options.isOffline === true) return { options, record: async () => {} }
   const { password, allowsNoPassword = false, backup } = options
-  const hadPassword = await remember(world, PASSWORD_REQUIRED_FILE, password !== null, allowsNoPassword)
+  const { key = null, allowsUnencrypted = false } = backup ?? {}
+  const hadPassword = await world.disk.exists(PASSWORD_REQUIRED_FILE)
   if (hadPassword && servesWithoutPassword(options)) throw passwordMissingError('has had a password')
-  if (backup === undefined) return options
-  const { key, allowsUnencrypted = false } = backup
-  const hadKey = await remember(world, BACKUP_KEY_REQUIRED_FILE, key !== null, allowsUnencrypted)
-  return { ...options, backup: { ...backup, isKeyMissing: hadKey && key === null && !allowsUnencrypted } }
+  const hadKey = backup !== undefined && (await world.disk.exists(BACKUP_KEY_REQUIRED_FILE))
+  const isKeyMissing = hadKey && key === null && !allowsUnencrypted
+  const needsPassword = password !== null || (hadPassword && !allowsNoPassword)
+  const needsKey = key !== null || isKeyMissing
+  return {
+    options: backup === undefined ? options : { ...options, backup: { ...backup, isKeyMissing } },
+    record: async () => {
+      if (needsPassword !== hadPassword) await setRequired(world, PASSWORD_REQUIRED_FILE, needsPassword)
+      if (needsKey !== hadKey) await setRequired(world, BACKUP_KEY_REQUIRED_FILE, needsKey)
+    },
+  }
 }
 
 export function passwordMissingError(
@@ -49,21 +64,13 @@ export function passwordMissingError(
   })
 }
 
-/** Creates the file if the secret is set, and otherwise removes it if the secret is waived. Returns whether it existed. */
-async function remember(
-  { disk, logger }: SecretsWorld,
-  name: string,
-  isSet: boolean,
-  isWaived: boolean,
-): Promise<boolean> {
-  const existed = await disk.exists(name)
-  if (isSet ? existed : !(existed && isWaived)) return existed
+/** Creates or removes the file. */
+async function setRequired({ disk, logger }: SecretsWorld, name: string, isRequired: boolean): Promise<void> {
   try {
-    await (isSet ? (await disk.open(name, 'create')).close() : disk.remove(name))
+    await (isRequired ? (await disk.open(name, 'create')).close() : disk.remove(name))
     await disk.syncDirectory('')
   } catch (error) {
     // A node must start on a full disk, so that it can free space.
     logger.warning(`updating the file ${name} failed; the next start tries again`, { error })
   }
-  return existed
 }
