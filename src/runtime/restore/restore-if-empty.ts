@@ -47,6 +47,7 @@ export type StartupRestore = {
 export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover> {
   const { resolved, fence, login, logger, defer } = request
   const { 'backup-to': url, 'restore-cluster': wanted, 'node-id': nodeId } = resolved.values
+  const allowsUnencrypted = resolved.values['allow-unencrypted-backups']
   const [clock, random] = [createNodeClock(), createNodeRandom()]
   const disk = createNodeDisk({ directory: fence.directory, fence })
   try {
@@ -59,7 +60,7 @@ export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover>
     const source = { store, codec: { compression: createNodeCompression(), key } }
     const takeover = await takeOver(
       { clock, random, logger, disk, replaceData: (fill) => replaceData(request, fill) },
-      { source, previousKey, nodeId, wanted, login, onProgress: logProgress(logger) },
+      { source, previousKey, nodeId, wanted, login, allowsUnencrypted, onProgress: logProgress(logger) },
     )
     defer(() => takeover.lease.end())
     return takeover

@@ -15,11 +15,6 @@ import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
 import { readIdentity, refuseUnlessEmpty } from '../../storage/identity.ts'
-import {
-  type PasswordOptions,
-  passwordMissingError,
-  servesWithoutPassword,
-} from '../access/required-secrets.ts'
 import { readHistoryId, writeParent } from '../backup/backup-history-owner.ts'
 import { assertFit } from '../backup/backup-service.ts'
 import { beginRestore, finishRestore, finishResume, type RestoreWorld } from '../backup/restore-node.ts'
@@ -35,6 +30,13 @@ import {
   watermarkOf,
 } from './newest-state.ts'
 import { type RestoreInput, StagedRestore } from './staged-restore.ts'
+import {
+  checkKeptDirectory,
+  checkRecordedPassword,
+  checkRestoredUsers,
+  passwordRequirement,
+  type StartSecrets,
+} from './start-secrets.ts'
 import { type LeaseWorld, type Takeover, WriterLease } from './writer-lease.ts'
 
 /** The restore asks for the lease once it is at most this many archive objects behind, or after `CATCH_UPS_MAX` attempts to get there. */
@@ -48,13 +50,13 @@ export type StartWorld = Omit<LeaseWorld, 'store'> & {
   readonly replaceData: (fill: (staging: RestoreWorld) => Promise<void>) => Promise<void>
 }
 
-export type StartRequest = RestoreInput & {
-  readonly nodeId: NodeId | null
-  /** The value of `restore-cluster`. */
-  readonly wanted: string | null
-  readonly login: PasswordOptions
-  readonly logSegmentBytes?: number
-}
+export type StartRequest = RestoreInput &
+  StartSecrets & {
+    readonly nodeId: NodeId | null
+    /** The value of `restore-cluster`. */
+    readonly wanted: string | null
+    readonly logSegmentBytes?: number
+  }
 
 /** `replacement`: the directory's data replaces that of the location, as the operator has asked. */
 type Source = 'directory' | 'replacement' | 'location'
@@ -72,8 +74,7 @@ export async function takeOver(world: StartWorld, request: StartRequest): Promis
   const directory = await readDirectory(world.disk, source.store.location)
   for (;;) {
     const { record } = await readWriter(source.store)
-    if (record?.hadPassword && servesWithoutPassword(request.login))
-      throw passwordMissingError('has had a password', `the database in ${source.store.location}`)
+    checkRecordedPassword(request, record)
     const location = await readLocation(source, record)
     const from = directory === null ? 'location' : chooseSource(request, location, directory)
     const history = from === 'replacement' ? null : chooseHistory(source, location, wanted)
@@ -134,13 +135,17 @@ function chooseSource({ source, wanted }: StartRequest, location: Location, dire
 /** Takes the lease for the directory as it is. Returns null if the location has changed meanwhile, which may make the directory stale. */
 async function keepDirectory(
   world: StartWorld,
-  { source, login }: StartRequest,
-  { record, family }: Location,
+  request: StartRequest,
+  { record, backups, family }: Location,
   directory: Directory | null,
   history: string | null,
   isReplacement: boolean,
 ): Promise<Takeover | null> {
+  const { source } = request
   const { store } = source
+  const newest = history ?? record?.history ?? family.at(-1)?.id
+  const newestBackup = newest === undefined ? undefined : manifestsOf(backups, newest).at(-1)
+  const hadPassword = await checkKeptDirectory(request, world.disk, newestBackup)
   await assertFit(store)
   const known = directory?.marker ?? null
   const marker: DirectoryMarker = {
@@ -155,7 +160,7 @@ async function keepDirectory(
     {
       directory: marker.token,
       history: history ?? marker.restored?.history ?? family.at(-1)?.id ?? null,
-      hasPassword: hasPassword(login),
+      hasPassword: passwordRequirement(request, hadPassword),
       isWanted: (found) => found?.epoch === record?.epoch && found?.history === record?.history,
     },
   )
@@ -188,7 +193,7 @@ async function restoreLocation(
   location: Location,
   history: string,
 ): Promise<Takeover> {
-  const { source, nodeId, login } = request
+  const { source, nodeId } = request
   const { store } = source
   const plan = await planNewest(source, location, history, world.clock.wallMs())
   const token = randomHex(world.random, 16)
@@ -206,7 +211,13 @@ async function restoreLocation(
           for (const [, engine] of await restore.state.flush()) await engine.persist()
           if ((await restore.catchUp()) <= LAG_OBJECTS_MAX) break
         }
-        const wanted = { directory: token, history, hasPassword: hasPassword(login), isWanted: () => true }
+        await checkRestoredUsers(request, restore.state)
+        const isWanted = (record: WriterRecord | null): boolean => {
+          // An instance with a password may have taken the lease since the restore began.
+          checkRecordedPassword(request, record)
+          return true
+        }
+        const wanted = { directory: token, history, hasPassword: passwordRequirement(request), isWanted }
         result.lease = (await WriterLease.acquire({ ...world, store }, wanted)) as WriterLease
         // A previous holder that stopped during a backup would block this node's backups for minutes.
         const [parent] = await Promise.all([
@@ -254,12 +265,6 @@ async function restoreTail(
   return location.candidates.length === 1 && isResumable()
     ? null
     : linkGeneration(location.family, history, clock.wallMs())
-}
-
-/** Null if the node neither has a password nor waives it, as one without ports may. */
-function hasPassword({ password, allowsNoPassword }: PasswordOptions): boolean | null {
-  if (password !== null) return true
-  return allowsNoPassword === true ? false : null
 }
 
 async function endOnFailure(lease: WriterLease, work: () => Promise<Takeover>): Promise<Takeover> {

@@ -1,0 +1,76 @@
+/**
+ * Checks the password and the backup key of a start with `restore-if-empty`.
+ *
+ * Failure model: a node that is refused after it has taken the lease leaves the location without a writer. These checks therefore run before
+ * the request for the lease, although the node repeats some of them when it starts.
+ */
+import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { Disk } from '../../env/disk.ts'
+import { readRestoredRecord } from '../../replica/lifecycle/restore-group.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import type { WriterRecord } from '../../storage/backup/writer-record.ts'
+import { backupError } from '../../storage/objects/backup-error.ts'
+import {
+  BACKUP_KEY_REQUIRED_FILE,
+  PASSWORD_REQUIRED_FILE,
+  type PasswordOptions,
+  passwordMissingError,
+  servesWithoutPassword,
+} from '../access/required-secrets.ts'
+import { assertKeyNotMissing } from '../backup/backup-options.ts'
+import type { RestoredState } from '../backup/restored-state.ts'
+import type { RestoreInput } from './staged-restore.ts'
+
+export type StartSecrets = Pick<RestoreInput, 'source' | 'previousKey'> & {
+  readonly login: PasswordOptions
+  /** The value of `allow-unencrypted-backups`. */
+  readonly allowsUnencrypted?: boolean
+}
+
+/** Throws if the writer record requires a password that the node lacks. */
+export function checkRecordedPassword({ source, login }: StartSecrets, record: WriterRecord | null): void {
+  if (record?.hadPassword && servesWithoutPassword(login))
+    throw passwordMissingError('has had a password', `the database in ${source.store.location}`)
+}
+
+/** Throws if the restored state has users, and the node has no password. */
+export async function checkRestoredUsers(
+  { source, login }: StartSecrets,
+  state: RestoredState,
+): Promise<void> {
+  if (!servesWithoutPassword(login)) return
+  const control = new Map(await state.flush()).get(CONTROL_GROUP)
+  const record = control === undefined ? null : await readRestoredRecord(control, ACCESS_KEY)
+  if (record !== null && decodeAccess(record).users.length > 0)
+    throw passwordMissingError('has users', `the database in ${source.store.location}`)
+}
+
+/**
+ * Checks a node that serves its directory as it is. No restore tests its key, so this compares the key with that of the location's
+ * `newest` backup. Returns whether the directory has had a password.
+ */
+export async function checkKeptDirectory(
+  { source, previousKey, login, allowsUnencrypted = false }: StartSecrets,
+  disk: Disk,
+  newest: Manifest | undefined,
+): Promise<boolean> {
+  const hadPassword = await disk.exists(PASSWORD_REQUIRED_FILE)
+  if (hadPassword && servesWithoutPassword(login)) throw passwordMissingError('has had a password')
+  const { key } = source.codec
+  if (key === null && allowsUnencrypted) return hadPassword
+  if (newest?.keyCheck && ![key?.check, previousKey?.check].includes(newest.keyCheck))
+    throw key === null ? backupError.keyMissing(newest.name) : backupError.keyWrong(newest.name)
+  assertKeyNotMissing({ isKeyMissing: key === null && (await disk.exists(BACKUP_KEY_REQUIRED_FILE)) })
+  return hadPassword
+}
+
+/**
+ * The value of `hadPassword` for the writer record. Null keeps the recorded value: a node without ports needs no password, and does not
+ * waive it.
+ */
+export function passwordRequirement({ login }: StartSecrets, directoryHadPassword = false): boolean | null {
+  if (login.password !== null) return true
+  if (login.allowsNoPassword === true) return false
+  return directoryHadPassword ? true : null
+}
