@@ -210,7 +210,7 @@ test('a cluster of version 11 stores no key, and closes its ports when the versi
   await world.cluster.run(500)
   assert.equal(answers.length, 1)
   assert.equal(world.keyOf(n3), world.keyOf(n1))
-  await assertClosed(world, n1, n2)
+  await assertClosed(world, n1, n3)
 })
 
 test('a node that was down while the key was created needs the current password, and then receives the key', async () => {
