@@ -320,6 +320,35 @@ test('a start serves the newest data if only the writer record is lost', async (
   assert.deepEqual(await rowsOf(await world.deploy()), [row])
 })
 
+test('a frozen former holder does not displace its successor when the writer record is lost', async () => {
+  const { world, first, row, insert, rowsOf, lose } = await prepare()
+  await world.cluster.run(2_000)
+  const clock = first.node.clock ?? assert.fail()
+  clock.freeze()
+  const next = await world.deploy()
+  // The former holder is the first to find the record missing.
+  world.onCall = ({ instance }) => (instance === next ? unreachable() : undefined)
+  lose('writer')
+  clock.thaw()
+  await world.cluster.run(1_500)
+  world.onCall = () => {}
+  await world.cluster.run(3_000)
+  const added = await insert(next)
+  assert.deepEqual(await rowsOf(next), [row, added])
+  await assert.rejects(insert(first), /another instance has taken over/)
+})
+
+test('a holder whose lease has lapsed rewrites a lost writer record if no other instance does', async () => {
+  const { world, first, row, insert, rowsOf, lose } = await prepare()
+  world.onCall = unreachable
+  await world.cluster.run(TAKEOVER_MS)
+  lose('writer')
+  world.onCall = () => {}
+  await world.cluster.run(LEASE_MS + 3_000)
+  const added = await insert(first)
+  assert.deepEqual(await rowsOf(await world.deploy()), [row, added])
+})
+
 for (const [what, prefix, withinMs] of [
   ['an emptied location', '', 2_000],
   ['a deleted manifest', 'backups/', 71_000],

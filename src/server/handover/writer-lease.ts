@@ -65,6 +65,8 @@ export class WriterLease {
   readonly #world: LeaseWorld
   #known: Known
   #renewed: Instant | null
+  /** When this process first found the record missing or corrupt. Null while the record is intact. */
+  #lostMs: number | null = null
   #hasEnded = false
   #problem: StorageError | null = null
   #timer: Timer | null = null
@@ -226,11 +228,17 @@ export class WriterLease {
   async #reload(): Promise<void> {
     if (this.#hasEnded) return
     const { record, version } = await readWriter(this.#world.store)
-    if (record === null) {
+    const nowMs = this.#world.clock.monotonicMs()
+    this.#lostMs = record === null ? (this.#lostMs ?? nowMs) : null
+    if (this.#lostMs !== null) {
+      // Once the lease has lapsed, the lost record may have named a successor, which gets the time to write it again.
+      if (!this.isCurrent && nowMs - this.#lostMs < LEASE_MS)
+        throw storageError('writesPaused', { message: 'the writer record is missing or corrupt' })
       await this.#write(version, this.record)
+      this.#lostMs = null
       this.#world.logger.error('the writer record was missing or corrupt, and has been written again')
       this.onRecordLost()
-    } else if (record.holder === this.record.holder) this.#known = { record, version: version as string }
+    } else if (record?.holder === this.record.holder) this.#known = { record, version: version as string }
     else this.end()
   }
 
