@@ -129,7 +129,7 @@ async function start(
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const login = { password, allowsNoPassword: values['allow-no-password'], ...hostOptions(host, listeners) }
-  const takeover = await restoreIfAsked({ resolved, fence, processId, login, logger, defer })
+  const takeover = await restoreIfAsked({ resolved, fence, processId, login, listeners, logger, defer })
   const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
   const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())

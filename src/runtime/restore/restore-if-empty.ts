@@ -11,6 +11,7 @@ import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import { createNodeDisk } from '../../env-node/files/node-disk.ts'
 import type { DirectoryFence } from '../../env-node/locks/directory-fence.ts'
+import { createNodeNetwork } from '../../env-node/network/node-network.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
@@ -38,6 +39,7 @@ export type StartupRestore = {
   readonly fence: DirectoryFence
   readonly processId: number
   readonly login: PasswordOptions
+  readonly listeners: Readonly<Record<'redis' | 'peer', boolean>>
   readonly logger: Logger
   /** Registers a cleanup that runs after the node has stopped, or failed to start. */
   readonly defer: (cleanup: () => void | Promise<void>) => void
@@ -45,6 +47,7 @@ export type StartupRestore = {
 
 /** Rejects unless the directory has the location's newest data, and this process holds the writer's lease. */
 export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover> {
+  await checkPorts(request)
   const { resolved, fence, login, logger, defer } = request
   const { 'backup-to': url, 'restore-cluster': wanted, 'node-id': nodeId } = resolved.values
   const allowsUnencrypted = resolved.values['allow-unencrypted-backups']
@@ -68,6 +71,18 @@ export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover>
     throw explain(thrown)
   } finally {
     await disk.close()
+  }
+}
+
+/** The node opens these ports only after the takeover. If one were in use then, the location would be left without a writer. */
+async function checkPorts({ resolved: { values }, listeners, logger }: StartupRestore): Promise<void> {
+  const network = createNodeNetwork({
+    onAcceptFault: (error) => logger.warning('a connection could not be accepted', { error }),
+  })
+  for (const name of ['redis', 'peer'] as const) {
+    if (!listeners[name]) continue
+    const address = { host: values.host, port: values[`${name}-port`] }
+    await (await network.listen(address, (connection) => connection.destroy())).close()
   }
 }
 

@@ -215,6 +215,18 @@ test(
   },
 )
 
+test('a start whose port is in use is refused, and the running instance serves on', OPTIONS, async (t) => {
+  const { volume, flags, start } = await prepare(t, {})
+  const data = volume()
+  await startNodeProcess(t, data, flags)
+  const { redis, peer } = await readEndpointsJson(data)
+  await assert.rejects(start({}, { listen: { redis: redis.port } }), { code: 'portInUse' })
+  const ports = ['--redis-port=0', '--milvus-port=0', '--http-port=0', `--peer-port=${peer.port}`]
+  const { err } = await runHoldfast(t, ['start', '--data-dir', volume(), ...ports, ...flags])
+  assert.match(err, /is in use by another process; set by option peer-port/)
+  await (await connectTo(t, data)).keys.set('still', 'serving')
+})
+
 test("the last writer's directory is not restored, and a shared database is", OPTIONS, async (t) => {
   const { volume, start, append } = await prepare(t, {})
   await append('a')
