@@ -103,7 +103,10 @@ for (const remedy of ['deleting rows', 'keeping the vectors on disk'])
         const { milvus } = cluster.nodes[0]?.running ?? assert.fail()
         await milvus.execute('ReleaseCollection', ROWS)
         const ids = [...Array(96).keys()]
-        await rows.insert(ids.map((id) => ({ id, vector: new Float32Array(8_192).fill(id + 1) })))
+        await rows.insert(
+          ids.map((id) => ({ id, vector: new Float32Array(8_192).fill(id + 1) })),
+          { onConflict: 'replace' },
+        )
         await rows.load()
         await assert.rejects(rows.count(), { code: 'memoryExhausted', hint: /Delete rows by key.*on disk/ })
         await db.keys.set('key', 1)

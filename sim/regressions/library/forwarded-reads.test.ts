@@ -151,7 +151,8 @@ test('a large read and a read of several shards run once, and an undefined condi
     await wait(2_000)
     const [watch, plain] = [watchViews(t), db.tables.get('plain')]
     assert.deepEqual(await watch(() => plain.get([3])), { result: [ROWS[3]], served: ['forwarded executed'] })
-    assert.deepEqual(await watch(() => db.tables.get('sharded').get(ROWS.slice(1, 3))), {
+    const keys = ROWS.slice(1, 3).map(({ tenant, id }) => ({ tenant, id }))
+    assert.deepEqual(await watch(() => db.tables.get('sharded').get(keys)), {
       result: ROWS.slice(1, 3),
       served: ['program executed', 'program executed'],
     })

@@ -113,7 +113,7 @@ const CASES: Record<string, (db: Database, other: Database, name: string) => Pro
     assert.deepEqual(await db.tables.get(name).get([1]), [{ ...row, secret: 7 }])
   },
 
-  async 'an upsert replaces the declared fields and keeps the others'(db, other, name) {
+  async 'an upsert replaces the given fields and keeps the others'(db, other, name) {
     await other.tables.create(name, NEWER)
     await other.tables.create(`${name}_dynamic`, {})
     for (const table of [name, `${name}_dynamic`]) {
@@ -123,7 +123,7 @@ const CASES: Record<string, (db: Database, other: Database, name: string) => Pro
         { id: 1, email: 'b' },
       ]
       const expected = [
-        { id: 1, email: 'b', token: null, secret: 7 },
+        { id: 1, email: 'b', token: 't', secret: 7 },
         { id: 2, email: 'new', token: null, secret: null },
       ]
       for (const upsert of [

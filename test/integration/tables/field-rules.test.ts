@@ -170,7 +170,9 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
       await assert.rejects(orders.upsert([{}]), /'id'/)
       assert.equal(await orders.count(), 0)
       assert.deepEqual(await orders.insert([given], { returning: ['createdAt', 'updatedAt'] }), [given])
-      await db.tables.get(name).update(['a'], { status: 'piad' })
+      await assert.rejects(db.tables.get(name).update(['a'], { status: 'piad' }), { fields: ['status'] })
+      // A handle with a schema of its own follows only the rules that it declares.
+      await db.tables.get(name, { id: 'string', schema: ORDERS.schema }).update(['a'], { status: 'piad' })
       assert.equal((await orders.get(['a']))[0]?.status, 'piad')
     })
   })
@@ -230,7 +232,7 @@ it('a migration does not convert a stored value twice', async () => {
   } as const
   const name = newName()
   const table = await local.tables.create(name, options)
-  await local.tables.get(name).insert([{ id: 1, cents: 300, email: 'A' }])
+  await local.tables.get(name, { schema: options.schema }).insert([{ id: 1, cents: 300, email: 'A' }])
   const refusal = { fields: ['cents'], message: /would convert again/ }
   await assert.rejects(
     local.tables.rebuild(name, options, (row: RowOf<typeof options>) => row, KEYED),
@@ -285,8 +287,8 @@ for (const [what, type, rule, value, change, expected] of [
   it(`a migration ${what}`, async () => {
     const [name, options] = [newName(), { schema: { value: type }, validate: { value: rule } } as never]
     const table = await local.tables.create(name, options)
-    const raw = local.tables.get(name)
-    await raw.insert([{ id: 1, value }])
+    const raw = local.tables.get(name, { schema: { value: type } })
+    await raw.insert([{ id: 1, value } as never])
     for (const call of [
       () => local.tables.rebuild(name, options, change as never, KEYED),
       () => migrateAlone(local, name, ({ backfill }) => backfill(table, change as never)),

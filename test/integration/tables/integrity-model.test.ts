@@ -54,7 +54,7 @@ const SCHEMA = {
 } as const
 const COLUMNS = ['id', 'email', 'state', 'gone', 'code', 'left', 'right']
 
-type Writer = Pick<Collection, 'insert' | 'upsert' | 'update' | 'delete'>
+type Writer = Pick<Collection, 'insert' | 'upsert' | 'update' | 'updateMany' | 'delete' | 'deleteMany'>
 /** One call in both dialects. A call with rows has a variant for each prefix of them, and the whole call is the last. */
 type Write = {
   readonly table: string
@@ -182,9 +182,9 @@ class Model {
       `ON CONFLICT ${target} DO UPDATE SET ${fields.map((one) => `"${one}" = excluded."${one}"`).join() || 'gone = gone'}`
     const byFields = this.#withTenant(rule?.fields ?? ['id'])
     const [clause, method, options] = ({
-      insert: [assign(COLUMNS.slice(1)), 'insert', {}],
-      upsert: [assign(COLUMNS.slice(1)), 'upsert', {}],
-      error: ['', 'insert', { onConflict: 'error' }],
+      insert: [assign(COLUMNS.slice(1)), 'insert', { onConflict: 'replace' }],
+      upsert: [assign(given.slice(1)), 'upsert', {}],
+      error: ['', 'insert', {}],
       ignore: ['ON CONFLICT DO NOTHING', 'insert', { onConflict: 'ignore' }],
       byWithUpdate: [
         `ON CONFLICT ${target} DO UPDATE SET "${field}" = ?`,
@@ -244,7 +244,15 @@ class Model {
       const sql = { text: `DELETE FROM ${table} WHERE ${condition}`, values: [], count }
       return {
         table,
-        variants: [{ sql, call: async (rows) => countOf(await rows.delete(selection as never, options)) }],
+        variants: [
+          {
+            sql,
+            call: async (rows) =>
+              countOf(
+                await rows[Array.isArray(selection) ? 'delete' : 'deleteMany'](selection as never, options),
+              ),
+          },
+        ],
       }
     }
     const fields = [...new Set([random.pick(COLUMNS.slice(1)), random.pick(COLUMNS.slice(1))])]
@@ -265,7 +273,17 @@ class Model {
     return {
       table,
       variants: [
-        { sql, call: async (rows) => countOf(await rows.update(selection as never, changes, options)) },
+        {
+          sql,
+          call: async (rows) =>
+            countOf(
+              await rows[Array.isArray(selection) ? 'update' : 'updateMany'](
+                selection as never,
+                changes,
+                options,
+              ),
+            ),
+        },
       ],
     }
   }
