@@ -171,7 +171,10 @@ test('delete counts the rows of several shards, and returns null in a collection
     const rows = (await connect()).tables.get('rows')
     const ids = [...Array(20).keys()]
     for (const expected of [[null, null, null], [15]]) {
-      await rows.insert(ids.slice(5).map((id) => ({ id })))
+      await rows.insert(
+        ids.slice(5).map((id) => ({ id })),
+        { onConflict: 'replace' },
+      )
       loseNextReply()
       const counts = await Promise.all([rows.delete(ids), rows.delete(ids), rows.delete(ids)])
       assert.deepEqual(
@@ -186,7 +189,9 @@ test('delete counts the rows of several shards, and returns null in a collection
 test('a delete keeps its place among concurrent writes to its row, and counts no expired row', () =>
   runConnected({ seed: 'order', nodes: 1, node }, async ({ cluster, connect, wait }) => {
     const rows = await (await connect()).tables.create('rows', { schema: { until: 'date?' } })
-    const rounds = Array.from({ length: 50 }, () => Promise.all([rows.delete([1]), rows.insert([{ id: 1 }])]))
+    const rounds = Array.from({ length: 50 }, () =>
+      Promise.all([rows.delete([1]), rows.insert([{ id: 1 }], { onConflict: 'replace' })]),
+    )
     const counts = (await Promise.all(rounds)).map(([count]) => count)
     assert.deepEqual(counts, [0, ...Array(49).fill(1)])
     assert.equal(await rows.count(), 1)

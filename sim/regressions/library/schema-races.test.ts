@@ -51,7 +51,8 @@ test('a read that overlaps a first default returns no newer row by the older sch
       delayed.push(() => this.changeSchema(schema))
     })
     await tables.alterField('rows', 'a', { default: 7 })
-    await tables.get('rows').insert([{ id: 2, b: 1 }])
+    // This insert checks no key, so it does not wait for the view.
+    await tables.get('rows').insert([{ id: 2, b: 1 }], { onConflict: 'replace' })
     await wait(100)
     resumed.resolve()
     await wait(100)

@@ -121,8 +121,8 @@ scenario(
       /await each/,
     )
     const slow = db.transaction(() => wait(1_000))
+    assert.deepEqual([await values(), await db.keys.get('key')], [[0, 0], null])
     const { later } = await db.transaction(async () => {
-      assert.deepEqual([await values(), await db.keys.get('key')], [[0, 0], null])
       return { later: wait(100).then(() => db.keys.increment('key')) }
     })
     assert.deepEqual(await Promise.all([db.keys.increment('key'), later, slow]), [1, 2, undefined])

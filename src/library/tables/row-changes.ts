@@ -115,9 +115,12 @@ function upsertOf(
   // a transaction can stage it.
   const isComplete =
     generated.every(({ length }) => length === 0) && rows.every((row) => hasValues(row, required))
-  // That plan would return the given rows, without the fields that they have kept.
-  const shared = isComplete && own.returning === undefined ? sharedFields(rows) : null
-  if (shared !== null) return ['Upsert', name, rows, [], { ...own, strictFields: shared }]
+  const shared = isComplete ? sharedFields(rows) : null
+  // That plan returns the given rows, so it serves `returning` only if they have every field that the handle can return.
+  const isReturnable = (names: readonly string[]): boolean =>
+    own.returning === undefined || declaration.strictFields?.every((field) => names.includes(field)) === true
+  if (shared !== null && isReturnable(shared))
+    return ['Upsert', name, rows, [], { ...own, strictFields: shared }]
   const { shardBy = 'id' } = declaration
   return [
     'Upsert',

@@ -1,6 +1,6 @@
 /** Mistakes that the compiler reports, and messages that show the intended call. */
 import assert from 'node:assert/strict'
-import type { TableOptions } from '../../../src/api/schema-types.ts'
+import type { TableOptions } from 'holdfast'
 import type { Cases } from './suite.ts'
 
 const schema = { email: 'string', age: 'integer', active: 'boolean' } as const

@@ -107,7 +107,7 @@ for (const [title, db, declared] of [
         ],
       )
       for (const row of parents.flatMap((one) => [one, ...one.tasks]))
-        assert.equal('tenant' in row, db === root)
+        assert.equal('tenant' in row, declared === TENANT)
     }
     const counted = await projects.query({ where: inTenant('b'), with: { _count: { tasks: true } } })
     assert.deepEqual(
