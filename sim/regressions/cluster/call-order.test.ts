@@ -204,8 +204,12 @@ test('500 reads and commits share WAL syncs, as a burst and from 50 staggered lo
     for (let step = 0; step < 10; step++) {
       await db.keys.get(`a${id}`)
       await sleep(clock, id / 5)
-      // A commit is pipelined only if it reads no row. An upsert may have to keep stored fields, but a delete by ID is blind.
-      await db.atomic().deleteRows(rows, [id]).set(`a${id}`, step).commit()
+      // Only a write that replaces whole rows needs no stored state, so only its commit is pipelined.
+      await db
+        .atomic()
+        .insertRows(rows, [{ id, vector: [1, step] }], { onConflict: 'replace' })
+        .set(`a${id}`, step)
+        .commit()
     }
   }
   assert((await count(50, loop)) <= 100)

@@ -70,7 +70,9 @@ export function atomicOperations(context: OperationContext): AtomicOperations {
       )
       const hasFilter = changes.some(
         ([method, , selection, , options]) =>
-          method === 'Insert' || options?.by !== undefined || !Array.isArray(selection),
+          (method === 'Insert' && options?.onConflict !== 'replace') ||
+          options?.by !== undefined ||
+          !Array.isArray(selection),
       )
       const bytes = sizeOf([given, changes])
       const mode: CommitMode =

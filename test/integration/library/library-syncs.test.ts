@@ -40,13 +40,14 @@ test('commits share WAL syncs', async (t) => {
         db
           .atomic()
           .deleteRows(rows, [at - 1])
-          .upsertRows(rows, [{ id: at, vector: [1, at] }])
+          // Only a write that replaces whole rows needs no stored state, so only its commit is pipelined.
+          .insertRows(rows, [{ id: at, vector: [1, at] }], { onConflict: 'replace' })
           .command('INCR', name)
           .commit(),
       ])
       assert.deepEqual(
         [revision === null, Number(value), result],
-        [at === 0, at, { ok: true, replies: [at + 1] }],
+        [at === 0, at, { ok: true, replies: [at + 1], inserted: [[at]], updated: [] }],
       )
     })
     assert.deepEqual(await rows.query({ limit: 10, fields: ['id'] }), [{ id: PAIRS - 1 }])

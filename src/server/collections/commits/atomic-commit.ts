@@ -459,7 +459,9 @@ function mayPipeline(
   const { writer, clock } = call
   return writes.every(
     ({ shard, guards }) =>
-      guards.unchangedSince === undefined && (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),
+      guards.unchangedSince === undefined &&
+      guards.generatedKeys === undefined &&
+      (writer.contendedShards.get(shard) ?? 0) <= clock.monotonicMs(),
   )
 }
 

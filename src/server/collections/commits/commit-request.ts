@@ -67,7 +67,7 @@ export type CommitMode =
 export type CommitRequest = Pick<Commit, 'checks' | 'commands' | 'tag' | 'position'> & {
   readonly mode: CommitMode
   readonly rows: readonly RowRequest[]
-  /** A change has a filter or inserts rows, so the commit may have to be planned again. */
+  /** A change has a filter, or checks whether its keys are taken, so the commit may have to be planned again. */
   readonly hasFilter?: boolean
 }
 
