@@ -240,7 +240,11 @@ export class RowRounds {
 
 function whereOf(chosen: Chosen): { readonly where: Where } {
   return {
-    where:
-      'field' in chosen ? { [chosen.field]: { [chosen.operator]: chosen.value } } : { id: { in: chosen } },
+    where: 'field' in chosen ? { [chosen.field]: conditionOf(chosen) } : { id: { in: chosen } },
   }
+}
+
+/** A handle refuses `eq: null`, so that test takes the short form. */
+function conditionOf({ operator, value }: { readonly operator: string; readonly value: unknown }): unknown {
+  return operator === 'eq' && value === null ? null : { [operator]: value }
 }
