@@ -223,7 +223,8 @@ export const WHERE_CASES: Cases = {
     ])
       await refused(people.deleteMany({ filter, values: { now } }), /pass a Date/)
     assert.equal(await people.count({ filter: 'joined > {now}', values: { now: now * 1_000 } }), 2)
-    const early = `joined > 0 and joined > ISO "1970-01-20" and joined > {date} and id < ${now}`
+    await refused(people.count({ filter: 'joined > 0' }), /write ISO/)
+    const early = `joined > ISO "1970-01-20" and joined > {date} and id < ${now}`
     assert.equal(await people.count({ filter: early, values: { date: new Date('1970-01-20') } }), 3)
     for (const filter of ['name != "{x}"', "not (name like '%{x}%')"])
       await refused(people.deleteMany({ filter, values: { x: 'Émile' } }), /only inside quotes/)
