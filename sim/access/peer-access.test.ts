@@ -193,7 +193,7 @@ test('a member that lost its copy of the key and its engines gets the key again'
 
 test('a cluster of version 11 stores no key, and closes its ports when the version rises', async () => {
   const world = await PeerCluster.start('upgrade', HELD)
-  const [n1, n2, n3] = world.members
+  const [n1, , n3] = world.members
   assert.equal(await world.restart(n3, { password: NEW_PASSWORD }), null)
   await world.untilConnected()
   assert.equal(world.keyOf(n1), undefined)

@@ -245,6 +245,12 @@ function whereOf(chosen: Chosen): { readonly where: Where } {
 }
 
 /** A handle refuses `eq: null`, so that test takes the short form. */
-function conditionOf({ operator, value }: { readonly operator: string; readonly value: unknown }): unknown {
+function conditionOf<Value>({
+  operator,
+  value,
+}: {
+  readonly operator: string
+  readonly value: Value
+}): Record<string, Value> | null {
   return operator === 'eq' && value === null ? null : { [operator]: value }
 }

@@ -100,7 +100,7 @@ async function untilRedundant(cluster: LoadedCluster, poll: () => Promise<Status
 
 /** Returns null if any one node could stop, by the rule of `cluster can-stop`. Otherwise returns one reason. */
 function findMissingRedundancy(before: StatusRound, after: StatusRound): string | null {
-  const reasons = after.flatMap(({ nodeId, unreadyReplicas = [] }) => [
+  const reasons = after.flatMap(({ nodeId, unreadyReplicas }) => [
     ...unreadyReplicas.map(({ gid, reason }) => `group ${gid}: ${nodeId}: ${reason}`),
     ...findStopBlockers(nodeId, before, after).map(({ group, reason }) => `group ${group}: ${reason}`),
   ])
@@ -134,7 +134,7 @@ export function watchProgress(
       Math.min(...groups.map((group) => group?.local?.applied ?? 0))
     const [bytes, nowMs] = [surplusBytes(), performance.now()]
     const isAdvancing = statuses
-      .flatMap(({ recoveries = [] }) => recoveries)
+      .flatMap(({ recoveries }) => recoveries)
       .some(
         ({ phase, obstacle, bytesPerSecond }) =>
           phase !== 'catch-up' && obstacle === null && (bytesPerSecond ?? 0) > 0,

@@ -210,9 +210,7 @@ for (const [kind, [db, other]] of Object.entries({ open: local, connect: remote 
 
 it('strict: true has no effect, and strict: false is refused', async () => {
   await (await connect(url, { strict: true })).close()
-  // @ts-expect-error Only true is accepted.
   await assert.rejects(connect(url, { strict: false }), invalid(/remove the option/))
-  // @ts-expect-error Only true is accepted.
   await assert.rejects(open({ dataDir: ':memory:', strict: false }), invalid(/remove the option/))
 })
 

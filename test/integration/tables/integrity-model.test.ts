@@ -249,7 +249,10 @@ class Model {
             sql,
             call: async (rows) =>
               countOf(
-                await rows[Array.isArray(selection) ? 'delete' : 'deleteMany'](selection as never, options),
+                await rows[(Array.isArray(selection) ? 'delete' : 'deleteMany') as 'delete'](
+                  selection as never,
+                  options,
+                ),
               ),
           },
         ],
@@ -277,7 +280,7 @@ class Model {
           sql,
           call: async (rows) =>
             countOf(
-              await rows[Array.isArray(selection) ? 'update' : 'updateMany'](
+              await rows[(Array.isArray(selection) ? 'update' : 'updateMany') as 'update'](
                 selection as never,
                 changes,
                 options,

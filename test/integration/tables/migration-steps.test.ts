@@ -129,7 +129,6 @@ describe('plain writes', () => {
 
   test('requireNames: true has no effect, and false is refused', async () => {
     assert.deepEqual(await db.migrate([{ name: 'a', run() {} }], { requireNames: true }), ['a'])
-    // @ts-expect-error -- the option cannot be turned off
     await assert.rejects(db.migrate([], { requireNames: false }), /remove the option/)
   })
 })
