@@ -19,7 +19,14 @@ test('a repair that receives no bytes is stuck only if its node reports no advan
     const check = watchProgress(rig, [])
     const group = { gid: 1, commit: 9, replicas: [], local: { applied: 5 } }
     const statuses = [
-      { nodeId: 'n1', nodes: [], groupsElsewhere: [], groups: [group], recoveries: [recovery] },
+      {
+        nodeId: 'n1',
+        nodes: [],
+        groupsElsewhere: [],
+        groups: [group],
+        unreadyReplicas: [],
+        recoveries: [recovery],
+      },
     ]
     for (const endMs = nowMs + TEN_MINUTES_MS; nowMs < endMs; nowMs += 10_000)
       check(statuses as unknown as StatusRound)
@@ -37,7 +44,9 @@ test('the replication of small writes does not count as progress of a recovery',
   const usageOf = () => ({ receivedBytes: 3 * load.writtenBytes })
   const cluster = { series: { valueBytes: 100 }, usageOf } as unknown as LoadedCluster
   const check = watchProgress({ cluster, load, initialBytes: 1e9 }, [{} as DrillNode])
-  const statuses = [{ nodeId: 'n1', nodes: [], groupsElsewhere: [], groups: [] }] as unknown as StatusRound
+  const statuses = [
+    { nodeId: 'n1', nodes: [], groupsElsewhere: [], groups: [], unreadyReplicas: [], recoveries: [] },
+  ] as unknown as StatusRound
   assert.throws(() => {
     for (; nowMs < TEN_MINUTES_MS; nowMs += 1_000, load.writtenBytes += 2_000 * 100) check(statuses)
   }, /without progress/)
