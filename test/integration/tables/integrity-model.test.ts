@@ -236,6 +236,8 @@ class Model {
     ])
     const returning = random.pick([undefined, undefined, true, ['email']])
     const options = { ...(limit && { limit }), ...(returning && { returning }) } as never
+    const named = <Name extends string>(name: Name) =>
+      (Array.isArray(selection) ? name : `${name}Many`) as Name
     const countOf = (result: unknown): unknown =>
       returning ? (this.#idsIn(result, returning) as unknown[]).length : result
     // SQLite does not count a selected row that a cascade has deleted before its turn.
@@ -247,13 +249,7 @@ class Model {
         variants: [
           {
             sql,
-            call: async (rows) =>
-              countOf(
-                await rows[(Array.isArray(selection) ? 'delete' : 'deleteMany') as 'delete'](
-                  selection as never,
-                  options,
-                ),
-              ),
+            call: async (rows) => countOf(await rows[named('delete')](selection as never, options)),
           },
         ],
       }
@@ -278,14 +274,7 @@ class Model {
       variants: [
         {
           sql,
-          call: async (rows) =>
-            countOf(
-              await rows[(Array.isArray(selection) ? 'update' : 'updateMany') as 'update'](
-                selection as never,
-                changes,
-                options,
-              ),
-            ),
+          call: async (rows) => countOf(await rows[named('update')](selection as never, changes, options)),
         },
       ],
     }
