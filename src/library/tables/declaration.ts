@@ -28,7 +28,7 @@ export type Declaration = {
   readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
   /** Set by `relate()` if the table is the child or the parent of a relation with `onDelete`. */
   readonly enforcer?: Enforcer | undefined
-  /** Of a handle with relations: the error for a condition that tests one, or null. */
+  /** Set by `relate()`. Returns the error for a condition that tests a relation, or null. */
   readonly relationTestError?: (method: string, condition: unknown) => Error | null
 }
 

@@ -18,7 +18,7 @@ const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['write', 'update', 'delet
 const READ_OPERATIONS: ReadonlySet<string> = new Set(
   'get query page scan count countBy aggregate openRead revision transaction'.split(' '),
 )
-/** Of the commands that write no key, those that read none either, or only a queue, which `tx` cannot read. */
+/** The commands that write no key, and read either no key or only a queue, which `tx` cannot read. */
 const UNRELATED_COMMAND = /^(?:cluster|function|script|s?publish|holdfast\..*)$/i
 /**
  * The commands that write no key. They are listed here, because `holdfast/connect` does not contain the command table.

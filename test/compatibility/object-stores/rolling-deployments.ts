@@ -33,7 +33,7 @@ export async function prepareBucket(
 }
 
 export class Deployments {
-  /** Of all instances. */
+  /** Covers all instances. */
   readonly acknowledged: Acknowledged[] = []
   readonly refusals = new Set<string>()
   readonly #root: string
