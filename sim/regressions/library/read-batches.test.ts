@@ -296,7 +296,8 @@ scenario('a write does not overtake a large read of the same tick', async ({ db,
 scenario('no form of write overtakes a large read whose batch is in flight', async ({ connect, batch }) => {
   const [text, row] = ['x'.repeat(200_000), { id: 1, text: 'new' }]
   const writes: Record<string, (db: Database) => Promise<unknown>> = {
-    write: (db) => db.tables.get('a').upsert([row]),
+    update: (db) => db.tables.get('a').update([1], { text: 'new' }),
+    delete: (db) => db.tables.get('a').delete([1]),
     change: (db) => db.tables.get('a').upsert([row], { returning: true }),
     commit: (db) => db.atomic().upsertRows('a', [row]).commit(),
     transact: (db) => db.transaction((tx) => tx.table('a').upsert([row])),
