@@ -1,4 +1,4 @@
-/** The options of row writes. Part of the public API: see docs/guide/transactions.md. */
+/** The options of row writes. Part of the public API: see docs/guide/constraints.md. */
 import type { Increment } from './increment.ts'
 
 export type WriteOptions = {

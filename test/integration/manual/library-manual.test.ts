@@ -20,6 +20,7 @@ for (const page of [
   'user-input.md',
   'indexes.md',
   'migrations.md',
+  'constraints.md',
   'transactions.md',
   'relations.md',
   'reports.md',
