@@ -30,6 +30,11 @@ test('the package, the chart, the image and the manual name the same release', (
   assert.deepEqual(failed(versionChecks(PROJECT_ROOT)), [])
 })
 
+test("the manual's table of cluster versions has the row that a release requires", () => {
+  const unmet = failed(contentChecks(PROJECT_ROOT))
+  assert(!unmet.some((requirement) => requirement.startsWith('cluster-versions.md')), unmet.join('\n'))
+})
+
 test('a release needs its own tag on the checked-out commit, and no uncommitted change', (t) => {
   const root = directoryWith(t, {})
   const settings = [

@@ -1,7 +1,7 @@
 /** Checks that a checkout can be released: its tag, versions, changelog and fixtures. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import { HOLDFAST_VERSION } from '../../src/base/version.ts'
 import { output, ReleaseError } from './commands.ts'
 
@@ -31,7 +31,7 @@ export function versionChecks(root: string): Check[] {
 /** Checks what a release adds to the documents and the fixtures. */
 export function contentChecks(root: string): Check[] {
   const fixture = `test/compatibility/fixtures/state-${CLUSTER_VERSION_MAX}`
-  const row = `| ${HOLDFAST_VERSION.replace(/\.\d+$/, '')} | 1–${CLUSTER_VERSION_MAX} |`
+  const row = `| ${HOLDFAST_VERSION.replace(/\.\d+$/, '')} | ${CLUSTER_VERSION_MIN}–${CLUSTER_VERSION_MAX} |`
   return [
     [
       `CHANGELOG.md begins with the section "${HOLDFAST_VERSION} (YYYY-MM-DD)"`,
