@@ -11,6 +11,12 @@ env:
   TAG: ${{ github.ref_name }}
 
 jobs:
+  # With --full, a skipped test fails its suite.
+  suites:
+    uses: ./.github/workflows/suites.yml
+    with:
+      stage: --full
+
   # The runner's image has Buildah and Helm.
   build:
     runs-on: ubuntu-24.04
@@ -24,7 +30,6 @@ jobs:
           node-version: 26
           package-manager-cache: false
       - run: npm ci
-      - run: npm test
       - run: npm run release -- "$TAG" --out artifacts
       - uses: actions/upload-artifact@v4
         with:
@@ -35,7 +40,7 @@ jobs:
 
   # A job of its own, so that no dependency's code runs with permission to write.
   attach:
-    needs: build
+    needs: [suites, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -60,6 +65,10 @@ jobs:
     if: vars.NPM_REGISTRY != ''
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    # Trusted publishing: npm exchanges this job's OIDC token for a short-lived one. The registry trusts this file's name and this environment.
+    environment: npm
+    permissions:
+      id-token: write
     steps:
       - uses: actions/download-artifact@v5
         with:
@@ -67,10 +76,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-          registry-url: ${{ vars.NPM_REGISTRY }}
-      - run: npm publish "./holdfast-${TAG#v}.tgz"
+      - run: npm publish "./holdfast-${TAG#v}.tgz" --registry "$NPM_REGISTRY"
         env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+          NPM_REGISTRY: ${{ vars.NPM_REGISTRY }}
 
   publish-image-and-chart:
     needs: attach

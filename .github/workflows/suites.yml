@@ -1,4 +1,4 @@
-# Runs each suite of one stage of tools/ci/suites.ts as a job of its own.
+# Runs each portable suite of one stage of tools/ci/suites.ts as a job of its own.
 name: suites
 
 on:
@@ -64,10 +64,12 @@ jobs:
           path: .ci/results/mutant-seeds.json
           key: mutant-seeds-${{ github.run_id }}
           restore-keys: mutant-seeds-
-      # Root can mount small file systems and limit memory.
+      # Root can mount small file systems and limit memory. One test runs a node as another user, who must reach the checkout.
+      # Ubuntu's package `chromium` is a confined snap, so the browser tests use the plain build in the runner's image.
       - run: |
           sudo git config --system --add safe.directory "$PWD"
-          sudo env "PATH=$PATH" .ci/run ${{ matrix.suite }}
+          chmod o+x "$HOME"
+          sudo env "PATH=$PATH" CHROMIUM=/usr/bin/chromium .ci/run ${STAGE:+"$STAGE"} ${{ matrix.suite }}
       # The seeds are worth keeping even if a mutant has survived.
       - if: always() && matrix.suite == 'slow_mutants'
         uses: actions/cache/save@v4

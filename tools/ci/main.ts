@@ -5,7 +5,7 @@ import { PROJECT_ROOT } from '../source-files.ts'
 import { type Policy, type Report, reportOn } from './report.ts'
 import { readResults, readTree } from './results.ts'
 import { runSuites } from './run-suites.ts'
-import type { Stage, Suite } from './suite.ts'
+import { isPortable, type Stage, type Suite } from './suite.ts'
 import { SUITES } from './suites.ts'
 
 const USAGE = `.ci/run [--full | --nightly] [OPTION...] [SUITE...]
@@ -18,7 +18,7 @@ A part that has passed on the same files does not run again.
   --again             also run the parts that have passed
   --allow-skip=SUITE  accept this suite's skips in a release; repeatable
   --status            print the recorded results, and run nothing
-  --list              print the suites as a workflow's matrix, and run nothing
+  --list              print the portable suites as a workflow's matrix, and run nothing
 
 Suites: ${SUITES.map(({ name }) => name).join(' ')}`
 
@@ -74,9 +74,10 @@ const allowedSkips = (values['allow-skip'] ?? []).map((name) => suiteNamed(name)
 const policy = { isRelease: values.full, allowedSkips }
 
 if (values.help) console.log(USAGE)
-else if (values.list)
-  console.log(JSON.stringify(selected.map(({ name, container = '' }) => ({ suite: name, container }))))
-else {
+else if (values.list) {
+  const matrix = selected.filter(isPortable).map(({ name, container = '' }) => ({ suite: name, container }))
+  console.log(JSON.stringify(matrix))
+} else {
   const report = values.status
     ? reportOn(selected, readResults(PROJECT_ROOT), readTree(PROJECT_ROOT), policy)
     : await run(selected, policy)

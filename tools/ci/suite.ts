@@ -1,6 +1,6 @@
 /** What a suite is, and which suites may run at the same time. The table is in suites.ts. */
 
-/** `change` is `.ci/run`, `release` is `.ci/run --full`, and `nightly` is the nightly workflow. */
+/** `change` is `.ci/run`, `release` is `.ci/run --full`, and `nightly` is the nightly workflow, which runs every portable suite. */
 export type Stage = 'change' | 'release' | 'nightly'
 
 /**
@@ -48,6 +48,11 @@ export function nextSuite(waiting: readonly Suite[], running: readonly Suite[]):
 function mayOverlap(loads: readonly Load[]): boolean {
   if (loads.includes('alone')) return false
   return loads.includes('simulation') || loads.every((load) => load === 'shared')
+}
+
+/** Whether GitHub's runners can run the suite. */
+export function isPortable({ stages }: Suite): boolean {
+  return stages.includes('nightly')
 }
 
 /** The paths and globs of test files in a command. */

@@ -7,7 +7,8 @@ import type { Stage, Suite } from './suite.ts'
 
 const ALWAYS: readonly Stage[] = ['change', 'release', 'nightly']
 const RELEASE_AND_NIGHTLY: readonly Stage[] = ['release', 'nightly']
-const RELEASE: readonly Stage[] = ['release']
+/** GitHub's runners lack what these suites need, so no workflow runs them. */
+const RELEASE_BY_HAND: readonly Stage[] = ['release']
 const NIGHTLY: readonly Stage[] = ['nightly']
 
 const TARBALL_TESTS = "'the API suite compiles|the quick start'"
@@ -78,21 +79,21 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
   {
     name: 'soak',
     summary: 'Small writes between reads of every kind; the memory must level off',
-    stages: ['change', 'release'],
+    stages: ALWAYS,
     load: 'exclusive',
     parts: [`${MEMORY}/soak.ts --writes 2400 --clients 3 --lookup-every 1`],
   },
   {
     name: 'call_cost',
     summary: 'The [cost of a call](bench/README.md#the-cost-of-one-call)',
-    stages: ['change', 'release'],
+    stages: ALWAYS,
     load: 'exclusive',
     parts: ['node bench/call-cost/main.ts'],
   },
   {
     name: 'seeds',
     summary: '12 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
-    stages: ['change', 'release'],
+    stages: ALWAYS,
     load: 'simulation',
     parts: ['nice npm run sim -- --seeds 68020001..68020012'],
   },
@@ -132,7 +133,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'redis',
     summary: 'Comparison with redis-server; Redis libraries, Sentinel and `import redis`',
     needs: 'Go, Python 3.11',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'alone',
     setup: [REDIS_LIBRARIES],
     parts: [
@@ -178,14 +179,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'previous_release',
     summary: "The last release's guide on the new package",
     needs: 'Git history',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: ['node --test test/integration/package/previous-release.test.ts'],
   },
   {
     name: 'fault_drills',
     summary: '`drill all` from the tarball, each drill without its recovery, and `drill recovery`',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: [
       'node --test test/integration/package/drills.test.ts',
@@ -195,7 +196,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'package',
     summary: 'Ways to install the package; Next.js, Jest, Vitest, Bun and Deno',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [`node --test --test-skip-pattern=${TARBALL_TESTS} test/integration/package/install.test.ts`],
   },
@@ -203,14 +204,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'example',
     summary: 'The example application in Chromium',
     needs: 'Hugging Face',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: ["node --test --conditions=holdfast-source --test-concurrency=1 'test/integration/rag/*.test.ts'"],
   },
   {
     name: 'adapters',
     summary: "Better Auth's and LangGraph's own suites; imported applications; Valibot",
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: [PGVECTOR, 'npm ci --prefix test/compatibility/adapters --loglevel=error'],
     parts: ['npm test --prefix test/compatibility/adapters'],
@@ -219,7 +220,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'platforms',
     summary: 'Slim images, musl and Wine; the search kernels with sanitizers and on other CPUs',
     needs: 'Debian 12 on x64, pip, user namespaces',
-    stages: RELEASE,
+    stages: RELEASE_BY_HAND,
     load: 'exclusive',
     setup: ['bash test/faults/platforms/setup.sh'],
     parts: [
@@ -240,7 +241,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'failover',
     summary: 'Failover with each client, HAProxy and the deployment files',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: ['bash tools/setup-conda.sh helm'],
     parts: ["node --test --test-concurrency=1 'test/faults/failover/*.test.ts'"],
@@ -268,14 +269,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'dashboard',
     summary: 'The dashboard and the data browser in Chromium',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     parts: ["node --test 'test/integration/dashboard/*.test.ts'"],
   },
   {
     name: 'site',
     summary: "The manual's site: its links, search and phone layout",
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     parts: ["npm run site; node --test 'test/integration/site/*.test.ts'"],
   },
@@ -283,7 +284,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'milvus',
     summary: "pymilvus and earlier versions of Milvus' Node.js SDK",
     needs: 'Python 3.11',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: ['bash test/compatibility/milvus-clients/setup.sh'],
     parts: ["node --test 'test/compatibility/milvus-clients/*.test.ts'"],
@@ -291,7 +292,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'postgres',
     summary: 'Import from PostgreSQL, export and import again',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: [PGVECTOR],
     parts: ["node --test 'test/compatibility/postgres/*.test.ts'"],
@@ -300,7 +301,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'retrieval',
     summary: 'BM25 against bm25s; tokens against Jieba and Snowball; LangChain and LlamaIndex',
     needs: 'Python 3.11',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: ['bash test/compatibility/retrieval/setup.sh'],
     parts: ["node --test --test-concurrency=2 'test/compatibility/retrieval/*.test.ts'"],
@@ -309,7 +310,8 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'object_stores',
     summary: 'S3, Azure and Google stores; a point-in-time restore through kills and an outage',
     needs: 'Root, Debian 12',
-    stages: RELEASE,
+    container: 'debian:12',
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
       `${WITH_OBJECT_STORES}; node --test 'test/compatibility/object-stores/*.test.ts'; node test/compatibility/object-stores/point-in-time.ts`,
@@ -337,7 +339,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'bullmq',
     summary: 'BullMQ through a failover and under overload',
     needs: 'Go, Python 3.11',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: [REDIS_LIBRARIES],
     parts: [
@@ -368,7 +370,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'more_seeds',
     summary: '45 more fixed seeds of the whole-cluster simulation',
-    stages: RELEASE,
+    stages: RELEASE_AND_NIGHTLY,
     load: 'simulation',
     parts: ['72010201..72010215', '72010216..72010230', '72010231..72010245'].map(
       (seeds) => `nice npm run sim -- --seeds ${seeds}`,
@@ -386,7 +388,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     summary:
       "The image, the Helm chart and the manual's commands [under a kubelet](test/faults/kubernetes/run.sh)",
     needs: 'Root, Debian 12 on x64, cgroup v1, Git history',
-    stages: RELEASE,
+    stages: RELEASE_BY_HAND,
     load: 'alone',
     timeoutMinutes: 120,
     parts: ['bash test/faults/kubernetes/run.sh'],
