@@ -1,6 +1,14 @@
 /**
  * Moves documents to a new embedding model while the application reads and writes them (docs/guide/schema-changes.md).
- * The alias `docs` names the table that searches use, and a set lists the tables that writes update.
+ * The alias `docs` names the table that searches use, and a set lists the tables that writes update. Both tables and the keys
+ * must be in one group.
+ *
+ * 1. Create the first table with `moveTo('docs_v1')`. To adopt an existing one, rename it with `keepAlias` and run
+ *    `SADD {docs}:written docs_v1`.
+ * 2. Deploy a release that has both models, and writes only through `save` and `remove`.
+ * 3. Give the new table the grants of the old one, if any, and run `moveTo('docs_v2')`. It embeds each row again and switches
+ *    the alias. `search` uses the model of the alias's target, so `setAlias('docs', 'docs_v1')` rolls back.
+ * 4. Run `retire('docs_v1')`, and drop that table once the calls in progress have ended.
  */
 import type { AtomicOperation, Database, Hit } from 'holdfast'
 

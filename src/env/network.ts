@@ -89,7 +89,7 @@ export interface Connection {
   destroy(): void
 }
 
-/** The names of the limits in docs/operations/limits.md, as they appear in error messages and metrics. */
+/** The names of the limits in docs/reference/limits.md, as they appear in error messages and metrics. */
 export type LimitName =
   | 'max-connections'
   | 'open-files'

@@ -1,4 +1,4 @@
-/** A real node for the tests of docs/operations/limits.md, with or without TLS, and raw connections to it. */
+/** A real node for the tests of docs/reference/limits.md, with or without TLS, and raw connections to it. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'

@@ -1,13 +1,18 @@
-/** The client settings of docs/operations/failover.md. Tests run the page's code blocks, so that the two cannot differ. */
+/**
+ * The client settings of docs/operations/failover.md and docs/clients/sentinel.md. Tests run the pages' code blocks, so that
+ * the tested settings are the printed ones.
+ */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { compileFunction } from 'node:vm'
 
-const PAGE = readFileSync(new URL('../../docs/operations/failover.md', import.meta.url), 'utf8')
+const PAGES = ['operations/failover', 'clients/sentinel']
+  .map((name) => readFileSync(new URL(`../../docs/${name}.md`, import.meta.url), 'utf8'))
+  .join('\n')
 
 /** Returns the only code block that contains `marker`. */
 export function recipe(marker: string): string {
-  const blocks = [...PAGE.matchAll(/^```\w+\n(.*?)^```/gms)].map((match) => match[1] as string)
+  const blocks = [...PAGES.matchAll(/^```\w+\n(.*?)^```/gms)].map((match) => match[1] as string)
   const found = blocks.filter((block) => block.includes(marker))
   assert.equal(found.length, 1, `the number of code blocks with "${marker}"`)
   return found[0] as string

@@ -39,7 +39,9 @@ limitMemory: true
 
 rollout:
   # A Job restarts the data pods, each when `holdfast cluster can-stop` allows it. It needs a Role to evict them.
-  # If false, Kubernetes restarts them, even while another pod is down.
+  # If false, Kubernetes restarts them, even while another pod is down, and you must delete them yourself to enter or leave maintenance.
+  # With unready gateways, upgrade without --wait, which would delay the Job.
+  # In Argo CD, the Job is a Sync hook: terminate a stuck sync before you sync corrected values.
   enabled: true
   resources:
     requests: { cpu: 100m, memory: 256Mi }
@@ -105,6 +107,8 @@ extraVolumeMounts: []
 # They run before a restore. The node's volume is named `data`.
 initContainers: []
 
+# A pod leaves the Service after 4 to 6 s without readiness, restarts after a stall of 30 to 40 s, and has 10 minutes to start.
+# Elections do not wait for probes, so a shorter liveness period only risks needless restarts.
 probes:
   startup: { periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300 }
   liveness: { periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3, terminationGracePeriodSeconds: 2 }

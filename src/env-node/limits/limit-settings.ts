@@ -1,4 +1,4 @@
-/** The limits of the listeners (docs/operations/limits.md): their values, and the error messages for refused clients. */
+/** The limits of the listeners (docs/reference/limits.md): their values, and the error messages for refused clients. */
 import type { LimitName } from '../../env/network.ts'
 
 const KIB = 1024

@@ -1,4 +1,4 @@
-/** The file descriptors of the process, and the part of their limit that connections may use (docs/operations/limits.md). */
+/** The file descriptors of the process, and the part of their limit that connections may use (docs/reference/limits.md). */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 
 export type OpenFiles = { readonly count: number; readonly limit: number }

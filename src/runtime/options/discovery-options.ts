@@ -1,4 +1,4 @@
-/** The rows of the option table that control how Redis clients discover nodes (docs/operations/failover.md). */
+/** The rows of the option table that control how Redis clients discover nodes (docs/clients/sentinel.md). */
 import { DEFAULT_SENTINEL_NAME } from '../../redis/redis-configuration.ts'
 import { nodeAddressesKind, serviceNameKind } from './value-kinds.ts'
 
@@ -7,7 +7,8 @@ export const DISCOVERY_OPTIONS = {
     kind: serviceNameKind,
     default: DEFAULT_SENTINEL_NAME,
     summary: 'Service name for Redis Sentinel clients',
-    detail: 'Set the same name on all nodes. See [Failover](../operations/failover.md#sentinel-clients).',
+    detail:
+      'Set the same name on all nodes. See [Sentinel clients](../clients/sentinel.md#sentinel-clients).',
     section: 'Cluster',
   },
   'announce-redis': {

@@ -1,4 +1,4 @@
-/** The rows of the option table that limit the listeners (docs/operations/limits.md). */
+/** The rows of the option table that limit the listeners (docs/reference/limits.md). */
 import { LIMIT_DEFAULTS } from '../../env-node/limits/limit-settings.ts'
 import { durationKind, integerKind, sizeKind } from './value-kinds.ts'
 
@@ -10,8 +10,7 @@ export const LISTENER_OPTIONS = {
     kind: countKind,
     default: LIMIT_DEFAULTS.connectionsMax,
     summary: 'Maximum number of client connections on each of the Redis, Milvus and eRaft ports',
-    detail:
-      'Unauthenticated connections are evicted to admit new ones. See [Limits](../operations/limits.md).',
+    detail: 'Unauthenticated connections are evicted to admit new ones. See [Limits](limits.md).',
     section: 'Limits',
   },
   'max-unauthenticated-connections': {

@@ -1,5 +1,5 @@
 /**
- * Unmodified clients with the settings that docs/operations/failover.md prints, and a load for each.
+ * Unmodified clients with the settings that the manual prints, and a load for each.
  *
  * A client has `submit(number)`, which resolves with whether that was acknowledged, and `isDone(number)`. It is created from
  * `{ t, cluster, report, key }`: `report` receives its errors, and `key` is a name that no other client uses.

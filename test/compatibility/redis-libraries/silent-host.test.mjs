@@ -1,5 +1,5 @@
 /**
- * Every client recipe of docs/operations/failover.md, while the leader's host is silent. Run setup.sh first.
+ * Every client recipe of the manual, while the leader's host is silent. Run setup.sh first.
  *
  * A silent node closes no connection, and stays silent until every client works again. The test prints the longest pause of each client.
  */

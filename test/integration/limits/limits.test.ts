@@ -1,5 +1,5 @@
 /**
- * Tests every limit in docs/operations/limits.md against real nodes: the client's error, the metrics, and that all resources
+ * Tests every limit in docs/reference/limits.md against real nodes: the client's error, the metrics, and that all resources
  * are released.
  */
 import assert from 'node:assert/strict'
