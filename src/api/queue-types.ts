@@ -197,7 +197,7 @@ export type JobInfo<T = Json> = {
   readonly attempt: number
   /** When the job is or was due. */
   readonly runAt: Date
-  /** The error of the latest failed attempt. */
+  /** The error of the latest failed attempt: its message, and a line `caused by: MESSAGE` for each cause. */
   readonly error: string | null
   readonly group?: string
   /** Only in the final job of a batch. */

@@ -1,10 +1,10 @@
 /** One attempt at a job: the `Job` that its handler receives, and the record of how the handler tried to settle it. */
-import { inspect, types } from 'node:util'
 import type { Argument } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Job } from '../../api/queue-types.ts'
-import { ERROR_BYTES_MAX, JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { describeError } from './job-errors.ts'
 import { BATCH_JOBS, checkDuration, type JobReply, jobInfoOf, type QueueCall } from './queue-calls.ts'
 
 const leases = new WeakMap<object, Lease>()
@@ -96,12 +96,6 @@ export class Lease {
     this.track(released.then(() => true))
     return released
   }
-}
-
-export function describeError(error: unknown): string {
-  // An error from another realm, such as a Jest test, is not an instance of this realm's Error.
-  const message: unknown = error instanceof Error || types.isNativeError(error) ? error.message : error
-  return (typeof message === 'string' && message !== '' ? message : inspect(error)).slice(0, ERROR_BYTES_MAX)
 }
 
 /**
