@@ -2,7 +2,7 @@
 import { type ComponentChildren, h } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { DataReplies } from './data-types.ts'
-import { choice, counted, failureLine, results } from './data-widgets.ts'
+import { choice, counted, failureLine, form, results } from './data-widgets.ts'
 import { RowsView } from './rows-view.ts'
 import { type Loaded, useData } from './use-data.ts'
 import { linkTo, navigate, type Route } from './use-route.ts'
@@ -25,12 +25,9 @@ export function CollectionsView({ route }: { readonly route: Route }): Component
     h(
       'nav',
       { class: 'card sidebar', 'aria-label': 'Tables' },
-      h(
-        'div',
-        { class: 'controls' },
-        choice('Database', database, [...new Set([database, ...(databases.reply ?? [])])].sort(), (chosen) =>
-          navigate({ view, database: chosen }),
-        ),
+      form(
+        (read) => navigate({ view, database: read('database') }),
+        choice('Database', 'database', database, [...new Set([database, ...(databases.reply ?? [])])].sort()),
       ),
       results(names, (found) =>
         found.length === 0 ? h('p', { class: 'empty' }, 'No tables.') : found.map(link),
@@ -41,7 +38,7 @@ export function CollectionsView({ route }: { readonly route: Route }): Component
   )
 }
 
-/** Counts the rows only once the entry is in view, because a database can have thousands of collections. */
+/** Counts the rows only while the entry is in view, because a database can have thousands of collections. */
 function SidebarEntry({
   route,
   isCurrent,
@@ -50,11 +47,11 @@ function SidebarEntry({
   readonly isCurrent: boolean
 }): ComponentChildren {
   const element = useRef<HTMLDivElement>(null)
-  const [wasSeen, setSeen] = useState(false)
+  const [isVisible, setVisible] = useState(false)
   useEffect(() => {
-    const observer = new IntersectionObserver((entries) => {
-      if (entries.some(({ isIntersecting }) => isIntersecting)) setSeen(true)
-    })
+    const observer = new IntersectionObserver((entries) =>
+      setVisible(entries.at(-1)?.isIntersecting === true),
+    )
     if (element.current !== null) observer.observe(element.current)
     return () => observer.disconnect()
   }, [])
@@ -62,7 +59,8 @@ function SidebarEntry({
     'div',
     { class: 'entry', ref: element },
     h('a', { href: linkTo(route), 'aria-current': isCurrent }, route.collection),
-    wasSeen && h(RowCount, { route }),
+    // The key repeats the count when the table opens, so that it agrees with the count above the rows.
+    isVisible && h(RowCount, { key: String(isCurrent), route }),
   )
 }
 

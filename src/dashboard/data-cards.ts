@@ -1,9 +1,9 @@
 /** Queues, collections, their snapshots, restore jobs and backups. */
 import { type ComponentChildren, h } from 'preact'
 import { formatBytes, formatCount, formatDuration, formatTime, MISSING } from './format.ts'
-import type { DashboardState, QueueView } from './state.ts'
+import type { BackupView, DashboardState, QueueView } from './state.ts'
 import { linkTo } from './use-route.ts'
-import { badge, card, detailLine, named, progressBar, type Tone, table } from './widgets.ts'
+import { badge, card, detailLine, errorText, named, progressBar, type Tone, table } from './widgets.ts'
 
 const TONES: Readonly<Record<string, Tone>> = {
   archiving: 'good',
@@ -16,6 +16,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   overdue: 'warning',
   running: 'active',
   sound: 'good',
+  unknown: 'warning',
 }
 
 function stateBadge(state: string): ComponentChildren {
@@ -23,22 +24,34 @@ function stateBadge(state: string): ComponentChildren {
   return badge(TONES[text] ?? 'neutral', text)
 }
 
-export function queuesCard({ queues }: DashboardState): ComponentChildren {
+export function queuesCard({ queues, hasAllQueues, health }: DashboardState): ComponentChildren {
   const link = ({ name, db }: QueueView): ComponentChildren =>
     h(
       'a',
       { href: `../data/${linkTo({ db: String(db), type: 'queue', key: name })}` },
       named(name, db === 0 ? '' : `database ${db}`),
     )
+  const unreadable = ({ staleMs }: QueueView): ComponentChildren =>
+    staleMs !== undefined && [
+      ' ',
+      badge('warning', 'cannot be read'),
+      detailLine(`counts from ${formatDuration(staleMs)} ago`),
+    ]
+  const whyNone =
+    health === 'unavailable'
+      ? 'The queues cannot be read while a group has no leader.'
+      : 'Searching for queues…'
   return card(
     'Queues',
-    'open a queue for its jobs and errors',
+    hasAllQueues || queues.length === 0
+      ? 'open a queue for its jobs and errors'
+      : 'the list may be incomplete',
     table({
       label: 'Queues',
       rows: queues,
-      empty: 'No queues.',
+      empty: hasAllQueues ? 'No queues.' : whyNone,
       columns: [
-        { title: 'Name', cell: link },
+        { title: 'Name', cell: (queue) => [link(queue), unreadable(queue)] },
         { title: 'Waiting', isNumeric: true, cell: ({ waiting }) => formatCount(waiting) },
         { title: 'Delayed', isNumeric: true, cell: ({ delayed }) => formatCount(delayed) },
         { title: 'Active', isNumeric: true, cell: ({ active }) => formatCount(active) },
@@ -81,7 +94,7 @@ export function schedulesCard({ queues }: DashboardState): ComponentChildren {
         { title: 'Next tick', cell: ({ nextMs }) => formatTime(nextMs) },
         {
           title: 'Latest error',
-          cell: ({ error }) => (error === null ? MISSING : [badge('critical', 'failing'), detailLine(error)]),
+          cell: ({ error }) => (error === null ? MISSING : [badge('critical', 'failing'), errorText(error)]),
         },
       ],
     }),
@@ -177,10 +190,15 @@ export function jobsCard({ jobs }: DashboardState): ComponentChildren {
   )
 }
 
-export function backupsCard({ backups }: DashboardState): ComponentChildren {
+export function backupsCard({ backups, timeMs: nowMs }: DashboardState): ComponentChildren {
+  const ages = ({ times }: BackupView): ComponentChildren =>
+    times.map(({ label, timeMs }) => [
+      h('div', null, `${label} ${formatDuration(Math.max(0, nowMs - timeMs))} ago`),
+      detailLine(formatTime(timeMs)),
+    ])
   return card(
     'Backups',
-    'latest of each node since it started',
+    'the newest scheduled backup, and the latest run of each node since it started',
     table({
       label: 'Backups',
       rows: backups,
@@ -189,7 +207,7 @@ export function backupsCard({ backups }: DashboardState): ComponentChildren {
         { title: 'State', cell: ({ state }) => stateBadge(state) },
         { title: 'Location', cell: ({ location, detail }) => [location, detailLine(detail)] },
         { title: 'Node', cell: ({ node }) => node },
-        { title: 'Time', cell: ({ timeMs }) => formatTime(timeMs) },
+        { title: 'Time', cell: ages },
         { title: 'Written', isNumeric: true, cell: ({ storedBytes }) => formatBytes(storedBytes) },
       ],
     }),

@@ -1,14 +1,16 @@
 /** Entry point of the data browser. Unlike the cluster page, it needs no privilege on the whole cluster. */
 import { type ComponentChildren, h, render } from 'preact'
+import { useState } from 'preact/hooks'
 import { CollectionsView } from './collections-view.ts'
 import { KeysView } from './keys-view.ts'
-import { useData } from './use-data.ts'
+import { Refresh, useData } from './use-data.ts'
 import { linkTo, useRoute } from './use-route.ts'
 import { useTheme } from './use-theme.ts'
 import { logo, themeButton } from './widgets.ts'
 
 function App(): ComponentChildren {
   const route = useRoute()
+  const [version, setVersion] = useState(0)
   const [theme, setTheme] = useTheme()
   const session = useData('session', {}).reply
   const showsCollections = route.view === 'collections'
@@ -27,7 +29,11 @@ function App(): ComponentChildren {
       h('span', { class: 'muted' }, session !== null && `${session.user} · read-only`),
       themeButton(theme, setTheme),
     ),
-    h('main', null, h(showsCollections ? CollectionsView : KeysView, { route })),
+    h(
+      Refresh.Provider,
+      { value: { version, refresh: () => setVersion(version + 1) } },
+      h('main', null, h(showsCollections ? CollectionsView : KeysView, { route })),
+    ),
   ]
 }
 

@@ -1,6 +1,7 @@
 /** Building blocks of the data browser. As in widgets.ts, stored text only ever becomes a text node. */
 import { type ComponentChildren, h } from 'preact'
-import { useEffect, useRef } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks'
+import { formatClock } from './format.ts'
 import type { Loaded, Paged } from './use-data.ts'
 
 type PanelProps = {
@@ -13,13 +14,7 @@ type PanelProps = {
 /** The details of the selected key or row. It takes the focus, and on a narrow screen it replaces the list. */
 export function Panel({ label, title, closeLink, children }: PanelProps): ComponentChildren {
   const element = useRef<HTMLElement>(null)
-  useEffect(() => {
-    const opener = document.activeElement
-    element.current?.focus()
-    return () => {
-      if (opener instanceof HTMLElement) opener.focus({ preventScroll: true })
-    }
-  }, [])
+  useEffect(() => element.current?.focus(), [])
   const onKeyDown = ({ key }: KeyboardEvent): void => {
     if (key === 'Escape') location.hash = closeLink
   }
@@ -34,6 +29,32 @@ export function Panel({ label, title, closeLink, children }: PanelProps): Compon
     ),
     children,
   )
+}
+
+type ListProps = {
+  readonly label: string
+  /** The key or row whose panel is open. Its link has the same text as `data-name`. */
+  readonly selected: string | undefined
+  readonly children?: ComponentChildren
+}
+
+/**
+ * The card with the keys or rows. If a navigation removes the focused element, for example by closing the panel, the focus
+ * moves to the link of that panel, or else to the card.
+ */
+export function List({ label, selected, children }: ListProps): ComponentChildren {
+  const element = useRef<HTMLElement>(null)
+  const last = useRef({ selected, fragment: location.hash })
+  useLayoutEffect(() => {
+    const before = last.current
+    last.current = { selected, fragment: location.hash }
+    if (before.fragment === location.hash || document.activeElement !== document.body) return
+    const links = Array.from(element.current?.querySelectorAll<HTMLElement>('a[data-name]') ?? [])
+    const link = links.find(({ dataset }) => dataset['name'] === before.selected)
+    if (link === undefined) element.current?.focus({ preventScroll: true })
+    else link.focus()
+  })
+  return h('section', { class: 'card list', 'aria-label': label, tabIndex: -1, ref: element }, children)
 }
 
 /** `submit` reads a control by its name; an empty one is undefined. */
@@ -71,20 +92,21 @@ export function textBox(
   )
 }
 
+/** A choice submits its whole form, so that the text in the other controls applies too. */
 export function choice(
   label: string,
+  name: string,
   value: string,
   options: readonly string[],
-  choose: (value: string) => void,
 ): ComponentChildren {
-  const onChange = (event: Event): void => choose((event.currentTarget as HTMLSelectElement).value)
+  const onChange = (event: Event): void => (event.currentTarget as HTMLSelectElement).form?.requestSubmit()
   return h(
     'label',
     null,
     label,
     h(
       'select',
-      { value, onChange, 'aria-label': label },
+      { name, value, onChange, 'aria-label': label },
       options.map((option) => h('option', { value: option }, option)),
     ),
   )
@@ -96,34 +118,37 @@ export function failureLine(failure: string | null): ComponentChildren {
 
 /** Shows the failure, or else the last reply, dimmed while the next one loads. */
 export function results<Reply>(
-  { reply, failure, isLoading }: Loaded<Reply>,
+  { reply, readMs, failure, isLoading, isLate }: Loaded<Reply>,
   show: (reply: Reply) => ComponentChildren,
 ): ComponentChildren {
   if (failure !== null) return failureLine(failure)
-  return h(
-    'div',
-    { class: 'results', 'aria-busy': isLoading },
-    reply === null ? h('p', { class: 'empty' }, 'Loading…') : show(reply),
-  )
+  const age = reply === null ? '' : ` The data below is old: it is from ${formatClock(readMs)}.`
+  return [
+    failureLine(isLate ? `The node has not responded yet.${age}` : null),
+    h(
+      'div',
+      { class: 'results', 'aria-busy': isLoading },
+      reply === null ? !isLate && h('p', { class: 'empty' }, 'Loading…') : show(reply),
+    ),
+  ]
 }
 
-/** The buttons are never `disabled`, which would drop the keyboard focus on the last page. */
+/**
+ * Place it above the results, so that the Tab key reaches it before the links of the rows. The buttons are never `disabled`,
+ * which would drop the keyboard focus on the last page.
+ */
 export function pager(
-  { page, previous, next, isLoading }: Paged<unknown>,
+  { page, hasPages, previous, next, isLoading, isLate }: Paged<unknown>,
   note: string,
   loadingNote = 'Loading…',
 ): ComponentChildren {
   const button = (text: string, act: (() => void) | null): ComponentChildren =>
     h('button', { type: 'button', 'aria-disabled': act === null, onClick: () => act?.() }, text)
   return h(
-    'footer',
+    'div',
     { class: 'pager' },
-    h('span', { class: 'muted', role: 'status' }, isLoading ? loadingNote : note),
-    (previous !== null || next !== null) && [
-      button('Previous', previous),
-      h('span', null, `Page ${page}`),
-      button('Next', next),
-    ],
+    h('span', { class: 'muted', role: 'status' }, !isLate && (isLoading ? loadingNote : note)),
+    hasPages && [button('Previous', previous), h('span', null, `Page ${page}`), button('Next', next)],
   )
 }
 

@@ -1,12 +1,12 @@
 /** The keys that match a pattern, and the value of the selected one. */
 import { type ComponentChildren, h } from 'preact'
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import type { DataReplies, KeySummary } from './data-types.ts'
-import { choice, counted, form, indentJson, Panel, pager, results, textBox } from './data-widgets.ts'
-import { formatBytes, formatDuration } from './format.ts'
-import { type Paged, usePages } from './use-data.ts'
-import { linkTo, navigate, type Route } from './use-route.ts'
-import { badge, type Column, detailLine, table } from './widgets.ts'
+import { choice, counted, form, indentJson, List, Panel, pager, results, textBox } from './data-widgets.ts'
+import { formatBytes, formatDuration, MISSING } from './format.ts'
+import { type Paged, useApply, usePages } from './use-data.ts'
+import { linkTo, type Route } from './use-route.ts'
+import { badge, type Column, detailLine, errorText, table } from './widgets.ts'
 
 /** A type's index in this list selects its colour. */
 const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'queue']
@@ -24,8 +24,9 @@ const JOB_COLUMNS: readonly Column<readonly string[]>[] = [
   },
   {
     title: 'Error and data',
-    cell: ([, , , , error, data]) => [
-      h('strong', { class: 'stored' }, error),
+    cell: ([, , , , error = '', data]) => [
+      error !== '' && [detailLine('Error'), errorText(error)],
+      detailLine('Data'),
       h('div', { class: 'stored' }, data),
     ],
   },
@@ -33,33 +34,34 @@ const JOB_COLUMNS: readonly Column<readonly string[]>[] = [
 
 export function KeysView({ route }: { readonly route: Route }): ComponentChildren {
   const { db, pattern, type, key } = route
-  const [version, setVersion] = useState(0)
-  const pages = usePages('keys', { db, pattern, type }, version)
-  const submit = (read: (name: string) => string | undefined): void => {
-    if (read('pattern') === pattern) setVersion(version + 1)
-    else navigate({ db, type, pattern: read('pattern') })
+  const pages = usePages('keys', { db, pattern, type }, route, 'after')
+  const apply = useApply({ db: db ?? '0', pattern, type }, route)
+  const submit = (read: (name: string) => string | undefined): void =>
+    apply({
+      db: read('db'),
+      pattern: read('pattern'),
+      type: read('type') === ALL_TYPES ? undefined : read('type'),
+    })
+  const link = ({ key: name }: KeySummary): ComponentChildren => {
+    const href = linkTo({ ...route, key: name, valueAfter: undefined })
+    return h('a', { class: 'stored', href, 'data-name': name, 'aria-current': name === key }, name)
   }
-  const link = (row: KeySummary): ComponentChildren =>
-    h(
-      'a',
-      { class: 'stored', href: linkTo({ ...route, key: row.key }), 'aria-current': row.key === key },
-      row.key,
-    )
+  const expiry = ({ ttlMs }: KeySummary): ComponentChildren =>
+    ttlMs === null ? MISSING : h(Countdown, { endMs: pages.readMs + ttlMs })
   return h(
     'div',
     { class: 'split' },
     h(
-      'section',
-      { class: 'card list', 'aria-label': 'Keys' },
+      List,
+      { label: 'Keys', selected: key },
       form(
         submit,
         textBox('Pattern', 'pattern', pattern, 'user:*'),
-        choice('Type', type ?? ALL_TYPES, [ALL_TYPES, ...TYPES], (chosen) =>
-          navigate({ db, pattern, type: chosen === ALL_TYPES ? undefined : chosen }),
-        ),
-        choice('Database', db ?? '0', DATABASES, (chosen) => navigate({ pattern, type, db: chosen })),
+        choice('Type', 'type', type ?? ALL_TYPES, [ALL_TYPES, ...TYPES]),
+        choice('Database', 'db', db ?? '0', DATABASES),
         h('button', { type: 'submit', class: 'primary' }, 'Scan'),
       ),
+      keysPager(pages),
       results(pages, ({ keys }) =>
         table({
           label: 'Keys',
@@ -70,13 +72,12 @@ export function KeysView({ route }: { readonly route: Route }): ComponentChildre
             { title: 'Key', cell: link },
             { title: 'Type', cell: (row) => typeBadge(row.type) },
             { title: 'Size', isNumeric: true, cell: formatSize },
-            { title: 'Expires in', isNumeric: true, cell: ({ ttlMs }) => formatDuration(ttlMs) },
+            { title: 'Expires in', isNumeric: true, cell: expiry },
           ],
         }),
       ),
-      keysPager(pages),
     ),
-    key !== undefined && h(ValuePanel, { key: `${db} ${key}`, route, version }),
+    key !== undefined && h(ValuePanel, { key: `${db} ${key}`, route }),
   )
 }
 
@@ -94,22 +95,22 @@ function keysPager(pages: Paged<DataReplies['keys']>): ComponentChildren {
   return pager(pages, `${counted(reply.keys.length, 'key')} on this page`, progress)
 }
 
-function ValuePanel({
-  route,
-  version,
-}: {
-  readonly route: Route
-  readonly version: number
-}): ComponentChildren {
+function ValuePanel({ route }: { readonly route: Route }): ComponentChildren {
   const { db, key = '' } = route
-  const pages = usePages('value', { db, key }, version)
+  const pages = usePages('value', { db, key }, route, 'valueAfter')
   const show = (value: DataReplies['value']): ComponentChildren => [
     h(
       'p',
       { class: 'facts' },
       typeBadge(value.type),
       h('span', null, formatSize(value)),
-      h('span', null, value.ttlMs === null ? 'No expiry' : `Expires in ${formatDuration(value.ttlMs)}`),
+      h(
+        'span',
+        null,
+        value.ttlMs === null
+          ? 'No expiry'
+          : h(Countdown, { endMs: pages.readMs + value.ttlMs, prefix: 'Expires in ' }),
+      ),
     ),
     value.type === 'string'
       ? h('pre', { class: 'stored', tabIndex: 0 }, indentJson(value.entries[0]?.[0] ?? ''))
@@ -123,12 +124,29 @@ function ValuePanel({
               ? JOB_COLUMNS
               : value.columns.map((title, at) => ({
                   title,
-                  cell: (entry: readonly string[]) => h('span', { class: 'stored' }, entry[at]),
+                  cell: (entry: readonly string[]) => h('div', { class: 'stored' }, entry[at]),
                 })),
         }),
   ]
-  const closeLink = linkTo({ ...route, key: undefined })
-  return h(Panel, { label: 'Value', title: key, closeLink }, results(pages, show), pager(pages, ''))
+  const closeLink = linkTo({ ...route, key: undefined, valueAfter: undefined })
+  return h(Panel, { label: 'Value', title: key, closeLink }, pager(pages, ''), results(pages, show))
+}
+
+/** The time until a key expires. */
+function Countdown({
+  endMs,
+  prefix = '',
+}: {
+  readonly endMs: number
+  readonly prefix?: string
+}): ComponentChildren {
+  const [, setTickMs] = useState(0)
+  useEffect(() => {
+    const timer = setInterval(() => setTickMs(Date.now()), 1_000)
+    return () => clearInterval(timer)
+  }, [])
+  const remainingMs = endMs - Date.now()
+  return remainingMs > 0 ? prefix + formatDuration(remainingMs) : 'Expired'
 }
 
 function typeBadge(type: string): ComponentChildren {

@@ -1,4 +1,4 @@
-/** Entry point of the dashboard in the browser: the page frame, and the notice shown while the node is unreachable. */
+/** Entry point of the dashboard in the browser: the page frame, and the notices shown while its data is old. */
 import { type ComponentChildren, h, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { activityCards } from './activity-card.ts'
@@ -36,8 +36,9 @@ const EMBEDDED_SECTIONS = ['Health', 'Tables', 'Queues', 'Nodes', 'Snapshots', '
 function App(): ComponentChildren {
   const [isPaused, setPaused] = useState(false)
   const [theme, setTheme] = useTheme()
-  const { state, history, failure } = useLiveState(isPaused)
-  const condition = failure === null ? (state?.health ?? 'loading') : 'disconnected'
+  const { state, history, failure, isFromBeforePause } = useLiveState(isPaused)
+  const oldBecause = isFromBeforePause ? 'paused' : failure === null ? null : 'disconnected'
+  const condition = oldBecause ?? state?.health ?? 'loading'
   useEffect(() => {
     document.title = `Holdfast: ${condition}`
   }, [condition])
@@ -58,13 +59,13 @@ function App(): ComponentChildren {
       h('button', { type: 'button', onClick: () => setPaused(!isPaused) }, isPaused ? 'Resume' : 'Pause'),
       themeButton(theme, setTheme),
     ),
-    failure !== null && disconnectedNotice(failure, state),
+    isFromBeforePause ? pausedNotice(state) : failure !== null && disconnectedNotice(failure, state),
     state === null
-      ? failure === null && h('p', { class: 'empty' }, 'Loading…')
+      ? oldBecause === null && h('p', { class: 'empty' }, 'Loading…')
       : h(
           'main',
-          { class: failure === null ? undefined : 'stale' },
-          summary(state),
+          { class: oldBecause ?? undefined },
+          summary(state, oldBecause !== null),
           alertList(state),
           cards(state, plots(history, theme, state.isEmbedded)),
           h('div', { class: 'pairs' }, snapshotsCard(state), jobsCard(state)),
@@ -94,11 +95,20 @@ function origin({ clusterId, clusterVersion, servedBy, timeMs }: DashboardState)
   return `cluster ${clusterId?.slice(0, 8)} (version ${clusterVersion}) · via ${servedBy} · ${formatClock(timeMs)}`
 }
 
+function pausedNotice(state: DashboardState | null): ComponentChildren {
+  return h(
+    'p',
+    { class: 'notice warning', role: 'alert' },
+    h('strong', null, 'Paused.'),
+    state !== null && ` The data below is old: it is from ${formatClock(state.timeMs)}.`,
+  )
+}
+
 function disconnectedNotice(failure: string, state: DashboardState | null): ComponentChildren {
   const others = (state?.nodes ?? []).filter(({ id, http }) => id !== state?.servedBy && http !== null)
   return h(
     'p',
-    { class: 'notice', role: 'alert' },
+    { class: 'notice critical', role: 'alert' },
     h('strong', null, failure),
     state === null ? ' Retrying.' : ` Retrying; the data below is from ${formatClock(state.timeMs)}.`,
     others.length > 0 && ' Open the dashboard of another node:',

@@ -1,7 +1,7 @@
 /** The top of the page: health with its causes, headline figures and the plots. */
 import { type ComponentChildren, h } from 'preact'
 import type { Point } from './chart-points.ts'
-import { formatCompact, formatCount, formatLatency, formatTime } from './format.ts'
+import { formatClock, formatCompact, formatCount, formatLatency, formatTime } from './format.ts'
 import { Plot, type PlotSpec } from './plot.ts'
 import type { DashboardState, Problem, Workload } from './state.ts'
 import type { Theme } from './use-theme.ts'
@@ -47,9 +47,18 @@ const PLOTS: readonly PlotSpec[] = [
   },
 ]
 
-export function summary(state: DashboardState): ComponentChildren {
-  const { nodes, groups, collections, alerts } = state
-  const [tone, title, explanation] = HEALTH[state.health]
+function verdictOf(
+  { health, isEmbedded, timeMs }: DashboardState,
+  isOld: boolean,
+): readonly [Tone, string, string] {
+  const [tone, title, explanation] = HEALTH[health]
+  if (isOld) return ['neutral', 'Unknown', `The last known state, at ${formatClock(timeMs)}, was ${health}.`]
+  return [tone, title, isEmbedded ? 'The database runs inside an application.' : explanation]
+}
+
+export function summary(state: DashboardState, isOld: boolean): ComponentChildren {
+  const { nodes, groups, collections, queues, alerts } = state
+  const [tone, title, explanation] = verdictOf(state, isOld)
   const keys = groups.filter(({ slots }) => slots.length > 0).map((group) => group.keys)
   const cluster = [
     ['Nodes up', `${nodes.filter((node) => node.state !== 'unreachable').length} / ${nodes.length}`],
@@ -62,18 +71,15 @@ export function summary(state: DashboardState): ComponentChildren {
       formatCount(keys.includes(null) ? null : keys.reduce((sum: number, count) => sum + Number(count), 0)),
     ],
     ['Tables', formatCount(collections.total)],
-    ...(state.isEmbedded ? [['Queues', formatCount(state.queues.length)]] : []),
+    ...(state.isEmbedded
+      ? [['Queues', formatCount(state.hasAllQueues ? queues.length : queues.length || null)]]
+      : []),
     ['Alerts', formatCount(alerts.length)],
   ]
   return h(
     'section',
     { class: 'card summary', id: 'health', tabIndex: -1, 'aria-label': 'Health' },
-    h(
-      'div',
-      { class: `verdict ${tone}`, role: 'status' },
-      h('h2', null, title),
-      h('p', null, state.isEmbedded ? 'The database runs inside an application.' : explanation),
-    ),
+    h('div', { class: `verdict ${tone}`, role: 'status' }, h('h2', null, title), h('p', null, explanation)),
     h(
       'dl',
       null,

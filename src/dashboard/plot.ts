@@ -124,10 +124,18 @@ function plotOptions(
       {},
       ...spec.series.map(({ label }, at) => {
         const stroke = colour(`series-${at}`)
-        return { label, stroke, fill: `${stroke}12`, width: 1.75, points: { show: false } }
+        const points = { show: false, filter: isolatedPoints, size: 6, fill: stroke }
+        return { label, stroke, fill: `${stroke}12`, width: 1.75, points }
       }),
     ],
   }
+}
+
+/** No line passes through a value between two gaps, such as the latency of a rare request, so it is drawn as a point. */
+function isolatedPoints(plot: UPlot, series: number): number[] {
+  const values = Array.from<number | null | undefined>(plot.data[series] ?? [])
+  const isGap = (at: number): boolean => typeof values[at] !== 'number'
+  return [...values.keys()].filter((at) => !isGap(at) && isGap(at - 1) && isGap(at + 1))
 }
 
 function timeRange(seconds: ArrayLike<number>): [number, number] {

@@ -1,10 +1,9 @@
 /** The rows of a collection: paged in the order of a column, or ranked by a text search or by similarity to one row. */
 import { type ComponentChildren, h } from 'preact'
-import { useState } from 'preact/hooks'
 import type { FieldView, RowSummary, RowsView as Rows } from './data-types.ts'
-import { choice, counted, form, indentJson, Panel, pager, results, textBox } from './data-widgets.ts'
-import { useData, usePages } from './use-data.ts'
-import { linkTo, navigate, type Route } from './use-route.ts'
+import { choice, counted, form, indentJson, List, Panel, pager, results, textBox } from './data-widgets.ts'
+import { useApply, useData, usePages } from './use-data.ts'
+import { linkTo, type Route } from './use-route.ts'
 import { type Column, table } from './widgets.ts'
 
 type Props = { readonly route: Route; readonly fields: readonly FieldView[] }
@@ -13,18 +12,24 @@ type Props = { readonly route: Route; readonly fields: readonly FieldView[] }
 const DISTANCES = ['L2', 'HAMMING', 'JACCARD']
 
 export function RowsView({ route, fields }: Props): ComponentChildren {
-  const { database, collection, filter, text, like, field, id, sort, order } = route
-  const [version, setVersion] = useState(0)
-  const pages = usePages('rows', { database, collection, filter, text, like, field, sort, order }, version)
-  const count = useData('count', { database, collection, filter }, version)
+  const { view, database, collection, filter, text, like, field, id, sort, order } = route
+  const query = { database, collection, filter, text, like, field, sort, order }
+  const pages = usePages('rows', query, route, 'after')
+  const count = useData('count', { database, collection, filter })
+  const apply = useApply({ view, ...query }, route)
   const searchFields = pages.reply?.searchFields ?? []
+  const textFields = searchFields.filter(({ isText }) => isText).map(({ name }) => name)
   const isSearch = text !== undefined || like !== undefined
-  const choices = searchFields.filter(({ isText }) => isText || text === undefined).map(({ name }) => name)
+  const choices = text === undefined ? searchFields.map(({ name }) => name) : textFields
   const submit = (read: (name: string) => string | undefined): void => {
-    const isSameSearch = read('text') === text
-    const search = isSameSearch ? {} : { text: read('text'), like: undefined, field: undefined }
-    if (isSameSearch && read('filter') === filter) setVersion(version + 1)
-    else navigate({ ...route, ...search, filter: read('filter'), id: undefined })
+    const words = read('text')
+    const chosen = read('field') === (pages.reply?.field ?? undefined) ? field : read('field')
+    // New words replace a search for similar rows, whose field may not be one of text.
+    const search =
+      words === text
+        ? { field: chosen }
+        : { text: words, like: undefined, field: words && textFields.find((name) => name === chosen) }
+    apply({ view, ...query, ...search, filter: read('filter') })
   }
   const total =
     count.reply === null || count.failure !== null || count.isLoading ? '' : counted(count.reply, 'row')
@@ -33,11 +38,11 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
     'div',
     { class: 'split rows' },
     h(
-      'section',
-      { class: 'card list', 'aria-label': 'Rows' },
+      List,
+      { label: 'Rows', selected: id },
       form(
         submit,
-        (text !== undefined || searchFields.some(({ isText }) => isText)) &&
+        (text !== undefined || textFields.length > 0) &&
           textBox('Text search', 'text', text, 'Words to find'),
         textBox(
           'Filter',
@@ -46,14 +51,11 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
           exampleFilter(fields),
           filter !== undefined && count.failure !== null,
         ),
-        isSearch &&
-          choices.length > 1 &&
-          choice('Search field', pages.reply?.field ?? '', choices, (chosen) =>
-            navigate({ ...route, field: chosen }),
-          ),
+        isSearch && choices.length > 1 && choice('Search field', 'field', pages.reply?.field ?? '', choices),
         h('button', { type: 'submit', class: 'primary' }, 'Apply'),
       ),
       like !== undefined && similarityNote(route),
+      pager(pages, isSearch ? best : total),
       results(pages, (reply) =>
         table({
           label: 'Rows',
@@ -63,7 +65,6 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
           columns: columnsOf(reply, route, fields),
         }),
       ),
-      pager(pages, isSearch ? best : total),
     ),
     id !== undefined && h(RowPanel, { key: id, route, isSearchable: searchFields.length > 0 }),
   )
@@ -86,7 +87,7 @@ function similarityNote(route: Route): ComponentChildren {
 
 function similarLink(route: Route, id: string, className: string): ComponentChildren {
   const field = route.like === undefined ? undefined : route.field
-  const href = linkTo({ ...route, like: id, field, text: undefined, id: undefined })
+  const href = linkTo({ ...route, like: id, field, text: undefined, id: undefined, after: undefined })
   return h('a', { class: className, href }, 'Find similar')
 }
 
@@ -107,7 +108,11 @@ function columnsOf(reply: Rows, route: Route, fields: readonly FieldView[]): Col
   const score = (row: RowSummary): ComponentChildren =>
     h('strong', { title: row.score }, Number(row.score).toFixed(4))
   const open = ({ id, cells }: RowSummary): ComponentChildren =>
-    h('a', { class: 'stored', href: linkTo({ ...route, id }), 'aria-current': id === route.id }, cells[0])
+    h(
+      'a',
+      { class: 'stored', href: linkTo({ ...route, id }), 'data-name': id, 'aria-current': id === route.id },
+      cells[0],
+    )
   const sortBy = (name: string): Column<RowSummary>['sort'] => {
     if (reply.field !== null || !fields.some((field) => field.name === name && field.isSortable))
       return undefined
@@ -115,7 +120,12 @@ function columnsOf(reply: Rows, route: Route, fields: readonly FieldView[]): Col
       name !== (route.sort ?? key) ? undefined : route.order === 'desc' ? 'descending' : 'ascending'
     return {
       order,
-      href: linkTo({ ...route, sort: name, order: order === 'ascending' ? 'desc' : undefined }),
+      href: linkTo({
+        ...route,
+        sort: name,
+        order: order === 'ascending' ? 'desc' : undefined,
+        after: undefined,
+      }),
     }
   }
   return [

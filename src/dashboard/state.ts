@@ -24,6 +24,8 @@ export type DashboardState = {
   readonly changes: readonly string[]
   readonly collections: Listing<CollectionView>
   readonly queues: readonly QueueView[]
+  /** False while the node searches for queues, or cannot read one that it has found. */
+  readonly hasAllQueues: boolean
   readonly activity: ActivityView
   readonly snapshots: Listing<SnapshotView>
   readonly jobs: Listing<JobView>
@@ -162,6 +164,8 @@ export type QueueView = {
   /** The key as the data browser displays it. */
   readonly name: string
   readonly db: number
+  /** Present if the queue cannot be read at present: the age of these counts. */
+  readonly staleMs?: number
   readonly limits?: string
   readonly paused?: boolean
   readonly schedules?: readonly ScheduleView[]
@@ -200,18 +204,22 @@ export type JobView = {
 
 export type BackupView = {
   readonly node: string
+  /** `written` records a past run, and does not say that the backup still exists. */
   readonly state:
     | 'running'
     | 'failed'
-    | 'completed'
+    | 'written'
     | 'scheduled'
     | 'archiving'
     | 'lagging'
     | 'sound'
+    | 'unverified'
+    | 'unknown'
     | 'overdue'
     | 'damaged'
   readonly location: string
-  readonly timeMs: number | null
+  /** A label precedes the age, as in "Backup taken 5 min ago". */
+  readonly times: readonly { readonly label: string; readonly timeMs: number }[]
   readonly storedBytes: number | null
   readonly detail: string
 }

@@ -1,7 +1,11 @@
 /** Requests to `/data/api/`. A newer request aborts the one before it, so a slow reply never replaces a later one. */
-import { useEffect, useState } from 'preact/hooks'
-import type { DataReplies } from './data-types.ts'
-import { toQuery } from './use-route.ts'
+import { createContext } from 'preact'
+import { useContext, useEffect, useRef, useState } from 'preact/hooks'
+import type { DataReplies, KeySummary } from './data-types.ts'
+import { linkTo, navigate, type Route, type Trail, toQuery } from './use-route.ts'
+
+/** After this time without a reply, the page says that its data is old. It keeps waiting, because a large query can take longer. */
+const LATE_MS = 5_000
 
 type Query = Readonly<Record<string, string | undefined>>
 type PagedName = 'keys' | 'value' | 'rows'
@@ -9,63 +13,96 @@ type PagedName = 'keys' | 'value' | 'rows'
 export type Loaded<Reply> = {
   /** While a request is in progress or has failed, the last reply or the part that has arrived. */
   readonly reply: Reply | null
+  /** When `reply` arrived, by the browser's clock. */
+  readonly readMs: number
   readonly failure: string | null
   readonly isLoading: boolean
+  /** The node has sent nothing for `LATE_MS`. */
+  readonly isLate: boolean
 }
 
 export type Paged<Reply> = Loaded<Reply> & {
   /** Starts at 1. */
   readonly page: number
+  readonly hasPages: boolean
   readonly previous: (() => void) | null
   readonly next: (() => void) | null
 }
 
-/** A new `version` repeats the request. */
-export function useData<Name extends keyof DataReplies>(
-  name: Name,
-  query: Query,
-  version = 0,
-): Loaded<DataReplies[Name]> {
-  const request = `${name}?${toQuery(query)}#${version}`
-  type Settled = { request: string; reply: DataReplies[Name] | null; failure: string | null }
-  const [settled, setSettled] = useState<Settled>({ request: '', reply: null, failure: null })
+/** A new `version` repeats every request of the page, so that all its parts show the same state. */
+export const Refresh = createContext({ version: 0, refresh: (): void => {} })
+
+/**
+ * Returns the action of a form, which opens a query and reads all data again. If that query equals `current`, the action
+ * keeps `route`, with its page and its open panel.
+ */
+export function useApply(current: Route, route: Route): (query: Route) => void {
+  const { refresh } = useContext(Refresh)
+  return (query) => {
+    navigate(linkTo(query) === linkTo(current) ? route : query)
+    refresh()
+  }
+}
+
+export function useData<Name extends keyof DataReplies>(name: Name, query: Query): Loaded<DataReplies[Name]> {
+  const request = `${name}?${toQuery(query)}#${useContext(Refresh).version}`
+  type Settled = { request: string; reply: DataReplies[Name] | null; readMs: number; failure: string | null }
+  const [settled, setSettled] = useState<Settled>({ request: '', reply: null, readMs: 0, failure: null })
+  const [isLate, setLate] = useState(false)
   // biome-ignore lint/correctness/useExhaustiveDependencies: `request` covers the name and the query.
   useEffect(() => {
     const controller = new AbortController()
     const { signal } = controller
-    const showPart = (reply: unknown): void =>
-      setSettled({ request: '', reply: reply as DataReplies[Name], failure: null })
-    const reading = name === 'keys' ? fetchKeys(query, signal, showPart) : fetchReply(name, query, signal)
+    const show = (answered: string, reply: unknown): void => {
+      if (!signal.aborted)
+        setSettled({
+          request: answered,
+          reply: reply as DataReplies[Name],
+          readMs: Date.now(),
+          failure: null,
+        })
+    }
+    const reading =
+      name === 'keys' ? fetchKeys(query, signal, (part) => show('', part)) : fetchReply(name, query, signal)
     reading.then(
-      (reply) => signal.aborted || setSettled({ request, reply: reply as DataReplies[Name], failure: null }),
+      (reply) => show(request, reply),
       ({ message }: Error) =>
-        signal.aborted || setSettled(({ reply }) => ({ request, reply, failure: message })),
+        signal.aborted || setSettled((last) => ({ ...last, request, failure: message })),
     )
     return () => controller.abort()
   }, [request])
   const isLoading = settled.request !== request
-  return { reply: settled.reply, failure: isLoading ? null : settled.failure, isLoading }
+  // biome-ignore lint/correctness/useExhaustiveDependencies: each part of a reply restarts the timer.
+  useEffect(() => {
+    setLate(false)
+    const timer = isLoading ? setTimeout(() => setLate(true), LATE_MS) : undefined
+    return () => clearTimeout(timer)
+  }, [isLoading, settled])
+  const { reply, readMs, failure } = settled
+  return { reply, readMs, failure: isLoading ? null : failure, isLoading, isLate: isLate && isLoading }
 }
 
-/** Cursors only lead forward, so those of the earlier pages are kept. A new query starts at the first page. */
+/** Reads the page that `route[trail]` leads to. A link that changes the query must omit the trail. */
 export function usePages<Name extends PagedName>(
   name: Name,
   query: Query,
-  version: number,
+  route: Route,
+  trail: Trail,
 ): Paged<DataReplies[Name]> {
-  const owner = toQuery(query)
-  const [trail, setTrail] = useState({ owner, cursors: [] as readonly string[] })
-  if (trail.owner !== owner) setTrail({ owner, cursors: [] })
-  const cursors = trail.owner === owner ? trail.cursors : []
-  const loaded = useData(name, { ...query, cursor: cursors.at(-1) }, version)
+  const cursors = route[trail] ?? []
+  const loaded = useData(name, { ...query, cursor: cursors.at(-1) })
   const cursor = loaded.failure === null ? (loaded.reply?.cursor ?? null) : null
+  // Keep the buttons while the first page loads again, because one of them has the focus.
+  const hasPages = useRef(false)
+  hasPages.current = cursors.length > 0 || cursor !== null || (loaded.isLoading && hasPages.current)
   const advance = (to: string): void => {
-    if (!loaded.isLoading) setTrail({ owner, cursors: [...cursors, to] })
+    if (!loaded.isLoading) navigate({ ...route, [trail]: [...cursors, to] })
   }
   return {
     ...loaded,
     page: cursors.length + 1,
-    previous: cursors.length === 0 ? null : () => setTrail({ owner, cursors: cursors.slice(0, -1) }),
+    hasPages: hasPages.current,
+    previous: cursors.length === 0 ? null : () => navigate({ ...route, [trail]: cursors.slice(0, -1) }),
     next: cursor === null ? null : () => advance(cursor),
   }
 }
@@ -82,14 +119,20 @@ async function fetchKeys(
   let page = await fetchReply('keys', query, signal)
   while (page.missing > 0 && page.cursor !== null && !signal.aborted) {
     showPart(page)
+    const startMs = Date.now()
     const more = await fetchReply(
       'keys',
       { ...query, cursor: page.cursor, limit: String(page.missing) },
       signal,
     )
-    page = { ...more, keys: [...page.keys, ...more.keys] }
+    page = { ...more, keys: [...page.keys.map((key) => aged(key, Date.now() - startMs)), ...more.keys] }
   }
   return page
+}
+
+/** All TTLs of a page count from the arrival of its last part. */
+function aged(key: KeySummary, elapsedMs: number): KeySummary {
+  return key.ttlMs === null ? key : { ...key, ttlMs: key.ttlMs - elapsedMs }
 }
 
 async function fetchReply<Name extends keyof DataReplies>(

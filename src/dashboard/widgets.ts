@@ -92,6 +92,11 @@ export function detailLine(text: string): ComponentChildren {
   return text !== '' && h('div', { class: 'detail' }, text)
 }
 
+/** An application's error, with its line breaks. */
+export function errorText(text: string): ComponentChildren {
+  return h('div', { class: 'error-text' }, text)
+}
+
 export function progressBar(percent: number): ComponentChildren {
   return h(
     'span',

@@ -1,10 +1,10 @@
 /** Formats rows and the elements of keys as text that is safe to show in a terminal or a page. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import { showBytes, showLines, showText, UNSAFE } from '../../base/display/show-bytes.ts'
+import { showBytes, showLines, showText, showTextLines, UNSAFE } from '../../base/display/show-bytes.ts'
 import { stringifyJson } from '../../collections/values/deep-json.ts'
 import { toExactItem } from '../../collections/values/exact-json.ts'
 import type { KeyType } from './list-keys.ts'
-import { pairsOf } from './read-value.ts'
+import { pairsOf, VALUE_COLUMNS } from './read-value.ts'
 
 /** Formats a field value on one line. A missing field becomes an empty string. */
 export function showCell(value: unknown): string {
@@ -30,6 +30,13 @@ export function showEntry(type: KeyType, entry: readonly ByteString[]): string[]
   const [id = '', ...fields] = entry
   const pairs = pairsOf(fields).map(([name, value]) => `${showBytes(name)}: ${showBytes(value)}`)
   return [id, pairs.join(', ')]
+}
+
+/** As `showEntry`, but a job's error keeps its line breaks, which a page can show within a cell. */
+export function showEntryInPage(type: KeyType, entry: readonly ByteString[]): string[] {
+  const cells = showEntry(type, entry)
+  const at = VALUE_COLUMNS[type].indexOf('Error')
+  return at < 0 ? cells : cells.with(at, showTextLines(bytesToUtf8(entry[at] ?? '')))
 }
 
 export function shorten(text: string, length: number): string {

@@ -9,7 +9,7 @@ import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
 import { invalidArgument } from '../arguments.ts'
 import { readFittingPage } from '../fitting-page.ts'
 import type { CallOperation } from '../operations/table.ts'
-import { shorten, showCell, showEntry, showJson } from './display.ts'
+import { shorten, showCell, showEntryInPage, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
 import type { RowTable } from './read-rows.ts'
 import { VALUE_COLUMNS } from './read-value.ts'
@@ -50,7 +50,7 @@ export const PAGE_REQUESTS: {
     const page = await call('browse.value', key, { cursor: query.get('cursor'), limit: PAGE_ITEMS })
     const { type, cursor } = page
     const fit = (cell: string): string => (type === 'string' ? cell : shorten(cell, ELEMENT_LENGTH_MAX))
-    const entries = page.entries.map((entry) => showEntry(type, entry).map(fit))
+    const entries = page.entries.map((entry) => showEntryInPage(type, entry).map(fit))
     return { ...summarizeKey(page), columns: VALUE_COLUMNS[type], entries, cursor }
   },
   databases: ({ call }) => call('browse.databases'),

@@ -34,7 +34,10 @@ function toPlain(reply: Reply): PlainReply {
   switch (reply.kind) {
     case 'error': {
       const [, code = 'ERR', message = ''] = /^(\S+) ?(.*)$/s.exec(bytesToUtf8(reply.text)) ?? []
-      throw new HoldfastError({ code, message })
+      throw new HoldfastError({
+        code,
+        message: code === 'NOPERM' ? `${message}. ${missingGrant(message)}` : message,
+      })
     }
     case 'map':
     case 'pairs':
@@ -49,6 +52,15 @@ function toPlain(reply: Reply): PlainReply {
     default:
       return reply.text
   }
+}
+
+/** Redis' message names one command, which the caller never typed. Granting only that one would lead to the next refusal. */
+function missingGrant(denial: string): string {
+  const user = /^User (\S+) has/.exec(denial)?.[1] ?? 'USER'
+  const grant = (rule: string): string => `An administrator grants this with: ACL SETUSER ${user} ${rule}`
+  if (denial.endsWith('access a key')) return `Browsing a key needs read access to it. ${grant('%R~PATTERN')}`
+  if (denial.endsWith("'select' command")) return `A database other than 0 needs SELECT. ${grant('+select')}`
+  return `Browsing keys needs the commands of @read, which also reveal the names of all keys. ${grant('+@read')}`
 }
 
 export function checkLimit(limit: number): void {

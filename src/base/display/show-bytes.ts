@@ -42,6 +42,11 @@ export function showText(text: string): string {
   return text.replace(UNSAFE, (character) => escapeBytes(utf8ToBytes(character)))
 }
 
+/** As `showText`, but keeps line breaks and tabs. */
+export function showTextLines(text: string): string {
+  return text.replace(UNSAFE_IN_LINES, (character) => escapeBytes(utf8ToBytes(character)))
+}
+
 /** Null if the bytes are not UTF-8. */
 export function textOf(bytes: ByteString): string | null {
   return isUtf8(bytesToBuffer(bytes)) ? bytesToUtf8(bytes) : null

@@ -2,14 +2,17 @@
 import { showAge } from '../../base/display/show-quantity.ts'
 import type { ProofStatus } from './backup-status.ts'
 
-export type ProofState = 'sound' | 'overdue' | 'damaged'
+/** `unknown`: the store cannot be read. `unverified`: some object has never been read back. */
+export type ProofState = 'sound' | 'unverified' | 'overdue' | 'unknown' | 'damaged'
 
 /** Names the damage that affects no retained backup, by the folder of its object. */
 const SUBJECTS: Readonly<Record<string, string>> = { runs: 'an index file is', backups: 'a backup is' }
 
-export function proofStateOf({ isDamaged, isOverdue }: ProofStatus): ProofState {
+export function proofStateOf({ isDamaged, problem, isOverdue, provenMs }: ProofStatus): ProofState {
   if (isDamaged) return 'damaged'
-  return isOverdue ? 'overdue' : 'sound'
+  if (problem !== null) return 'unknown'
+  if (isOverdue) return 'overdue'
+  return provenMs === null ? 'unverified' : 'sound'
 }
 
 /** The first sentence is about the newest backup. Any further ones name damage, and what keeps the node from reading. */

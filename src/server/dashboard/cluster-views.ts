@@ -1,18 +1,16 @@
 /** Turns the reports of all nodes into the dashboard's view of the cluster. Pure. */
 
-import { redactText } from '../../base/display/redaction.ts'
-import { showDuration } from '../../base/display/show-quantity.ts'
 import { CONTROL_GROUP, type NodeId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
-import type { BackupView, DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
+import type { DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
 import { type Address, UNBOUND_PORT } from '../../env/network.ts'
-import { describeProof, proofStateOf } from '../backup/describe-proof.ts'
 import { type Examined, examine } from '../diagnosis/examine.ts'
 import { mergeRecoveries } from '../diagnosis/examine-recoveries.ts'
 import { newestOfGroups } from '../diagnosis/newest-of-groups.ts'
 import type { Labels } from '../monitoring/metrics-text.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { allMigrations } from '../monitoring/node-status.ts'
+import { backupViews } from './backup-views.ts'
 import type { ReportOutcome } from './node-reports.ts'
 
 export type ClusterViews = Pick<
@@ -147,82 +145,6 @@ function groupViews(statuses: readonly NodeStatus[], catalog: Catalog | null): r
         })) ?? replicas.map((replica) => ({ node: nameOf(replica), isLearner: false, lag: null })),
     }
   })
-}
-
-/** A node knows only the backups that it made since it started. */
-function backupViews(statuses: readonly NodeStatus[]): readonly BackupView[] {
-  const views = statuses.flatMap(({ nodeId: node, backup }) => {
-    const { running, failure, last } = backup ?? {}
-    const found: BackupView[] = []
-    if (running) {
-      const { location, startedMs: timeMs, storedBytes, phase, records } = running
-      found.push({
-        node,
-        state: 'running',
-        location,
-        timeMs,
-        storedBytes,
-        detail: `${phase}, ${records} records`,
-      })
-    }
-    if (failure) {
-      const { location, failedMs: timeMs, message, hint } = failure
-      found.push({
-        node,
-        state: 'failed',
-        location,
-        timeMs,
-        storedBytes: null,
-        detail: `${message}. ${hint}`,
-      })
-    }
-    if (last) {
-      const { location, madeMs: timeMs, storedBytes, name, isFull, problem } = last
-      const detail = [name, isFull ? 'full' : 'incremental', ...(problem === null ? [] : [problem])].join(
-        ', ',
-      )
-      found.push({ node, state: 'completed', location, timeMs, storedBytes, detail })
-    }
-    return found
-  })
-  views.sort((left, right) => Number(right.timeMs) - Number(left.timeMs))
-  const schedules = statuses.flatMap(({ nodeId, backup }) =>
-    backup?.schedule ? { nodeId, ...backup.schedule } : [],
-  )
-  for (const same of Map.groupBy(
-    schedules,
-    ({ location, intervalMs }) => `${intervalMs} ${location}`,
-  ).values()) {
-    const [{ location, intervalMs }] = same as [(typeof same)[number]]
-    const node = same.map(({ nodeId }) => nodeId).join(', ')
-    views.push({
-      node,
-      state: 'scheduled',
-      location,
-      timeMs: null,
-      storedBytes: null,
-      detail: `every ${showDuration(intervalMs)}`,
-    })
-  }
-  return [...statuses.flatMap(proofViews), ...statuses.flatMap(archiveViews), ...views].map((view) => ({
-    ...view,
-    location: redactText(view.location),
-  }))
-}
-
-function proofViews({ nodeId: node, backup }: NodeStatus): readonly BackupView[] {
-  if (backup?.proof === undefined || backup.schedule === null) return []
-  const { proof, schedule } = backup
-  const view = { node, state: proofStateOf(proof), location: schedule.location, timeMs: proof.provenMs }
-  return [{ ...view, storedBytes: null, detail: describeProof(proof).join('; ') }]
-}
-
-function archiveViews({ nodeId: node, backup }: NodeStatus): readonly BackupView[] {
-  if (backup?.archive?.isArchiver !== true || backup.schedule === null) return []
-  const { problem, restorableUntilMs: timeMs, storedBytes, intervalMs } = backup.archive
-  const detail = `log archive, every ${showDuration(intervalMs)}; ${problem ?? 'restorable up to the time shown'}`
-  const state = problem === null ? 'archiving' : 'lagging'
-  return [{ node, state, location: backup.schedule.location, timeMs, storedBytes, detail }]
 }
 
 function showLabels(labels: Labels): string {

@@ -9,6 +9,7 @@ import { pointBetween } from '../../dashboard/chart-points.ts'
 import type { DashboardState } from '../../dashboard/state.ts'
 import { createMeasurements } from '../monitoring/measurements.ts'
 import type { NodeSummary } from '../monitoring/node-status.ts'
+import { backupViews } from './backup-views.ts'
 import { clusterViews } from './cluster-views.ts'
 import { type ReportOutcome, trafficOf } from './node-reports.ts'
 
@@ -57,6 +58,57 @@ test('a move shows its progress, and a partitioned node still serves its view', 
   // A minority cannot tell a partition from the loss of its peers, so it must not advise a forced recovery first.
   assert.match(problems[0]?.action ?? '', /^If these nodes run with their data, .*repair the network/)
   assert.match(problems[1]?.what ?? '', /^unreachable: \S+ got no reply in time$/)
+})
+
+test('without a quorum, queues keep their last counts and the list is incomplete', async () => {
+  const scenario = await begin()
+  const first = scenario.cluster.nodes[0] as SimNode
+  const client = await scenario.client(first)
+  await scenario.settle('QADD', client.call('HOLDFAST.QADD', 'mail', 'job'))
+  const read = async (): Promise<unknown> => {
+    await scenario.cluster.run(25_000)
+    const { queues, hasAllQueues } = await scenario.settle(
+      'the state',
+      first.running?.dashboard.state() ?? assert.fail(),
+    )
+    return [hasAllQueues, ...queues.map(({ waiting, staleMs }) => [waiting, staleMs !== undefined])]
+  }
+  assert.deepEqual(await read(), [true, [1, false]])
+  scenario.cluster.network.partition([['n1'], ['n2', 'n3']])
+  assert.deepEqual(await read(), [false, [1, true]])
+  first.crash('nothing', true)
+  first.start()
+  assert.deepEqual(await read(), [false])
+})
+
+test('the rows of a scheduled location follow its proof', () => {
+  const proof = STATUS.backup?.proof ?? assert.fail()
+  const location = 'file:///backups'
+  const statesWith = (name: string, change: Partial<typeof proof>): readonly string[] => {
+    const run = {
+      attempt: 1,
+      madeMs: 1,
+      tookMs: 1,
+      isFull: true,
+      records: 1,
+      storedBytes: 1,
+      removed: [],
+      problem: null,
+    }
+    const backup = {
+      ...STATUS.backup,
+      running: null,
+      failure: null,
+      last: { ...run, location, name },
+      schedule: { location, intervalMs: 1 },
+      proof: { ...proof, ...change },
+    }
+    return backupViews([{ ...STATUS, backup }]).map(({ state }) => state)
+  }
+  assert.deepEqual(statesWith(proof.backup, {}), ['sound', 'archiving', 'written', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', {}), ['sound', 'archiving', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', { problem: 'timeout' }), ['unknown', 'unknown', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', { provenMs: null }), ['unverified', 'archiving', 'scheduled'])
 })
 
 test('a node of an earlier release is listed without details, and is not a problem', () => {

@@ -62,6 +62,7 @@ export class DashboardService {
     const { transport, world, cluster, self } = this.#node
     const { catalog } = cluster
     const own = this.#ownReport()
+    const { hasAllQueues } = this.#queues
     const peers = (catalog?.nodes ?? []).filter(({ replicaId }) => replicaId !== self)
     const asked = peers.map(
       async ({ nodeId, replicaId }) =>
@@ -80,6 +81,7 @@ export class DashboardService {
       ...this.#inventory.read(),
       activity,
       queues: mergeQueues([...reports.map(([, report]) => report), own]),
+      hasAllQueues,
       latencyBoundsMs: LATENCY_BOUNDS_SECONDS.map((seconds) => seconds * 1_000),
     }
   }
@@ -88,15 +90,16 @@ export class DashboardService {
     return {
       status: this.#status(),
       traffic: trafficOf(this.#node.world.measurements.latencies),
-      queues: this.#queues.views(),
+      queues: this.#queues.views(this.#node.world.clock.monotonicMs()),
       memoryBytes: this.#node.options.residentMemoryBytes?.() ?? null,
     }
   }
 }
 
-/** Lists each queue once. Those with the most failed jobs come first. */
+/** Lists each queue once, with the newest counts that a node has. Those with the most failed jobs come first. */
 function mergeQueues(reports: readonly ReportOutcome[]): readonly QueueView[] {
   const all = reports.flatMap((report) => (typeof report === 'string' ? [] : (report.queues ?? [])))
+  all.sort((left, right) => (right.staleMs ?? -1) - (left.staleMs ?? -1))
   const distinct = new Map(all.map((queue) => [`${queue.db} ${queue.name}`, queue]))
   return [...distinct.values()].sort(
     (left, right) => right.failed - left.failed || (left.name < right.name ? -1 : 1),

@@ -14,6 +14,7 @@ import type { NodeStatus, NodeStatusSource } from '../monitoring/node-status.ts'
 import { type Admission, admit, DASHBOARD_PRIVILEGES, type LoginOptions } from './dashboard-login.ts'
 import { answerDashboard, DASHBOARD_PATH, type DashboardRoutesOptions } from './dashboard-routes.ts'
 import { answerData, DATA_PATH, type DataRoutesOptions } from './data-routes.ts'
+import { asPageForBrowser } from './problem-page.ts'
 
 /** Orchestrators and load balancers request these, often without TLS. */
 export const PROBE_PATHS: readonly string[] = ['/livez', '/readyz', '/healthz']
@@ -73,8 +74,11 @@ async function route(request: HttpRequest, options: HttpRoutesOptions): Promise<
   }
   if (found.privileges === 'none') return found.answer(options, request)
   const admitted = await admit(options.login, found.privileges, request)
-  if ('status' in admitted) return admitted
-  return { ...(await found.answer(options, request, admitted)), isAuthenticated: true }
+  if ('status' in admitted) return asPageForBrowser(request, admitted)
+  return {
+    ...asPageForBrowser(request, await found.answer(options, request, admitted)),
+    isAuthenticated: true,
+  }
 }
 
 /** Browsers follow the `refresh` header to the dashboard; other clients ignore it. */

@@ -40,6 +40,10 @@ export class QueueDiscovery {
     this.#onQueue = onQueue
   }
 
+  get isScanning(): boolean {
+    return this.#timer !== null
+  }
+
   /** Starts a scan, after the one in progress. */
   request(): void {
     this.#isRequested = this.#timer !== null

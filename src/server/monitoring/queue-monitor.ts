@@ -2,12 +2,13 @@
  * The statistics of job queues. A node tracks the queues that its clients use, and scans for the others when it starts and when
  * it loses a peer, which may have been the only one to track them. It reads in the background, so a scrape never waits.
  *
- * Failure model: a queue that cannot be read has no series until a later read succeeds.
+ * Failure model: a queue that cannot be read has no series until a later read succeeds. The dashboard keeps its last
+ * counts, with their age.
  */
 
 import { type ByteString, bufferToBytes, bytesToBuffer, bytesToUtf8 } from '../../base/bytes.ts'
 import { copyString } from '../../base/copy-string.ts'
-import { showBytes, showText } from '../../base/display/show-bytes.ts'
+import { showBytes, showTextLines } from '../../base/display/show-bytes.ts'
 import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -33,17 +34,29 @@ import { QueueDiscovery } from './queue-discovery.ts'
 
 const QUEUES_MAX = 1_000
 const REFRESH_MS = 5_000
+/** A read can wait long for a leader before it fails, so counts of this age are stale even without a failure. */
+const STALE_MS = 3 * REFRESH_MS
 const CONCURRENT_READS = 20
 /** Bound the reads of one refresh, and the size of the node's report to a dashboard. */
 const SCHEDULES_MAX = 1_000
 const ERROR_LENGTH_MAX = 200
 
-type Tracked = { readonly key: ByteString; readonly db: number; view: QueueView | null; timeouts: number }
+type Tracked = {
+  readonly key: ByteString
+  readonly db: number
+  /** The result of the last successful read, and its monotonic time. */
+  last: { readonly view: QueueView; readonly readMs: number } | null
+  /** The latest read failed. */
+  hasFailed: boolean
+  timeouts: number
+}
 
 export class QueueMonitor {
   readonly #queues = new Map<string, Tracked>()
   /** A queue was ignored because of `QUEUES_MAX`, so the next refresh evicts the empty ones. */
   #hasOverflowed = false
+  /** The last refresh began after a complete scan, and left no queue without counts. */
+  #hasReadAll = false
   #timer: Timer | null = null
   #discovery: QueueDiscovery | null = null
   /** The number of schedules that the current refresh may still read. */
@@ -61,7 +74,7 @@ export class QueueMonitor {
       const peers = connectedPeers()
       if (!known?.every((peer) => peers.includes(peer))) discovery.request()
       known = peers
-      return this.#refresh(keys)
+      return this.#refresh(clock, keys)
     })
   }
 
@@ -88,26 +101,39 @@ export class QueueMonitor {
 
   metrics(): readonly Metric[] {
     return queueMetrics(
-      [...this.#queues.values()].flatMap(({ view, timeouts }) =>
-        view === null ? [] : { ...view, timeouts },
+      [...this.#queues.values()].flatMap(({ last, hasFailed, timeouts }) =>
+        last === null || hasFailed ? [] : { ...last.view, timeouts },
       ),
     )
   }
 
-  views(): readonly QueueView[] {
-    return [...this.#queues.values()].flatMap(({ view }) => view ?? [])
+  /** `nowMs` is the monotonic time. */
+  views(nowMs: number): readonly QueueView[] {
+    return [...this.#queues.values()].flatMap(({ last, hasFailed }) => {
+      if (last === null) return []
+      const ageMs = Math.round(nowMs - last.readMs)
+      return hasFailed || ageMs > STALE_MS ? { ...last.view, staleMs: ageMs } : last.view
+    })
+  }
+
+  /** Whether `views` has every queue that the last scan could find. */
+  get hasAllQueues(): boolean {
+    return this.#hasReadAll && this.#discovery?.isScanning === false
   }
 
   #track(name: ByteString, db: number): void {
     if (name.length > NAME_BYTES_MAX || this.#queues.has(`${db} ${name}`)) return
     // Copy the name: it is a slice that would keep the whole request in memory.
     const key = bufferToBytes(bytesToBuffer(name))
-    if (this.#queues.size < QUEUES_MAX) this.#queues.set(`${db} ${key}`, { key, db, view: null, timeouts: 0 })
+    if (this.#queues.size < QUEUES_MAX)
+      this.#queues.set(`${db} ${key}`, { key, db, last: null, hasFailed: false, timeouts: 0 })
     else this.#hasOverflowed = true
   }
 
-  async #refresh(keys: KeySession): Promise<void> {
+  async #refresh(clock: Clock, keys: KeySession): Promise<void> {
     const [pending, evictsEmpty] = [[...this.#queues], this.#hasOverflowed]
+    const isScanned = this.#discovery?.isScanning === false
+    this.#hasReadAll &&= isScanned
     this.#hasOverflowed = false
     this.#scheduleBudget = SCHEDULES_MAX
     while (pending.length > 0 && this.#timer !== null) {
@@ -115,7 +141,7 @@ export class QueueMonitor {
         const { key, db } = queue
         const reply = await keys.execute(internalCommand(['holdfast.qstats', key], db))
         if (isError(reply)) {
-          queue.view = null
+          queue.hasFailed = true
           if (reply.text.startsWith('WRONGTYPE')) this.#queues.delete(id)
           return
         }
@@ -125,13 +151,17 @@ export class QueueMonitor {
         const [limits, { paused }] = [describeLimits(settings), settings]
         const isEmpty = countJobs(counts) === 0 && new Map(entries).get('next-ms') === null
         const schedules = statOf(fields, 'schedules') === 0 ? [] : await this.#readSchedules(keys, queue)
-        queue.view = schedules && { name: showBytes(key), db, ...counts, limits, paused, schedules }
+        const view = schedules && { name: showBytes(key), db, ...counts, limits, paused, schedules }
+        queue.hasFailed = view === null
+        if (view !== null) queue.last = { view, readMs: clock.monotonicMs() }
         // All counts of a deleted queue are 0.
         if (isEmpty && (evictsEmpty || (counts.completed === 0 && limits === '' && !paused)))
           this.#queues.delete(id)
       })
       await Promise.all(reads)
     }
+    this.#hasReadAll =
+      isScanned && ![...this.#queues.values()].some(({ last, hasFailed }) => hasFailed && last === null)
   }
 
   async #readSchedules(keys: KeySession, { key, db }: Tracked): Promise<ScheduleView[] | null> {
@@ -143,7 +173,7 @@ export class QueueMonitor {
       this.#scheduleBudget -= page.length
       for (const [name, cron, timeZone, nextMs, , , failure] of page) {
         const error = failure
-          ? showText(copyString(bytesToUtf8(parseFailure(failure).error), ERROR_LENGTH_MAX))
+          ? showTextLines(copyString(bytesToUtf8(parseFailure(failure).error), ERROR_LENGTH_MAX))
           : null
         views.push({
           name: copyString(showBytes(name)),

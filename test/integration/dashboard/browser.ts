@@ -59,6 +59,27 @@ export function shows(locator: Locator, hasText: string | RegExp): Promise<void>
   return locator.filter({ hasText }).first().waitFor()
 }
 
+export function region(page: Page, name: string): Locator {
+  return page.getByRole('region', { name, exact: true })
+}
+
+export async function submit(page: Page, label: string, text: string): Promise<void> {
+  await page.getByLabel(label, { exact: true }).fill(text)
+  await page.keyboard.press('Enter')
+}
+
+/** Waits until the data browser has loaded the area. */
+export async function firstColumn(area: Locator): Promise<string[]> {
+  await area.locator('[aria-busy=false]').waitFor()
+  return area.locator('td:first-child').allTextContents()
+}
+
+export async function turn(area: Locator, button: 'Next' | 'Previous', to: number): Promise<string[]> {
+  await area.getByRole('button', { name: button }).click()
+  await area.getByText(`Page ${to}`, { exact: true }).waitFor()
+  return firstColumn(area)
+}
+
 function findChromium(): string {
   const directories = (process.env['PATH'] ?? '').split(delimiter)
   const candidates = ['chromium', 'chromium-browser'].flatMap((name) =>

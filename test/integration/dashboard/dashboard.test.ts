@@ -91,7 +91,7 @@ async function showsText(t: TestContext, page: Page, { milvus, nodes, store }: L
   await shows(rowOf(page, 'Tables', 'notes'), MARKUP)
   await shows(rowOf(page, 'Snapshots', 'nightly'), `${MARKUP}default.productscommitted`)
   await shows(page.locator('#restore-jobs'), /nightlydefault\.products_copycompleted/)
-  await shows(rowOf(page, 'Backups', 'completed'), store)
+  await shows(rowOf(page, 'Backups', 'written'), store)
   assert.equal(await page.locator('main img, main b').count(), 0)
 }
 
@@ -181,9 +181,11 @@ async function followsFailover(t: TestContext, page: Page, cluster: LoadedCluste
   const restartThird = await killNode(t, cluster.nodes[2])
   await shows(page.getByRole('status'), 'Unavailable')
   await shows(rowOf(page, 'Groups', '1'), 'no leader')
+  await shows(rowOf(page, 'Queues', 'reminders'), /cannot be readcounts from \d+ s ago0[1-9]/)
   await Promise.all([restart(), restartThird()])
   for (const node of ['n2', 'n3']) await shows(rowOf(page, 'Nodes', node), 'serving')
   await shows(page.locator('#health dl'), 'Groups with a leader4 / 4')
+  await rowOf(page, 'Queues', 'reminders').filter({ hasNotText: 'cannot be read' }).waitFor()
 }
 
 async function reconnects(t: TestContext, page: Page, { nodes }: LoadedCluster): Promise<void> {

@@ -10,7 +10,7 @@ import type { Locator, Page } from 'playwright-core'
 import { connect, type Database } from '../../../src/index.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { addUser, type RbacNode, ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
-import { openPage, rowOf, shows } from './browser.ts'
+import { firstColumn, openPage, region, rowOf, shows, submit, turn } from './browser.ts'
 
 const KEYS = Number(process.env['BROWSER_KEYS'] ?? 20_000)
 const ROWS = Number(process.env['BROWSER_ROWS'] ?? 3_000)
@@ -98,26 +98,6 @@ async function loadRows({ tables }: Database): Promise<void> {
 
 async function screenshot(page: Page, name: string): Promise<void> {
   if (SCREENSHOTS !== undefined) await page.screenshot({ path: join(SCREENSHOTS, `data-${name}.png`) })
-}
-
-function region(page: Page, name: string): Locator {
-  return page.getByRole('region', { name, exact: true })
-}
-
-async function submit(page: Page, label: string, text: string): Promise<void> {
-  await page.getByLabel(label, { exact: true }).fill(text)
-  await page.keyboard.press('Enter')
-}
-
-async function firstColumn(area: Locator): Promise<string[]> {
-  await area.locator('[aria-busy=false]').waitFor()
-  return area.locator('td:first-child').allTextContents()
-}
-
-async function turn(area: Locator, button: 'Next' | 'Previous', to: number): Promise<string[]> {
-  await area.getByRole('button', { name: button }).click()
-  await area.getByText(`Page ${to}`, { exact: true }).waitFor()
-  return firstColumn(area)
 }
 
 /** Pages forward, then one page back. The request latency is reported but not asserted, because it varies on a busy host. */

@@ -8,7 +8,7 @@ import { openPage, rowOf, shows } from './browser.ts'
 
 const SCREENSHOTS = process.env['SCREENSHOTS']
 const NAME = '{app}:<b>Grüße</b> & #1'
-const ERROR = '550 mailbox unavailable: <img src=x onerror=alert(1)>'
+const ERROR = '550 mailbox unavailable:\n<img src=x onerror=alert(1)>'
 
 test('the dashboard links a queue to its failed jobs', { timeout: 240_000 }, async (t) => {
   const directory = await temporaryDirectory(t)
@@ -19,7 +19,7 @@ test('the dashboard links a queue to its failed jobs', { timeout: 240_000 }, asy
   t.after(() => db.close())
   const queue = db.queues.get(NAME)
   const [id] = await Promise.all([0, 1e9, 1e9].map((delayMs) => queue.add({ order: 7 }, { delayMs })))
-  queue.work((job) => job.fail(ERROR))
+  queue.work((job) => job.fail(new TypeError('fetch failed', { cause: new Error(ERROR) })))
   const cron = db.queues.get('cron')
   await cron.schedule('<i>digest</i>', { cron: '* * * * * *', data: null })
   cron.work((job) =>
@@ -30,12 +30,14 @@ test('the dashboard links a queue to its failed jobs', { timeout: 240_000 }, asy
   await page.goto(origin)
   await shows(rowOf(page, 'Queues', NAME), `${NAME}02010`)
   await shows(rowOf(page, 'Queues', 'cron'), 'paused 5 per 60 s')
-  await shows(rowOf(page, 'Schedules', '<i>digest</i>'), ERROR)
+  assert.equal(await rowOf(page, 'Schedules', '<i>digest</i>').locator('.error-text').innerText(), ERROR)
   if (SCREENSHOTS !== undefined)
     await page.screenshot({ path: join(SCREENSHOTS, 'queues.png'), fullPage: true })
   await page.getByRole('link', { name: NAME }).click()
   await shows(rowOf(page, 'Keys', NAME), '3 jobs')
-  await shows(rowOf(page, 'Value', String(id)), `${ERROR}{"order":7}`)
+  const job = rowOf(page, 'Value', String(id))
+  assert.equal(await job.locator('.error-text').innerText(), `fetch failed\ncaused by: ${ERROR}`)
+  await shows(job, 'Data{"order":7}')
   if (SCREENSHOTS !== undefined) await page.screenshot({ path: join(SCREENSHOTS, 'queue.png') })
   assert.deepEqual(violations, [])
   await db.close()
