@@ -1,6 +1,6 @@
 /** What the pages show when data is old, sparse, unreadable or forbidden. `SCREENSHOTS=DIRECTORY` saves pictures. */
 import assert from 'node:assert/strict'
-import { globSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { globSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { Redis } from 'ioredis'
@@ -13,9 +13,6 @@ import { firstColumn, openPage, region, rowOf, shows } from './browser.ts'
 import { killNode, PASSWORD } from './loaded-cluster.ts'
 
 const SCREENSHOTS = process.env['SCREENSHOTS']
-/** A frozen process or a busy host can leave the node degraded for minutes. */
-const CURRENT_HEALTH = /^(Healthy|Degraded)/
-
 type Fixture = {
   readonly t: TestContext
   readonly page: Page
@@ -23,12 +20,13 @@ type Fixture = {
   readonly node: Running
   readonly store: string
   /** Returns the command's output. */
-  cli(...words: readonly string[]): Promise<string>
-  redis(name: string, ...args: readonly string[]): Promise<unknown>
+  readonly cli: (...words: readonly string[]) => Promise<string>
+  readonly redis: (name: string, ...args: readonly string[]) => Promise<unknown>
 }
 
 test('data that is not current or not available', { timeout: 480_000 }, async (t) => {
   const store = join(await temporaryDirectory(t), 'store')
+  mkdirSync(store)
   // The node checks its store ten times within `backup-keep`.
   const backups = ['--backup-to', store, '--backup-interval=1h', '--backup-keep=30s']
   const quiet = '--alert-thresholds=DiskLow=off,EventLoopDelay=off'
@@ -52,8 +50,8 @@ test('data that is not current or not available', { timeout: 480_000 }, async (t
   const fixture = { t, page, origin, node, store, cli, redis }
   await t.test('the latency of a single request is a visible point', () => plotsPoint(fixture))
   await t.test('a refusal names the missing grant', () => namesGrant(fixture))
-  await t.test('the data browser says that the data of a frozen node is old', () => reportsFreeze(fixture))
   await t.test('a paused page reports no health', () => reportsPause(fixture))
+  await t.test('the data browser says that the data of a frozen node is old', () => reportsFreeze(fixture))
   await t.test('only a backup with a current proof is green', () => reportsBackups(fixture))
   assert.deepEqual(violations, [])
 })
@@ -128,13 +126,13 @@ async function reportsFreeze({ page, origin, node }: Fixture): Promise<void> {
 async function reportsPause({ t, page, origin, node }: Fixture): Promise<void> {
   const verdict = page.getByRole('status')
   await page.goto(`${origin}/dashboard/`)
-  await shows(verdict, CURRENT_HEALTH)
+  await shows(verdict, /^Healthy/)
   await shows(page.locator('#queues'), 'No queues.')
   await page.getByRole('button', { name: 'Pause' }).click()
   const restart = await killNode(t, node)
   try {
     await shows(page.getByRole('alert'), /^Paused.*is old: it is from \d\d:\d\d:\d\d/)
-    await shows(verdict, /^Unknown.*last known state.*was (healthy|degraded)/)
+    await shows(verdict, /^Unknown.*last known state.*was healthy/)
     await screenshot(page, 'paused')
     await page.getByRole('button', { name: 'Resume' }).click()
     await shows(page.getByRole('alert'), 'does not respond')
@@ -142,13 +140,16 @@ async function reportsPause({ t, page, origin, node }: Fixture): Promise<void> {
   } finally {
     await restart()
   }
-  await shows(verdict, CURRENT_HEALTH)
+  await shows(verdict, /^Healthy/)
 }
 
 async function reportsBackups({ t, page, origin, node, store, cli }: Fixture): Promise<void> {
   const green = page.locator('#backups .good')
-  await cli('backup', 'create', '--to', store)
-  const newest = basename(globSync(join(store, 'backups/*')).sort().at(-1) ?? '')
+  const backUp = async (): Promise<string> => {
+    await cli('backup', 'create', '--to', store)
+    return basename(globSync(join(store, 'backups/*')).sort().at(-1) ?? '')
+  }
+  const newest = await backUp()
   await (await killNode(t, node))()
   await page.goto(`${origin}/dashboard/`)
   await shows(
@@ -164,6 +165,12 @@ async function reportsBackups({ t, page, origin, node, store, cli }: Fixture): P
   await shows(rowOf(page, 'Backups', 'written'), 'not checked since')
   assert.deepEqual(await green.allTextContents(), ['sound'])
   await screenshot(page, 'backups')
+
+  const deleted = await backUp()
+  await shows(rowOf(page, 'Backups', 'sound'), deleted)
+  rmSync(join(store, 'backups', deleted))
+  await page.locator('#backups').filter({ hasNotText: deleted }).waitFor()
+  await rowOf(page, 'Backups', 'sound').waitFor()
 
   renameSync(store, `${store}-moved`)
   writeFileSync(store, 'not a directory')
