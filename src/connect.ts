@@ -30,6 +30,7 @@ export type {
   QueryOptions,
   ReadOnlyTransaction,
   ReadOptions,
+  Reference,
   ReplaceOptions,
   RestoreFrom,
   RestoreOptions,

@@ -1,7 +1,7 @@
 /** The calls that describe a collection's fields, or change them in place. Part of the public API: see docs/guide/schema-changes.md. */
 
 import type { FieldType } from './schema-types.ts'
-import type { ReadOptions } from './value-types.ts'
+import type { ReadOptions, Reference } from './value-types.ts'
 
 /** The calls that change a table's fields in place. Reads and writes continue during each, and repeating one has no further effect. */
 export interface SchemaChanges {
@@ -76,4 +76,20 @@ export interface SchemaChanges {
    * @throws `collectionNotFound`; `parameterInvalid` unless the field holds dates.
    */
   setExpiry(name: string, field: string | null): Promise<void>
+  /**
+   * Adds a foreign key to a table, and checks its existing rows. `create()` does the same for its option `references`.
+   *
+   * @example
+   * await db.tables.addReference('comments', { from: 'postId', table: 'posts', onDelete: 'cascade' })
+   * @throws `collectionNotFound`; `foreignKeyViolation` if a row has no parent; `parameterInvalid` for a rule that cannot hold.
+   */
+  addReference(name: string, reference: Reference): Promise<void>
+  /**
+   * Removes the foreign key with these `from` and `table`, if it exists.
+   *
+   * @example
+   * await db.tables.dropReference('comments', { from: 'postId', table: 'posts' })
+   * @throws `collectionNotFound`.
+   */
+  dropReference(name: string, reference: Reference): Promise<void>
 }

@@ -44,6 +44,7 @@ export type {
   Id,
   QueryOptions,
   ReadOptions,
+  Reference,
   Row,
   RowKey,
   SearchOptions,

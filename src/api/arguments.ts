@@ -48,6 +48,7 @@ export const CREATE_OPTIONS: Readonly<Record<Exclude<keyof TypedOptions, keyof R
   schema: true,
   indexes: true,
   unique: true,
+  references: true,
   defaults: true,
   expiryField: true,
   vectorIndex: true,

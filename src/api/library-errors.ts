@@ -34,8 +34,8 @@ export const LIBRARY_ERRORS: Readonly<Record<string, Explanation>> = {
   fieldNotFound: ['The table has no such field.', 'Check its name with db.tables.describe().'],
   indexExists: ['The field or the name already has another index.', 'Drop that index first.'],
   foreignKeyViolation: [
-    'A write of a related handle would leave a row without its parent, in a relation with onDelete.',
-    'Insert the parent first, or delete or change its children first.',
+    'A write would leave a row without the parent that a reference of its table requires.',
+    "The error's property fields names the fields of the child. Write the parent too, or delete or change its children.",
   ],
   indexNotFound: [
     'The index or constraint does not exist.',

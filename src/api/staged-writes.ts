@@ -14,7 +14,12 @@ import type { RowChange } from './operations/write-operations.ts'
 import { partsOf } from './write-arguments.ts'
 
 /** What a client needs to know of a collection to stage writes to it. */
-export type Layout = { readonly catalogVersion: number; readonly schema: Schema }
+export type Layout = {
+  readonly catalogVersion: number
+  readonly schema: Schema
+  /** References lead to the table, so a delete is previewed, which reports the tables that it cascades to. */
+  readonly hasChildren?: boolean
+}
 
 export const STAGED_ROWS_MAX = 256
 const STAGED_BYTES_MAX = 32 * 1024

@@ -49,6 +49,8 @@ export type CollectionOptions<Constraint = string | readonly string[]> = {
   readonly indexes?: readonly (string | readonly string[])[]
   /** The fields of `schema`, and lists of them, in which no two rows may be equal: `['email', ['tenant', 'slug']]`. Each is indexed. `create()` also takes a {@link Unique} with options. */
   readonly unique?: readonly Constraint[]
+  /** The foreign keys of the table, which the node enforces for every writer: `[{ from: 'postId', table: 'posts', onDelete: 'cascade' }]`. */
+  readonly references?: readonly Reference[]
   /**
    * The values of the fields of `schema` that a new row omits: `{ banned: false }`. Existing rows without a value read a field's first
    * constant default too. The handle calls a function for each new row, also for `id`: `{ id: () => crypto.randomUUID() }`.
@@ -152,6 +154,18 @@ export type UniqueOptions<Name extends string = string> = {
   readonly where?: string extends Name
     ? Readonly<Record<string, UniqueTest>>
     : { readonly [Key in Name]?: UniqueTest }
+}
+
+/** A foreign key. Each row of the table needs a parent with equal values, unless one of its fields `from` is null. */
+export type Reference<Name extends string = string> = {
+  /** The field of `schema`, or the list of fields, that holds the values of the parent. It is indexed. */
+  readonly from: Name | readonly Name[]
+  /** The name of the parent table. It can be the table itself, or one that is created later. */
+  readonly table: string
+  /** The fields of a unique constraint of the parent. Default: its key, which in a sharded table is the shard key and `id`. */
+  readonly to?: string | readonly string[] | undefined
+  /** What the delete of a parent does if it has children: fail (the default), delete them, or clear their optional fields `from`. */
+  readonly onDelete?: 'restrict' | 'cascade' | 'setNull' | undefined
 }
 
 /** A unique constraint: a field, a list of fields, or `{ fields: ['email'], ignoreCase: true, where: { deletedAt: null } }`. */

@@ -78,4 +78,6 @@ export const FEATURE_VERSIONS = {
   snapshotFolders: 12,
   /** The argument with which SET and PEXPIRE refuse a queue. */
   queueGuard: 12,
+  /** References between tables, and the guards that keep them. */
+  references: 12,
 } as const

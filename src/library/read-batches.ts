@@ -45,7 +45,7 @@ const UNORDERED: ReadonlySet<string> = new Set([
   'transact',
   'transactGroup',
   ...BATCHED_OPERATIONS,
-  ...'page scan aggregate countBy searchMany hybridSearch explain readAt'.split(' '),
+  ...'page scan aggregate countBy searchMany hybridSearch explain readAt previewAfter'.split(' '),
   'command',
   'unorderedCommand',
 ])

@@ -7,6 +7,8 @@
  */
 
 import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
+import { changedByDelete, referrersOf } from '../../collections/catalog/references.ts'
+import type { Conclusion } from '../../collections/executor/program.ts'
 import { versionsOf } from '../../collections/executor/row-version.ts'
 import { tableOf } from '../../collections/executor/table.ts'
 import { watchedFields } from '../../collections/executor/unique-values.ts'
@@ -45,6 +47,8 @@ export type Preview = PreviewReply & {
   written?: Written | undefined
   /** Set after a write, unless the client's `layoutVersion` is current. */
   layout?: Layout
+  /** Set after a delete whose references change rows of these collections. The preview has not applied those changes. */
+  cascades?: readonly number[]
 }
 
 export type PreviewOperations = {
@@ -137,14 +141,30 @@ async function attemptWrite(
   const { reply, summary }: { reply: Preview; summary?: StatementResult } = preview.conclude(execution, null)
   const needsLayout = (layoutVersion ?? catalogVersion) !== catalogVersion
   if (needsLayout && isReadableByKey(collection))
-    reply.layout = { catalogVersion, schema: declaredSchema(collection.schema) }
+    reply.layout = {
+      catalogVersion,
+      schema: declaredSchema(collection.schema),
+      hasChildren: referrersOf(collection).length > 0,
+    }
   if (summary !== undefined) reply.written = writtenBy(change, collection, summary, omitsRows)
+  addWriteFacts(reply, change, planned, conclusion)
+  return reply
+}
+
+/** Adds the first key that a write has generated, and the tables that its references change. */
+export function addWriteFacts(
+  reply: Preview,
+  change: RowChange,
+  { call, collection }: PlannedStatement,
+  conclusion: Conclusion,
+): void {
   const effect = conclusion.kind === 'done' ? conclusion.effects.at(-1)?.[0] : undefined
   const mayInsert =
     change[0] === 'Insert' || (change[0] === 'Upsert' && partsOf(change).options.by !== undefined)
   if (mayInsert && idFieldOf(collection.schema).isAutoId && effect !== undefined)
     reply.observed.firstKey = effect.result
-  return reply
+  const cascades = change[0] === 'Delete' ? changedByDelete(call.catalog.known, collection) : []
+  if (cascades.length > 0) reply.cascades = cascades
 }
 
 function writtenBy(

@@ -110,7 +110,7 @@ async function transactGroup(
   )
 }
 
-function checkStatements(statements: Statements): void {
+export function checkStatements(statements: Statements): void {
   if (
     !Array.isArray(statements) ||
     statements.length > STATEMENTS_MAX ||
@@ -119,7 +119,7 @@ function checkStatements(statements: Statements): void {
     throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
 }
 
-function requestsOf(
+export function requestsOf(
   caller: ServiceClient,
   statements: Statements,
   member: number,

@@ -25,12 +25,15 @@ import {
   type Collection,
   type Collections,
   collectionNamed,
+  collectionWithId,
   DEFAULT_DATABASE,
   DEFAULT_PARTITION,
   databaseNamed,
 } from './collections.ts'
 import { changeConstraints } from './constraints.ts'
 import { allocateCollectionId } from './hash-tag.ts'
+import { refuseBreaking } from './kept-references.ts'
+import { changeReferences, referencesFrom, withoutReferrers } from './references.ts'
 import { refuseLife } from './row-life.ts'
 import { withSchemaHistory } from './schema-history.ts'
 
@@ -73,7 +76,7 @@ export function changeCollections(
       return (
         refuseDuringRebuild(collection, change) ??
         refuseTemporary(collection, change) ??
-        changeCollection(collections, collection, change, timeMs)
+        keepingReferences(collections, collection, changeCollection(collections, collection, change, timeMs))
       )
     }
   }
@@ -99,6 +102,11 @@ export function notFound(collections: Collections, database: string, collection:
   return databaseNamed(collections, database) === null
     ? refuse('databaseNotFound', databaseNotFound(database).message)
     : refuse('collectionNotFound', tableNotFound(database, collection, 'change').message)
+}
+
+function keepingReferences(before: Collections, collection: Collection, outcome: Outcome): Outcome {
+  if ('refusal' in outcome) return outcome
+  return refuseBreaking(before, collection, collectionWithId(outcome.collections, collection.id)) ?? outcome
 }
 
 function changeCollection(
@@ -140,6 +148,10 @@ function changeCollection(
       return changeSchema(collections, collection, change, timeMs)
     case 'constrain':
       return changeConstraints(collections, collection, change)
+    case 'refer':
+      return collection.id === change.id
+        ? changeReferences(collections, collection, change.change)
+        : refuse('collectionNotFound', 'the collection was renamed or dropped')
     case 'createIndex':
     case 'dropIndex':
     case 'alterIndex':
@@ -250,10 +262,11 @@ function dropCollection(collections: Collections, collection: Collection, name: 
     return refuse('invalid', `${name} is an alias; drop the collection by its name, ${collection.name}`)
   if (collections.aliases.some((alias) => alias.collection === id))
     return refuse('invalid', `collection ${name} has aliases; drop them first`)
+  const rest = withoutReferrers(collections, id, referencesFrom(collection))
   return {
     collections: {
-      ...collections,
-      collections: collections.collections.filter((one) => one !== collection),
+      ...rest,
+      collections: rest.collections.filter((one) => one.id !== id),
       dropped: [...collections.dropped, { id, shardCount }],
     },
   }

@@ -9,6 +9,8 @@ import { type CollectionsChange, type Outcome, put, type Refusal, refuse } from 
 import { inheritHistory } from './change-fields.ts'
 import { type Collection, type Collections, collectionWithId } from './collections.ts'
 import { constraintsOf } from './constraints.ts'
+import { refuseBreaking } from './kept-references.ts'
+import { isLinked } from './references.ts'
 
 type ChangeOf<Kind> = Extract<CollectionsChange, { readonly kind: Kind }>
 type Changed = Exclude<Outcome, Refusal>
@@ -69,9 +71,10 @@ export function beginStaging(
   source: Collection,
   staging: Collection,
   timeMs: number,
-): Changed {
+): Outcome {
   const temporary = { source: source.id, untilMs: timeMs + LEASE_MS }
-  return putAll(collections, { ...source, stagingId: staging.id }, { ...staging, temporary })
+  const locked = { ...source, stagingId: staging.id }
+  return refuseBreaking(collections, source, locked) ?? putAll(collections, locked, { ...staging, temporary })
 }
 
 export function changeRebuild(
@@ -116,14 +119,16 @@ export function refuseTemporary({ name, temporary }: Collection, change: Collect
   return refuse('collectionRebuilding', `collection '${name}' belongs to a rebuild, which will remove it`)
 }
 
-/** The collection as a snapshot or backup presents it to a restore: without the marks of work that is pending in its cluster. */
+/** The collection as a snapshot or backup presents it to a restore: without the marks of work that is pending in its cluster, and without references, whose other tables the copy lacks. */
 export function restorableDefinition({
   loadsOnUse: _loadsOnUse,
   copiedNext: _copiedNext,
   rowMarks: _rowMarks,
   ...collection
 }: Collection): Collection {
-  return withoutRebuild(collection)
+  if (!isLinked(collection)) return withoutRebuild(collection)
+  const { references: _references, referrers: _referrers, ...constraints } = constraintsOf(collection)
+  return withoutRebuild({ ...collection, constraints })
 }
 
 function withoutRebuild({

@@ -8,6 +8,7 @@ import type {
   Collections,
   ConstraintChange,
   Properties,
+  ReferenceChange,
   SchemaChange,
   SchemaHistory,
 } from './collections.ts'
@@ -104,6 +105,8 @@ export type CollectionsChange =
     })
   /** Applies only if the name still refers to the collection `id`. */
   | (OfCollection & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
+  /** As `constrain`. It also changes the parent of the reference. */
+  | (OfCollection & { readonly kind: 'refer'; readonly id: number; readonly change: ReferenceChange })
   | (OfCollection &
       Deduplicated & { readonly kind: 'changeSchema'; readonly id: number; readonly change: SchemaChange })
   /** Null `partitions` means all, including future ones. */

@@ -34,15 +34,47 @@ export type UniqueRule = UniqueOptions & { readonly fields: readonly number[] }
 /** Writes obey it from its creation. `isValid`: the rows that existed then have been checked too. */
 export type UniqueConstraint = UniqueRule & { readonly id: number; readonly isValid: boolean }
 
+export const DELETE_ACTIONS = ['restrict', 'cascade', 'setNull'] as const
+export type DeleteAction = (typeof DELETE_ACTIONS)[number]
+
+/** A foreign key, as its child table stores it. Writes obey it from its creation. `isValid`: the rows that existed then have been checked too. */
+export type Reference = {
+  readonly id: number
+  readonly from: readonly number[]
+  /** A parent that does not exist yet has only the names that were declared. Absent `fields` stand for its key. */
+  readonly parent:
+    | { readonly id: number; readonly fields: readonly number[] }
+    | { readonly name: string; readonly fields?: readonly string[] }
+  readonly onDelete: DeleteAction
+  readonly isValid: boolean
+}
+
+/** The parent's copy of the reference `id` of the table `child`. */
+export type Referrer = Pick<Reference, 'id' | 'from' | 'onDelete'> & {
+  readonly child: number
+  readonly to: readonly number[]
+}
+
 export type Constraints = {
   /** Increases with every new rule. A shard that has seen a revision refuses rows that were planned with a lower one. */
   readonly revision: number
   readonly unique: readonly UniqueConstraint[]
+  readonly references?: readonly Reference[]
+  readonly referrers?: readonly Referrer[]
   /** Set once a client has chosen a key in this autoID collection: a power of two above all such keys below 2^48. */
   readonly givenKeysEnd?: number
   /** Generated keys start here, above those that clients chose before cluster version 6. */
   readonly keyFloor?: number
 }
+
+export type ReferenceChange =
+  | (Pick<Reference, 'from' | 'onDelete'> & {
+      readonly kind: 'addReference'
+      readonly table: string
+      readonly to?: readonly string[]
+    })
+  /** `abandonReference` drops the rule unless a concurrent call has validated it. */
+  | { readonly kind: 'validateReference' | 'abandonReference' | 'dropReference'; readonly id: number }
 
 export type ConstraintChange =
   | (UniqueRule & { readonly kind: 'add' })
@@ -80,7 +112,7 @@ export type SchemaChange =
 
 /** A change that is valid only after the writes that preceded it (row-marks.ts). */
 export type RowMark = {
-  readonly kind: 'unique' | 'required' | 'droppedField' | 'droppedPartition' | 'expiry'
+  readonly kind: 'unique' | 'reference' | 'required' | 'droppedField' | 'droppedPartition' | 'expiry'
   /** The ID of the constraint or the field, or else 0. */
   readonly id: number
   /** The wall time of the change. */

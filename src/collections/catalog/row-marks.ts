@@ -5,6 +5,7 @@
  * The catalog therefore stores the position of each shard with such a change, and a recovery from quorum loss compares it with the
  * survivor's.
  */
+
 import type { CollectionsChange } from './change.ts'
 import {
   type Collection,
@@ -15,6 +16,7 @@ import {
   type RowMarks,
 } from './collections.ts'
 import { constraintsOf } from './constraints.ts'
+import { referencesFrom, referrersOf } from './references.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, LIFE_PROPERTY, lifeSecondsOf } from './row-life.ts'
 
 /** The positions of a collection's shards, which the gateway has read before it proposed a change. */
@@ -35,6 +37,8 @@ export function subjectOf(change: CollectionsChange): MarkSubject | null {
       : null
   if (change.kind === 'constrain' && change.change.kind === 'validate')
     return { kind: 'unique', id: change.change.id }
+  if (change.kind === 'refer' && change.change.kind === 'validateReference')
+    return { kind: 'reference', id: change.change.id }
   if (change.kind !== 'changeSchema') return null
   if (change.change.kind === 'validate') return { kind: 'required', id: change.change.field }
   return change.change.kind === 'drop' ? { kind: 'droppedField', id: change.change.field } : null
@@ -51,6 +55,7 @@ export function rowMarksOf(collection: Collection): RowMarks {
 
 export function isInEffect(collection: Collection, { kind, id }: MarkSubject): boolean {
   if (kind === 'unique') return constraintsOf(collection).unique.some((one) => one.id === id && one.isValid)
+  if (kind === 'reference') return referencesFrom(collection).some((one) => one.id === id && one.isValid)
   if (kind === 'required') return fieldWithId(collection, id)?.isNullable === false
   if (kind === 'expiry')
     return expiryFieldOf(collection) !== null || lifeSecondsOf(collection.properties) !== null
@@ -91,7 +96,7 @@ function marksAfter(
   const isRepeated =
     subject.kind === 'expiry'
       ? hasSameExpiry(old, changed)
-      : subject.kind === 'unique' && isInEffect(old, subject)
+      : (subject.kind === 'unique' || subject.kind === 'reference') && isInEffect(old, subject)
   if (isRepeated) return known
   const others = known.marks.filter(({ kind, id }) => kind !== subject.kind || id !== subject.id)
   if (positions !== undefined) return { ...known, marks: [...others, { ...subject, timeMs, positions }] }
@@ -100,7 +105,7 @@ function marksAfter(
 }
 
 /**
- * Raises the schema's revision if a unique constraint ends or the expiry rule changes. Record batches carry their writer's revision,
+ * Raises the schema's revision if a unique constraint or a reference ends, or the expiry rule changes. Record batches carry their writer's revision,
  * so the rows that are written afterwards show that an older catalog does not describe them.
  */
 function withEndedRules(old: Collection, changed: Collection): Collection {
@@ -109,6 +114,8 @@ function withEndedRules(old: Collection, changed: Collection): Collection {
     constraintsOf(old).unique.some(
       ({ id, isValid }) => isValid && !isInEffect(changed, { kind: 'unique', id }),
     ) ||
+    referencesFrom(changed).length < referencesFrom(old).length ||
+    referrersOf(changed).length < referrersOf(old).length ||
     (isInEffect(old, { kind: 'expiry', id: 0 }) && !hasSameExpiry(old, changed))
   if (!hasEnded || (changed.schema.revision ?? 0) !== revision) return changed
   return { ...changed, schema: { ...changed.schema, revision: revision + 1 } }

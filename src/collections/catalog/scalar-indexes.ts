@@ -10,7 +10,7 @@ import { fieldsReadBy } from './constraints.ts'
 import { pathWithin } from './json-index-path.ts'
 import { expiryFieldOf } from './row-life.ts'
 
-/** Declared indexes of any type, unique constraints, the partition key, the parts of a composite key, and the expiry field, which the leader polls. */
+/** Declared indexes of any type, unique constraints, references, the partition key, the parts of a composite key, and the expiry field, which the leader polls. */
 export function scalarIndexesOf(
   collection: Pick<Collection, 'schema' | 'indexes' | 'properties' | 'constraints'>,
 ): ScalarIndexDefinition[] {
@@ -41,7 +41,12 @@ export function scalarIndexesOf(
     }))
     return first === undefined ? [] : { ...first, ...(rest.length > 0 && { rest }) }
   })
-  return [...single, ...compound, ...unique]
+  // A delete of a parent looks up its children.
+  const referring = (collection.constraints?.references ?? []).flatMap(({ from }) => {
+    const [first, ...rest] = from.map((field) => ({ field, path: [] }))
+    return first === undefined ? [] : { ...first, ...(rest.length > 0 && { rest }) }
+  })
+  return [...single, ...compound, ...unique, ...referring]
 }
 
 /**

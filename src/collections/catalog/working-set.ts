@@ -26,6 +26,7 @@ import {
 import type { CollectionsChange } from './change.ts'
 import { type Collections, NO_COLLECTIONS } from './collections.ts'
 import { assertCatalogChange } from './invariants.ts'
+import { linkedIds } from './references.ts'
 
 /** A collection's ID, or a name of a collection or alias. A command must list every one that it looks up or assigns. */
 export type CatalogReference = number | { readonly database: string; readonly collection: string }
@@ -43,6 +44,8 @@ export function referencesOf(change: CollectionsChange): readonly CatalogReferen
   if (change.kind === 'rebuild') return [change.source, change.target]
   if (change.kind === 'renameCollection')
     return [change, { database: change.toDatabase, collection: change.to }]
+  if (change.kind === 'refer' && change.change.kind === 'addReference')
+    return [change, { database: change.database, collection: change.change.table }]
   const named: CatalogReference[] = 'collection' in change ? [change] : []
   return 'alias' in change ? [...named, { database: change.database, collection: change.alias }] : named
 }
@@ -66,9 +69,14 @@ export function readWorkingSet(
   )
   if ('kind' in named) return named
   const ids = new Set([...references.filter((one) => typeof one === 'number'), ...named.map(Number)])
-  const records = readExisting(view, [...ids].map(entryKey))
-  if ('kind' in records) return records
-  const entries = records.map(decodeEntry)
+  const own = readExisting(view, [...ids].map(entryKey))
+  if ('kind' in own) return own
+  const decoded = own.map(decodeEntry)
+  // A change of a table may update its parents, or be refused for the sake of its children.
+  const linked = new Set(decoded.flatMap(({ collection }) => (collection ? linkedIds(collection) : [])))
+  const others = readExisting(view, [...linked].filter((id) => !ids.has(id)).map(entryKey))
+  if ('kind' in others) return others
+  const [records, entries] = [own.concat(others), decoded.concat(others.map(decodeEntry))]
   const found = catalogOf(head.header, entries)
   const formerNames = entries.flatMap((entry) => entry.formerNames ?? [])
   const omitted = { counts: addCounts(head.counts, found, -1), bytes: head.entryBytes - bytesOf(records) }

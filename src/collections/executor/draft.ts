@@ -31,6 +31,8 @@ import type { Table } from './table.ts'
 const COUNTED_KEYS_MAX = 1_024
 const OWN_KEYS_TEMPLATE = 'holdfast_staged_keys'
 
+const NO_FIELD = (): boolean => false
+
 export class Draft {
   readonly store: RowStore
   readonly table: Table
@@ -39,6 +41,8 @@ export class Draft {
   readonly affected: UniqueRule[] = []
   /** The number of operations that have written. */
   writeCount = 0
+  /** Whether the last of them may have given its rows a new value in a field. */
+  lastAssigned: (field: number) => boolean = NO_FIELD
   readonly #isSerializable: boolean
   #reads: ReadSet | undefined
   /**
@@ -77,6 +81,7 @@ export class Draft {
   /** Adds the rows of one operation to the draft. `isAssigned` tells whether they may have a new value in a field. */
   write(rows: readonly RowVersion[], isAssigned: (field: number) => boolean): void {
     this.writeCount += 1
+    this.lastAssigned = isAssigned
     for (const row of rows) this.own.versions.push(row)
     for (const rule of this.table.unique)
       if (!this.affected.includes(rule) && fieldsReadBy(rule).some(isAssigned)) this.affected.push(rule)

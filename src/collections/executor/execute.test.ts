@@ -32,6 +32,8 @@ const table: Table = {
   partitions: [1],
   hasDroppedPartitions: false,
   isLoaded: true,
+  references: [],
+  referrers: [],
 }
 
 function account(id: number, email: string, balance: number): RowBlock {

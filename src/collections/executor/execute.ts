@@ -27,6 +27,7 @@ import type {
   ShardOutput,
 } from './program.ts'
 import { ReadSet } from './read-set.ts'
+import { ReferenceKeeper } from './reference-keeper.ts'
 import { asRejection, KeyTaken, Rejection } from './rejection.ts'
 import { queryAfterSkip, skipsRows } from './skip-rows.ts'
 import type { Table } from './table.ts'
@@ -81,7 +82,8 @@ export function* executeProgram(program: Program, stores: readonly RowStore[]): 
   return { conclusion, shards }
 }
 
-function* runMembers({ goal, members }: Program, drafts: readonly Draft[]): Task<Conclusion> {
+function* runMembers({ goal, members, isLinked }: Program, drafts: readonly Draft[]): Task<Conclusion> {
+  const keeper = isLinked ? new ReferenceKeeper(drafts) : null
   const effects: Effect[][] = []
   const staleMembers: number[] = []
   let count = 0
@@ -91,8 +93,8 @@ function* runMembers({ goal, members }: Program, drafts: readonly Draft[]): Task
     let isStale = false
     for (const statement of statements) {
       if (++count % STEP_STATEMENTS === 0) yield
-      if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts))
-      else if (!(yield* repeatStatement(statement, drafts))) isStale = true
+      if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts, keeper))
+      else if (!(yield* repeatStatement(statement, drafts, keeper))) isStale = true
       // A stale member of a group stops here. A transaction on its own runs to the end, so that it can claim all of its
       // rows for its next attempt.
       if (isStale && goal === 'group') break
@@ -103,20 +105,36 @@ function* runMembers({ goal, members }: Program, drafts: readonly Draft[]): Task
       'every statement of a transaction in a group has an expected result',
     )
     if (isStale) staleMembers.push(member)
-    if (isStale || isAborted) rollBack(drafts, savepoint)
+    if (isStale || isAborted) {
+      rollBack(drafts, savepoint)
+      keeper?.discard()
+    } else if (keeper !== null && goal !== 'read') yield* keeper.check()
   }
   return { kind: 'done', effects, staleMembers }
 }
 
-function* runStatement({ operations }: ProgramStatement, drafts: readonly Draft[]): Task<Effect[]> {
+function* runStatement(
+  { operations }: ProgramStatement,
+  drafts: readonly Draft[],
+  keeper: ReferenceKeeper | null,
+): Task<Effect[]> {
   if (skipsRows(operations)) return yield* queryAfterSkip(operations, drafts)
   const effects: Effect[] = []
-  for (const operation of operations) effects.push(yield* runOperation(draftOf(drafts, operation), operation))
+  for (const operation of operations) {
+    const draft = draftOf(drafts, operation)
+    const { length } = draft.own.versions
+    effects.push(yield* runOperation(draft, operation))
+    if (keeper !== null && draft.own.versions.length > length) yield* keeper.afterWrite(draft, length)
+  }
   return effects
 }
 
 /** Runs a statement of a transaction. False if its result differs from the one that the callback has seen. */
-function* repeatStatement(statement: ProgramStatement, drafts: readonly Draft[]): Task<boolean> {
+function* repeatStatement(
+  statement: ProgramStatement,
+  drafts: readonly Draft[],
+  keeper: ReferenceKeeper | null,
+): Task<boolean> {
   const { operations, unchanged } = statement
   const first = operations[0] ?? assert.fail('a statement without operations has no result to compare')
   const draft = draftOf(drafts, first)
@@ -126,7 +144,7 @@ function* repeatStatement(statement: ProgramStatement, drafts: readonly Draft[])
   }
   const savepoint = operations.length > 1 ? savepointOf(drafts) : []
   try {
-    return hasExpectedResult(statement, yield* runStatement(statement, drafts), draft.table)
+    return hasExpectedResult(statement, yield* runStatement(statement, drafts, keeper), draft.table)
   } catch (error) {
     // The callback may have caught the error, and then the statement must have no effect in any shard.
     rollBack(drafts, savepoint)

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict'
 import { WatchIndex } from '../shard/watch-index.ts'
 import type { Watch } from '../shard/watches.ts'
 import type { Key } from '../values/cells.ts'
-import type { RowVersion } from './row-version.ts'
+import { type RowVersion, TOMBSTONE } from './row-version.ts'
 import type { Table } from './table.ts'
 
 /** Up to this many rows, testing each costs less than indexing them. */
@@ -47,6 +47,11 @@ export class OwnRows {
     return this.#latest
   }
 
+  /** The draft's previous version of the key that the version at this position writes. */
+  replacedAt(position: number): RowVersion | undefined {
+    return this.latest.size === 0 ? undefined : this.#replaced[position]
+  }
+
   /** Discards the versions after the first `length`. */
   truncate(length: number): void {
     assert(length <= this.versions.length, 'a savepoint cannot be ahead of its draft')
@@ -71,7 +76,8 @@ export class OwnRows {
       return [...latest.values()].filter((row) =>
         watches.some(({ fields, hashes }) => hashes.includes(row.hash(table, fields) ?? -1)),
       )
-    const added = this.versions.slice(this.#hashed)
+    // No caller looks for tombstones, of which a cascade can write a million.
+    const added = this.versions.slice(this.#hashed).filter(({ partition }) => partition !== TOMBSTONE)
     this.#hashed = this.versions.length
     this.#byValues ??= new WatchIndex()
     if (added.length > 0)

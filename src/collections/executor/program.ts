@@ -133,6 +133,8 @@ export type ProgramStatement = {
 export type ProgramMember = { readonly statements: readonly ProgramStatement[]; readonly isAborted: boolean }
 
 export type Program = {
+  /** Set if the program has the shards of the parents and children of the tables that it writes. It then keeps their references. */
+  readonly isLinked?: boolean
   /**
    * - `read`: returns the results of the statements, and writes nothing. It checks no unique constraint.
    * - `write`: also returns record batches. The constraints must hold at the end.
@@ -189,6 +191,8 @@ export type Execution = { readonly conclusion: Conclusion; readonly shards: read
 /** The stored rows of a shard, without expired ones. Writes may arrive between two calls; the guards of the commit detect them. */
 export interface RowStore {
   readonly table: Table
+  /** The position of the shard in its table. Related rows of sharded tables are in shards with the same number. */
+  readonly number: number
   readonly nowMs: number
   /**
    * Whether the reads so far were so costly that a commit should check for conflicting writes instead of repeating them.

@@ -23,7 +23,7 @@ const CLAIMED_HASHES_MAX = 2_048
 const PREDICATE_BYTES_MAX = 8 * 1024
 
 /** The watched hashes of each list of fields, keyed by the field IDs. */
-type Hashes = Map<string | number, { readonly fields: readonly number[]; readonly hashes: Set<number> }>
+type Hashes = Map<string | number, Omit<Watch, 'hashes'> & { readonly hashes: Set<number> }>
 
 export class ReadSet {
   /** Some rows that were read are not listed, so any write may have changed one. */
@@ -68,11 +68,11 @@ export class ReadSet {
     return { watches, predicates: this.#predicates }
   }
 
-  add({ fields, hashes }: Watch, target: Hashes = this.#exact): void {
+  add({ fields, hashes, isDeletion }: Watch, target: Hashes = this.#exact): void {
     if (hashes.length === 0) return
-    const name = fields.length === 1 ? (fields[0] as number) : fields.join()
+    const name = isDeletion ? 'deletion' : fields.length === 1 ? (fields[0] as number) : fields.join()
     const known = target.get(name)?.hashes ?? new Set()
-    target.set(name, { fields, hashes: known })
+    target.set(name, { fields, hashes: known, ...(isDeletion && { isDeletion }) })
     for (const hash of hashes) if (known.size <= WATCHED_HASHES_MAX) known.add(hash)
     this.isIncomplete ||= known.size > WATCHED_HASHES_MAX
   }
@@ -111,7 +111,7 @@ export class ReadSet {
 }
 
 function listOf(all: Hashes): Watch[] {
-  return [...all.values()].map(({ fields, hashes }) => ({ fields, hashes: [...hashes] }))
+  return [...all.values()].map((watch) => ({ ...watch, hashes: [...watch.hashes] }))
 }
 
 function hasOnlyEqualities(condition: Condition, schema: Schema): boolean {

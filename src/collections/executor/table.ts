@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import type { Collection, UniqueRule } from '../catalog/collections.ts'
+import type { Collection, Reference, Referrer, UniqueRule } from '../catalog/collections.ts'
 import { constraintsOf } from '../catalog/constraints.ts'
+import { referencesFrom, referrersOf } from '../catalog/references.ts'
 import { expiryFieldOf } from '../catalog/row-life.ts'
 import {
   dynamicFieldOf,
@@ -31,6 +32,8 @@ export type Table = {
   readonly dynamicField: Field | null
   readonly expiryField: Field | null
   readonly unique: readonly UniqueRule[]
+  readonly references: readonly Reference[]
+  readonly referrers: readonly Referrer[]
   readonly partitions: readonly number[]
   readonly hasDroppedPartitions: boolean
   readonly isLoaded: boolean
@@ -61,6 +64,8 @@ export function tableOf(collection: Collection): Table {
     dynamicField: dynamicFieldOf(schema),
     expiryField: expiryFieldOf(collection),
     unique: constraintsOf(collection).unique,
+    references: referencesFrom(collection),
+    referrers: referrersOf(collection),
     partitions: collection.partitions.map((partition) => partition.id),
     hasDroppedPartitions: collection.hasDroppedPartitions === true,
     isLoaded: collection.loaded !== null,

@@ -28,7 +28,7 @@ import { isCovered, Probe, type Tuple, tupleOf, watchedFields } from './unique-v
  * The number of rows that one index lookup checks. It is lower for a compound constraint, whose filter has a term for
  * each row and evaluates all terms for every match.
  */
-const PROBE_ROWS = { single: 1_024, compound: 32 }
+export const PROBE_ROWS = { single: 1_024, compound: 32 } as const
 
 /** Throws a `Rejection` if the draft would leave two rows with equal values. */
 export function* requireUnique(draft: Draft): Task<void> {
@@ -173,7 +173,7 @@ export function* rowsWithValues(
   return found
 }
 
-function equalToAny(table: Table, rows: readonly RowVersion[], rule: UniqueRule): RowFilter {
+export function equalToAny(table: Table, rows: readonly RowVersion[], rule: UniqueRule): RowFilter {
   const probe = new Probe(table, rule)
   const fields = rule.fields.map((id) => fieldIn(table, id))
   const branches = (fields.length === 1 ? [rows] : rows.map((row) => [row])).map(

@@ -32,6 +32,7 @@ const FAILURES = {
   // Milvus reports some invalid requests with the generic legacy code instead of the one for an illegal argument.
   requestInvalid: { code: 1100, legacy: 1, detail: 'invalid parameter', isInputError: true },
   uniqueViolation: { code: 1100, legacy: 5, detail: 'unique constraint violated', isInputError: true },
+  foreignKeyViolation: { code: 1100, legacy: 5, detail: 'foreign key violated', isInputError: true },
   parameterMissing: { code: 1101, legacy: 5, detail: 'missing parameter', isInputError: true },
   parameterTooLarge: { code: 1102, legacy: 5, detail: 'parameter too large', isInputError: true },
   notAuthenticated: { code: 1400, legacy: 1, detail: 'not authenticated', isInputError: true },

@@ -26,7 +26,7 @@ import { affectsReads, type Reads } from './predicates.ts'
 import { lookUpReceipt, lookUpReceipts, type RequestTag } from './request-receipts.ts'
 import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { matchesAny, type Watches } from './watches.ts'
-import { FenceLevel, parseFence } from './write-fence.ts'
+import { FenceLevel, parseFence, rowsFence } from './write-fence.ts'
 import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyKey } from './written-keys.ts'
 
 /** Distinguishes a sequence from the row count in the receipt of an attempt that preceded `FEATURE_VERSIONS.sequenceResult`. */
@@ -66,8 +66,8 @@ export type WriteGuards = {
   readonly requests?: readonly (RequestTag & { readonly result: number; readonly note: ByteString })[]
   /** The revision of the constraints that the gateway has checked. Default: 0. */
   readonly constraintRevision?: number
-  /** The shard refuses rows with a lower `constraintRevision` from now on. */
-  readonly enforcesRevision?: boolean
+  /** The shard refuses rows with a lower `constraintRevision` from now on. With `withDeletes`, which requires `FEATURE_VERSIONS.references`, it also refuses tombstones. */
+  readonly enforcesRevision?: boolean | 'withDeletes'
   /** The keys that a client has chosen, and that could also be generated. */
   readonly givenKeys?: readonly KeyRange[]
   /** The write is outdated if these overlap the `givenKeys` of earlier writes. */
@@ -138,7 +138,7 @@ export function guardedWrite(
   const fence = parseFence(enforced)
   if (earlier === null && constraintRevision < fence.revision) {
     if (isAppending && fence.level >= FenceLevel.frozen) return Reply.frozen
-    if (isAppending && insertedRows !== '0') return Reply.outdated
+    if (isAppending && (insertedRows !== '0' || fence.coversDeletes)) return Reply.outdated
     if (watches !== undefined && fence.level === FenceLevel.sealed) return Reply.outdated
   }
   const ranges = parseRanges(given)
@@ -161,8 +161,12 @@ export function guardedWrite(
     const record = JSON.stringify(coverRanges([...ranges, ...givenKeys]))
     if (record !== given) records.write(GIVEN_KEYS_KEY, record, given)
   }
-  if (guards.enforcesRevision === true && constraintRevision > fence.revision)
-    records.write(CONSTRAINTS_KEY, String(constraintRevision), enforced)
+  if (guards.enforcesRevision && constraintRevision > fence.revision)
+    records.write(
+      CONSTRAINTS_KEY,
+      rowsFence(constraintRevision, guards.enforcesRevision === 'withDeletes'),
+      enforced,
+    )
   const result = earlier ?? resultOf(guards, head)
   const note = (earlier === null ? guards.note : receipt?.note) ?? ''
   receipt?.save(result, note)

@@ -10,7 +10,12 @@ import { foldCaseAt } from '../values/case-folding.ts'
  * Matches a row or tombstone that has a value in each of `fields`, if the hash of those values is listed. A negated field ID
  * stands for that field's strings after case folding.
  */
-export type Watch = { readonly fields: readonly number[]; readonly hashes: readonly number[] }
+export type Watch = {
+  readonly fields: readonly number[]
+  readonly hashes: readonly number[]
+  /** It matches only tombstones, and rows that have nothing but a key. Requires `FEATURE_VERSIONS.references`. */
+  readonly isDeletion?: true
+}
 
 /** `'all'` matches every row and tombstone. */
 export type Watches = readonly Watch[] | 'all'
@@ -64,10 +69,11 @@ function hashAt(column: Column, row: number, isFolded = false): number {
 
 export function matchesAny(watches: Watches, written: readonly Rows[]): boolean {
   if (watches === 'all') return written.length > 0
-  return watches.some(({ fields, hashes }) => {
+  return watches.some(({ fields, hashes, isDeletion }) => {
     const watched = new Set(hashes)
     const name = fields.join()
     return written.some((rows) => {
+      if (isDeletion && rows.columns.size > 1) return false
       const known = hashed.get(rows) ?? new Map<string, readonly number[]>()
       if (!known.has(name)) hashed.set(rows, known.set(name, hashesOf(rows, fields)))
       return known.get(name)?.some((hash) => watched.has(hash))

@@ -11,14 +11,24 @@ export const FenceLevel = {
   sealed: 2,
 } as const
 
-export type WriteFence = { readonly revision: number; readonly level: number }
+export type WriteFence = {
+  readonly revision: number
+  readonly level: number
+  /** At the level `rows`, tombstones are refused too, because the rows may have children. */
+  readonly coversDeletes?: boolean
+}
 
 const NO_FENCE: WriteFence = { revision: 0, level: FenceLevel.rows }
 
 export function parseFence(record: ByteString | null): WriteFence {
   if (record === null) return NO_FENCE
-  const [revision, level = FenceLevel.rows] = record.split(' ')
-  return { revision: Number(revision), level: Number(level) }
+  const [revision, level = FenceLevel.rows, deletes] = record.split(' ')
+  return { revision: Number(revision), level: Number(level), coversDeletes: deletes !== undefined }
+}
+
+/** The record of a fence at the level `rows`. */
+export function rowsFence(revision: number, coversDeletes: boolean): ByteString {
+  return coversDeletes ? `${revision} ${FenceLevel.rows} deletes` : String(revision)
 }
 
 /** The new record, or null if the stored fence is at least as strict: a delayed command must not lower it. */

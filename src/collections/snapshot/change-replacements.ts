@@ -76,10 +76,9 @@ function stage(context: ChangeContext, job: ReplacingJob, copy: RestoredCopy): S
   const added = addRestored(context, job, copy, `${job.target.collection}#restore-${job.id}`)
   if ('refusal' in added) return added
   const live = collectionWithId(added.collections, job.replaces.collectionId) as Collection
-  return {
-    state: withProgress(context.state, job, { isStaged: true }),
-    ...beginStaging(added.collections, live, loadedLike(live, added.restored), context.timeMs),
-  }
+  const staged = beginStaging(added.collections, live, loadedLike(live, added.restored), context.timeMs)
+  if ('refusal' in staged) return staged
+  return { state: withProgress(context.state, job, { isStaged: true }), ...staged }
 }
 
 function beginSnapshot(context: ChangeContext, job: ReplacingJob): SnapshotOutcome {

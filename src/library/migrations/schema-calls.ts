@@ -33,6 +33,8 @@ const MARKED: readonly Operation[] = [
 ]
 const RECORDED: ReadonlySet<Operation> = new Set([
   ...MARKED,
+  'addReference',
+  'dropReference',
   'drop',
   'rename',
   'setAlias',

@@ -41,6 +41,8 @@ export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
     renameField: (name, from, to) => transport.call('renameField', name, from, to),
     alterField: async (name, field, changes) =>
       transport.call('alterField', name, field, toPlainData(changes, 'a default')),
+    addReference: (name, reference) => transport.call('addReference', name, reference),
+    dropReference: (name, reference) => transport.call('dropReference', name, reference),
     async setExpiry(name, field, extra?: unknown) {
       if (field !== null) refuseLifetime(field, extra)
       await transport.call('setExpiry', name, field)

@@ -6,9 +6,11 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { encodeRecordBatch, insertedRowsOf } from '../../collections/record-batch.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
 import { rowsBytes } from '../../collections/rows-codec.ts'
-import { ShardStep } from '../../collections/shard/execute-shard.ts'
+import { HAS_RECEIPT, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
 import {
   type GuardedOutcome,
   parseGuardedOutcome,
@@ -17,9 +19,10 @@ import {
 } from '../../collections/shard/guarded-write.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
+import { TRANSACTION_BYTES_MAX } from '../../redis/transactions/client-transaction.ts'
 import { sendCommit } from './commit-router.ts'
-import { ConflictLoop } from './conflict-loop.ts'
-import type { ShardRouter } from './shard-router.ts'
+import { ConflictLoop, type RetryGuards } from './conflict-loop.ts'
+import { bytesOfCommand, type ShardRouter } from './shard-router.ts'
 import { type ShardWrite, WriteBatcher } from './write-batcher.ts'
 
 /**
@@ -52,9 +55,14 @@ export class ShardWriter {
     first: ShardWrite,
     replan = async (_isSlow: boolean): Promise<ShardWrite> => first,
   ): Promise<ShardResult> {
-    let attempts = 0
+    let last: ShardWrite | undefined
     return this.conflicts.run<ShardResult>(async (guards, isSlow) => {
-      const outcome = await this.propose(attempts++ === 0 ? first : await replan(isSlow), guards)
+      if (guards.reserve !== undefined && last?.linked?.length) {
+        const isReserved = await reserveShards(this.#sources.router, [last, ...last.linked], guards)
+        if (!isReserved) return { refusal: 'reserved', shard: first.shard }
+      }
+      last = last === undefined ? first : await replan(isSlow)
+      const outcome = await this.propose(last, guards)
       return isFinal(outcome) ? { result: outcome } : { refusal: outcome.kind, shard: first.shard }
     })
   }
@@ -84,15 +92,75 @@ export class ShardWriter {
     for (const { shard } of writes) this.#batcher.flush(shard)
   }
 
-  propose({ shard, batches, guards }: ShardWrite, more?: Partial<WriteGuards>): Promise<GuardedOutcome> {
+  propose(
+    { shard, batches, guards, linked }: ShardWrite,
+    more?: Partial<WriteGuards>,
+  ): Promise<GuardedOutcome> {
     const write = { shard, batches, guards: Object.assign({}, guards, more) }
-    return this.#batcher.propose(write)
+    return linked?.length ? this.#sendLinked(write, linked, more) : this.#batcher.propose(write)
+  }
+
+  /** Sends a write with those of its related shards as one atomic commit. Returns the outcome in its own shard. */
+  async #sendLinked(
+    write: ShardWrite,
+    linked: readonly ShardWrite[],
+    more: Partial<WriteGuards> = {},
+  ): Promise<GuardedOutcome> {
+    const { router } = this.#sources
+    const { shard, guards } = write
+    // Only the first shard has the receipt. It must refuse a retry, because the others would apply the cascade again.
+    const mustBeNew = guards.request !== undefined && linked.some(({ batches }) => batches.length > 0)
+    const shards = [
+      guardedStep(write, mustBeNew ? { mustBeNew } : {}),
+      ...linked.map((one) => guardedStep(one, more)),
+    ]
+    if (bytesOfCommand([], shards) > TRANSACTION_BYTES_MAX)
+      throw new RequestError(
+        'parameterTooLarge',
+        `the write and the rows that its references change exceed ${TRANSACTION_BYTES_MAX} bytes, so it changed nothing; split it, or delete or update the children first`,
+      )
+    this.flushBefore([write, ...linked])
+    const outcome = await sendCommit(router, { checks: [], commands: [], shards, tag: null })
+    if (outcome.kind === 'committed') return parseGuardedOutcome(outcome.shardReplies[0] as ByteString)
+    if (outcome.kind === 'split') throw storageError('crossGroup')
+    if (outcome.kind !== 'shardRefused')
+      throw new RequestError(
+        'parameterTooLarge',
+        `the write changed nothing: ${outcome.kind === 'error' ? outcome.text : outcome.kind}`,
+      )
+
+    // The refusal does not name its shard. A dropped child only ends its reference, and a receipt decides the outcome.
+    const refusal = parseGuardedOutcome(outcome.reply)
+    if (refusal.kind === 'dropped')
+      return parseHeadReply(await router.ask(shard, [ShardStep.head], false)) === null
+        ? refusal
+        : { kind: 'outdated' }
+    if (refusal.kind !== 'conflict' || !mustBeNew) return refusal
+    const receipt = await router.ask(shard, [ShardStep.fence, guards.request?.id ?? '', '0'], true)
+    return receipt.startsWith(HAS_RECEIPT) ? this.#send({ shard, guards, batches: [] }) : refusal
   }
 
   async #send(write: ShardWrite): Promise<GuardedOutcome> {
     const { router } = this.#sources
     return parseGuardedOutcome(await router.ask(write.shard, guardedStep(write, {}).args, true))
   }
+}
+
+/**
+ * Reserves the shards of a write that keeps conflicting. This takes a log entry of its own, because a refused commit stores
+ * nothing. Returns false if another writer holds a reservation.
+ */
+export async function reserveShards(
+  router: ShardWriterSources['router'],
+  writes: readonly ShardWrite[],
+  retry: RetryGuards,
+): Promise<boolean> {
+  if (writes.length === 0) return true
+  const shards = writes.map(({ shard, guards: { keyField } }) =>
+    guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
+  )
+  const outcome = await sendCommit(router, { checks: [], commands: [], shards, tag: null })
+  return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
 }
 
 export function guardedStep(

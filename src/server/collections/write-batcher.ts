@@ -20,6 +20,8 @@ export type ShardWrite = {
   readonly shard: ByteString
   readonly batches: ShardOutput['batches']
   readonly guards: WriteGuards
+  /** The writes to the shards of parents and children. They are applied in the same log entry, or nothing is. */
+  readonly linked?: readonly ShardWrite[] | undefined
 }
 
 type Member = {

@@ -53,6 +53,13 @@ export class CrossSlotCalls {
     return this.#refused.read(this.#sources.clock.monotonicMs())
   }
 
+  /** Whether one group will always have these shards: they have one slot, or that group has all key slots, which `observe` pins. */
+  mayShareEntry(uses: readonly Exclude<SlotUse, ByteString>[]): boolean {
+    const slots = new Set(uses.map(({ shard }) => slotOfShard(shard)).filter((slot) => !isBucketSlot(slot)))
+    const catalog = this.#sources.clusterCatalog()
+    return slots.size < 2 || (catalog !== null && keySlotOwner(catalog) !== null)
+  }
+
   observeCommand({ info, args }: ParsedCommand): void {
     if (mayHaveSeveralKeys(info) && this.isObserving) this.observe(commandKeys(info, args))
   }

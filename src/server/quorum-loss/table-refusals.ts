@@ -83,6 +83,7 @@ function describeEffect(conflict: TableConflict, clusterVersion: number): string
     return `gives up the values of fields and partitions that the catalog lacks${conflict.rows.mayBreakRules ? ', makes the other fields optional and removes the unique constraints and the expiry rule' : ''}`
   return {
     unique: 'removes the unchecked constraint',
+    reference: 'removes the unchecked reference',
     required: 'makes the unchecked field optional',
     expiry: 'removes the expiry rule',
     droppedField: 'erases the dropped values',

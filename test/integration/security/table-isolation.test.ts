@@ -59,6 +59,7 @@ const CHANGED_OPTIONS: Readonly<Record<keyof typeof CREATE_OPTIONS, unknown>> = 
   schema: { ...OPTIONS.schema, added: 'string?' },
   indexes: ['role'],
   unique: ['role'],
+  references: [{ from: 'role', table: 'roles' }],
   defaults: { role: 'admin' },
   expiryField: 'since',
   vectorIndex: { M: 8 },

@@ -95,7 +95,9 @@ const afterOldCreate =
   }
 
 /** The checks that call `create()` come last, because it adds what a table lacks. */
-const PROPERTIES: Readonly<Record<keyof typeof CREATE_OPTIONS, Check> & Record<string, Check>> = {
+const PROPERTIES: Readonly<
+  Record<Exclude<keyof typeof CREATE_OPTIONS, 'references'>, Check> & Record<string, Check>
+> = {
   async schema({ collections, docs }) {
     const rows = await collections.get(docs.name, DOCS).query({ limit: 9 })
     assert.deepEqual(rows, [{ ...DOC, id: 1 }])

@@ -59,7 +59,10 @@ export type FieldHistory = {
   readonly expires?: true
 }
 
-export type AlterOperations = Omit<SchemaChanges, 'describe' | 'addField' | 'dropField'> & {
+export type AlterOperations = Omit<
+  SchemaChanges,
+  'describe' | 'addField' | 'dropField' | 'addReference' | 'dropReference'
+> & {
   /** Resolves with a warning if the field exists, and a later migration has changed it. */
   addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
   /** Resolves with false if the collection never had the field. */

@@ -33,6 +33,7 @@ import {
 } from './collection-schema.ts'
 import { addOptionalVector, applySettings } from './collection-settings.ts'
 import { mismatchError, reconcileFields } from './reconcile-fields.ts'
+import { bindReferencesTo, changeOf, ensureReferences } from './reference-operations.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
@@ -93,7 +94,10 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       await applySettings(caller, name, found, definition)
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
-      return [...warnings, ...(await ensureIndexes(caller, name, definition.unique, true, restores === true))]
+      warnings.push(...(await ensureIndexes(caller, name, definition.unique, true, restores === true)))
+      await ensureReferences(caller, name, definition.declaredReferences)
+      if (found.loaded === null) await bindReferencesTo(caller, found)
+      return warnings
     },
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>
@@ -137,6 +141,7 @@ async function ensureCollection(
     const wanted = schemaOf(name, definition)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of definition.indexes) parseIndex(wanted, index)
+    for (const reference of definition.declaredReferences) changeOf(wanted, reference)
     for (const rule of definition.unique.map((given) => parseUnique(wanted, given))) {
       requireCoverage(wanted, rule)
       requireShardKeyIn(wanted, rule.fields)

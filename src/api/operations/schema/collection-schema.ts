@@ -4,6 +4,7 @@ import type { Properties } from '../../../collections/catalog/collections.ts'
 import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY, isHashTag } from '../../../collections/catalog/hash-tag.ts'
 import { MMAP_PROPERTY } from '../../../collections/catalog/index-types.ts'
+import type { DeclaredReference } from '../../../collections/catalog/references.ts'
 import { EXPIRY_FIELD_PROPERTY } from '../../../collections/catalog/row-life.ts'
 import {
   checkFieldName,
@@ -28,6 +29,7 @@ import { CREATE_OPTIONS, checkOptions, invalidArgument, isPlainObject } from '..
 import { parseSchema, type SchemaField } from '../../field-types.ts'
 import type { CollectionOptions, Unique } from '../../value-types.ts'
 import { encodeDefault, hasShortStrings } from '../row-encoding.ts'
+import { parseReference } from './reference-operations.ts'
 
 const METRICS = ['COSINE', 'IP', 'L2']
 const ID_TYPES = ['integer', 'string', 'auto']
@@ -37,6 +39,7 @@ export type CreateOptions = CollectionOptions<Unique> & { readonly schema?: unkn
 export type Definition = CollectionOptions<Unique> &
   Required<Pick<CollectionOptions<Unique>, 'id' | 'metric' | 'indexes' | 'unique'>> & {
     readonly analyzerParams: string | undefined
+    readonly declaredReferences: readonly DeclaredReference[]
     /** Null without a `schema`: the collection then has a dynamic field. */
     readonly columns: readonly SchemaField[] | null
   }
@@ -64,7 +67,11 @@ export function parseDefinition(options: CreateOptions): Definition {
   const { unique = [] } = options
   if (!Array.isArray(unique))
     throw invalidArgument("unique must be an array of fields, for example ['email']")
-  const definition = { ...options, metric, id, indexes, unique, analyzerParams, columns }
+  const { references = [] } = options
+  if (!Array.isArray(references))
+    throw invalidArgument("references must be an array, for example [{ from: 'postId', table: 'posts' }]")
+  const declaredReferences = references.map(parseReference)
+  const definition = { ...options, metric, id, indexes, unique, declaredReferences, analyzerParams, columns }
   const builtIn = builtInFields(definition)
   const taken = columns?.find((column) => builtIn.some(({ name }) => name === column.name))
   if (taken !== undefined)

@@ -14,6 +14,7 @@ import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
+import { isLinked } from '../../../collections/catalog/references.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   bypassedReservation,
@@ -33,7 +34,8 @@ import {
 } from '../outbox/commit-jobs.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
 import type { Call } from '../service/call.ts'
-import { guardedStep } from '../shard-writer.ts'
+import { bindReferences } from '../service/define-references.ts'
+import { guardedStep, reserveShards } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { awaitReplacement } from './await-replacement.ts'
@@ -209,8 +211,10 @@ class Committer {
 
   async #resolve(): Promise<Resolved | null> {
     const resolved = await resolveStatements(this.#call, this.#request.rows, this.#receipt)
-    for (const { call, collection, plan } of resolved?.statements ?? [])
+    for (const { call, collection, plan } of resolved?.statements ?? []) {
       if (plan.givenKeys?.length) await declareGivenKeys(call, collection, plan)
+      if (isLinked(collection)) await bindReferences(call, collection)
+    }
     return resolved
   }
 
@@ -221,8 +225,9 @@ class Committer {
     const routing = await this.#route(resolved)
     const { position, mode } = this.#request
     const priority = priorityOf(mode)
-    if (resolved.statements.some(({ plan }) => plan.footprint)) await position?.earlierEnded
-    if (retry.reserve !== undefined && !(await this.#reserve(retry)))
+    if (resolved.statements.some(({ plan, collection }) => plan.footprint || isLinked(collection)))
+      await position?.earlierEnded
+    if (retry.reserve !== undefined && !(await reserveShards(this.#call.router, this.#writes, retry)))
       return { refusal: 'reserved', shard: '' }
 
     // 2. Run the statements on the current rows.
@@ -300,19 +305,6 @@ class Committer {
         }),
       ),
     )
-  }
-
-  /**
-   * Reserves the shards of a commit that keeps conflicting. This takes a log entry of its own, because a refused commit
-   * stores nothing. Returns false if another writer holds a reservation.
-   */
-  async #reserve(retry: RetryGuards): Promise<boolean> {
-    if (this.#writes.length === 0) return true
-    const shards = this.#writes.map(({ shard, guards: { keyField } }) =>
-      guardedStep({ shard, batches: [], guards: { keyField, holds: 'all' } }, retry),
-    )
-    const outcome = await sendCommit(this.#call.router, { checks: [], commands: [], shards, tag: null })
-    return outcome.kind !== 'shardRefused' || parseGuardedOutcome(outcome.reply).kind !== 'reserved'
   }
 
   async #send(

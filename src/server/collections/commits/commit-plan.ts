@@ -88,7 +88,9 @@ export class CommitPlan {
       const statement = this.#toProgram(planned, Array.isArray(operations) ? operations : await operations)
       ;(members[member] ?? assert.fail('a statement has no member')).statements.push(statement)
     }
-    const program = { goal: isGroup(mode) ? 'group' : 'write', watches, members } as const
+    const program = this.#attempts.link({ goal: isGroup(mode) ? 'group' : 'write', watches, members })
+    // The statements of a group of commits are joined, so the executor could not check the references after each commit.
+    if (mode.kind === 'commitGroup' && program.isLinked) return { isStale: true }
     const { conclusion, shards } = await runStatements(this.attempts, program)
     assert(shards.length === this.attempts.length, 'a write has an output for each shard')
     this.#outputs = shards

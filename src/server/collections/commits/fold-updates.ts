@@ -6,16 +6,14 @@
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Effect, ProgramStatement, ShardOutput } from '../../../collections/executor/program.ts'
+import type { Effect, ProgramMember } from '../../../collections/executor/program.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
 import { blockBytes } from '../../../collections/values/row-block.ts'
 import type { Footprint } from '../conflict-loop.ts'
 import type { Call } from '../service/call.ts'
 import type { RowPlan } from '../statements/row-plan.ts'
-import { programOf } from '../statements/row-plan.ts'
-import { runStatements } from '../statements/run-statements.ts'
-import { attemptOn } from '../statements/shard-attempt.ts'
+import { runStatements, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { formatNote, noteOf } from './notes.ts'
 
@@ -97,14 +95,19 @@ async function planTogether(
 ): Promise<{ readonly write: ShardWrite; readonly effects: readonly Effect[] } | null> {
   const [first] = group as [SingleWrite]
   // The first call's ReadIndex round may have preceded the other calls. That is safe, because the shard checks all reads of the group.
-  const attempt = attemptOn(first.call, first.collection, first.plan.shards[0] as number)
-  const statements: ProgramStatement[] = []
+  const attempts = new ShardAttempts()
+  const attempt = attempts.on(first.call, first.collection, first.plan.shards[0] as number)
+  const members: ProgramMember[] = []
   for (const { call, plan } of group) {
     call.signal?.throwIfAborted()
     const operation = plan.operationIn(attempt)
-    statements.push({ operations: [operation instanceof Promise ? await operation : operation] })
+    const operations = [operation instanceof Promise ? await operation : operation]
+    members.push({ statements: [{ operations }], isAborted: false })
   }
-  const { conclusion, shards } = await runStatements([attempt], programOf('group', 'all', statements))
+  const { conclusion, shards } = await runStatements(
+    attempts.all,
+    attempts.link({ goal: 'group', watches: 'all', members }),
+  )
   if (conclusion.kind !== 'done') return null
   const effects = conclusion.effects.flat()
   if (effects.some(({ rows }) => rows !== undefined && blockBytes(rows) > RETURNED_BYTES_MAX)) return null
@@ -113,6 +116,6 @@ async function planTogether(
     const note = tag && noteOf(attempt.table.schema, effect)
     return tag === null ? [] : { result: effect.result, note: note === null ? '' : formatNote(note), ...tag }
   })
-  const write = await attempt.toWrite(shards[0] as ShardOutput)
+  const write = await attempts.toWrite(shards)
   return write && { write: { ...write, guards: { ...write.guards, requests } }, effects }
 }

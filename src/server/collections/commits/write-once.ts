@@ -12,12 +12,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import {
-  type Effect,
-  type Execution,
-  type ShardOutput,
-  soleEffect,
-} from '../../../collections/executor/program.ts'
+import { type Effect, type Execution, soleEffect } from '../../../collections/executor/program.ts'
 import { Rejection } from '../../../collections/executor/rejection.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -25,6 +20,7 @@ import { decodeRows } from '../../../collections/rows-codec.ts'
 import { toBlock } from '../../../collections/values/row-block.ts'
 import type { KeyedInsert } from '../collection-writer.ts'
 import { type Call, findCollection, newestVersion, type OfCollection } from '../service/call.ts'
+import { bindReferences } from '../service/define-references.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
 import type { ShardResult } from '../shard-writer.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
@@ -32,8 +28,8 @@ import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planIfValid, planStatement, taggedContent } from '../statements/replanning.ts'
 import type { Planner, StatementResult } from '../statements/row-plan.ts'
 import { programOf } from '../statements/row-plan.ts'
-import { runStatements } from '../statements/run-statements.ts'
-import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
+import { runStatements, ShardAttempts } from '../statements/run-statements.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
 import type { ShardWrite } from '../write-batcher.ts'
 import { awaitReplacement, CollectionReplaced } from './await-replacement.ts'
 import { type AppliedEffect, queueWrite, type SingleWrite } from './fold-updates.ts'
@@ -67,6 +63,7 @@ export async function writeOnce(
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   call.tracked?.onWrite(collection, plan.shards)
   await declareGivenKeys(call, collection, plan)
+  await bindReferences(call, collection)
   let effects: readonly AppliedEffect[]
   try {
     effects = await queueWrite({ call, collection, plan, tag }, applyToShards)
@@ -183,35 +180,40 @@ function prepareRetry({ call, collection: { database, name } }: SingleWrite): Pr
 async function planShard(request: SingleWrite, number: number, isSlow = false): Promise<Planned> {
   const { call, collection, plan, tag } = request
   const isSerializable = plan.preventsPhantoms === true && !isSlow
-  const attempt = attemptOn(call, collection, number)
-  const run = async (): Promise<Execution> =>
-    runStatements(
-      [attempt],
-      programOf('write', isSerializable ? 'all' : 'constraints', [
-        { operations: [await plan.operationIn(attempt)] },
-      ]),
-    )
+  const attempts = new ShardAttempts()
+  const attempt = attempts.on(call, collection, number)
+  const run = async (): Promise<Execution> => {
+    const operations = [await plan.operationIn(attempt)]
+    const program = programOf('write', isSerializable ? 'all' : 'constraints', [{ operations }])
+    return runStatements(attempts.all, attempts.link(program))
+  }
   const execution = await run().catch((error: unknown) =>
     isSchemaChange(error) ? null : Promise.reject(error as Error),
   )
   if (execution === null) return prepareRetry(request).then(() => planShard(request, number, isSlow))
   const { conclusion, shards } = execution
-  const write = conclusion.kind === 'keyTaken' ? null : await attempt.toWrite(shards[0] as ShardOutput)
+  const write = conclusion.kind === 'keyTaken' ? null : await attempts.toWrite(shards)
   if (write === null) return planShard(request, number, isSlow)
   const effect =
     conclusion.kind === 'rejected' ? Rejection.from(conclusion.rejection) : soleEffect(conclusion)
   const isRejected = effect instanceof Rejection
   const note = isRejected ? { rejection: effect } : tag && noteOf(attempt.table.schema, effect)
+  // A write that changes nothing needs no conflict check. Like a read, it takes effect at the moment when it read the
+  // rows.
+  const isChecked = isRejected || write.batches.length > 0
   const guards = {
-    // A write that changes nothing needs no conflict check. Like a read, it takes effect at the moment when it read the
-    // rows.
-    ...(isRejected || write.batches.length > 0 ? write.guards : { keyField: write.guards.keyField }),
+    ...(isChecked ? write.guards : { keyField: write.guards.keyField }),
     ...(tag !== null && { request: { ...tag, result: isRejected ? 0 : effect.result } }),
     ...(plan.countDeleted !== undefined && { returnsSequence: true }),
     ...(note !== null && { note: formatNote(note) }),
   }
   return {
-    write: { shard: write.shard, guards, batches: write.batches },
+    write: {
+      shard: write.shard,
+      guards,
+      batches: write.batches,
+      linked: isChecked ? write.linked : undefined,
+    },
     effect: isRejected ? null : effect,
   }
 }

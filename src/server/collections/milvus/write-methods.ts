@@ -2,6 +2,7 @@
 
 import { storageError } from '../../../base/errors/errors.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { refuseEmptying } from '../../../collections/catalog/kept-references.ts'
 import type { Column } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
@@ -83,6 +84,8 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
   const collection = await describedCollection(call, request)
   const partitions = collection.partitions.map(({ id }) => id)
   if (collection.stagingId !== undefined) throw storageError('collectionRebuilding')
+  const refusal = refuseEmptying(call.catalog.known, collection)
+  if (refusal !== null) throw new RequestError('parameterInvalid', refusal.message)
   await call.writer.emptyPartitions(collection, partitions)
   // A truncation has no guards, so a rebuild that began meanwhile may have copied the rows first.
   const catalog = await call.catalog.read().catch((cause: unknown) => {

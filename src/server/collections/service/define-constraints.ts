@@ -4,6 +4,7 @@
  * Failure model: an interrupted call leaves a constraint that new writes obey. Calling again validates it or removes it.
  */
 
+import type { ReferenceChange } from '../../../collections/catalog/collections.ts'
 import {
   type Collection,
   type ConstraintChange,
@@ -11,6 +12,7 @@ import {
   type UniqueRule,
 } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, fieldsReadBy, uniqueOn } from '../../../collections/catalog/constraints.ts'
+import { referrersOf } from '../../../collections/catalog/references.ts'
 import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import { asRejection, type Rejection } from '../../../collections/executor/rejection.ts'
@@ -143,8 +145,8 @@ export async function fenceWriters(call: Call, collection: Collection): Promise<
   const guards = {
     keyField: primaryKeyOf(collection.schema).id,
     constraintRevision: constraintsOf(collection).revision,
-    enforcesRevision: true,
-  }
+    enforcesRevision: referrersOf(collection).length > 0 ? 'withDeletes' : true,
+  } as const
   await Promise.all(
     shardNumbers(collection).map(async (number) => {
       const shard = shardId({ collection: collection.id, number })
@@ -154,15 +156,24 @@ export async function fenceWriters(call: Call, collection: Collection): Promise<
   )
 }
 
+function isReferenceChange(change: ConstraintChange | ReferenceChange): change is ReferenceChange {
+  return change.kind.endsWith('Reference')
+}
+
 /** Follows the collection through a concurrent rename. */
 export async function constrain(
   call: Call,
   collection: Collection,
-  change: ConstraintChange,
+  change: ConstraintChange | ReferenceChange,
 ): Promise<Collection> {
   const { id, database, name } = collection
   try {
-    const changed = await call.catalog.change({ kind: 'constrain', database, collection: name, id, change })
+    const target = { database, collection: name, id }
+    const changed = await call.catalog.change(
+      isReferenceChange(change)
+        ? { kind: 'refer', change, ...target }
+        : { kind: 'constrain', change, ...target },
+    )
     return collectionWithId(changed, id) ?? collection
   } catch (error) {
     const renamed = error instanceof ChangeRefused ? collectionWithId(await call.catalog.read(), id) : null

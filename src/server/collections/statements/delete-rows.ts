@@ -1,6 +1,7 @@
 /** Plans deletes. One by filter reads its rows first; one by a plain list of keys needs no view. */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import { referrersOf } from '../../../collections/catalog/references.ts'
 import type { RowFilter } from '../../../collections/executor/program.ts'
 import { deletionsOf } from '../../../collections/record-batch.ts'
 import { SEQUENCE_RESULT_BASE } from '../../../collections/shard/guarded-write.ts'
@@ -51,7 +52,15 @@ export function deleteRows(
       ],
       rows: null,
     })
-    if (named !== null && partitionName === '' && returned === undefined && limit === undefined)
+    // A view would also count the rows that a cascade deletes from the same table.
+    const isCountable = !countsRows || referrersOf(collection).length === 0
+    if (
+      named !== null &&
+      partitionName === '' &&
+      returned === undefined &&
+      limit === undefined &&
+      isCountable
+    )
       return { content, ...deleteKeys(call, collection, blockOfKeys(collection, named), countsRows) }
     return {
       shards: route.shards,

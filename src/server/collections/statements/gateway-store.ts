@@ -47,6 +47,7 @@ export async function runOnGateway<Result>(
 export class GatewayStore implements RowStore {
   readonly attempt: ShardAttempt
   readonly table: Table
+  readonly number: number
   readonly nowMs: number
   readonly isCostly = true
   /** The request for which the paused task waits. `runOnGateway` resumes the task when it resolves. */
@@ -58,6 +59,7 @@ export class GatewayStore implements RowStore {
   constructor(attempt: ShardAttempt) {
     this.attempt = attempt
     this.table = attempt.table
+    this.number = attempt.number
     this.nowMs = attempt.call.clock.wallMs()
   }
 

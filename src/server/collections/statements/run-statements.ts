@@ -8,19 +8,25 @@
 
 import assert from 'node:assert/strict'
 import type { Collection } from '../../../collections/catalog/collections.ts'
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { isSameSet, keyFieldsOf } from '../../../collections/catalog/references.ts'
+import { assigns } from '../../../collections/executor/assignments.ts'
 import { executeProgram } from '../../../collections/executor/execute.ts'
+import type { ShardOutput } from '../../../collections/executor/program.ts'
 import {
   type Execution,
   type Program,
   type RowOperation,
   readsRows,
 } from '../../../collections/executor/program.ts'
+import type { Table } from '../../../collections/executor/table.ts'
 import { EncodedRows } from '../../../collections/rows-codec.ts'
 import { type Cell, valuesBytes } from '../../../collections/values/cells.ts'
 import { blockBytes, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
 import { type Call, readSignal } from '../service/call.ts'
 import type { ProgramRequest, ViewReply } from '../view-messages.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import { GatewayStore, runOnGateway } from './gateway-store.ts'
 import type { RowPlan } from './row-plan.ts'
 import { attemptOn, type ShardAttempt } from './shard-attempt.ts'
@@ -32,6 +38,7 @@ const WRITE_BYTES_MAX = 2 * 1024 * 1024
 export async function runStatements(attempts: readonly ShardAttempt[], program: Program): Promise<Execution> {
   attempts[0]?.call.tracked?.onProgram(attempts, program)
   const sequences = new Set<Promise<number>>()
+  if (program.isLinked) for (const attempt of attempts) sequences.add(attempt.begin())
   let givenBytes = 0
   for (const { statements } of program.members)
     for (const { operations } of statements)
@@ -103,6 +110,19 @@ export function withDecodedRows(reply: Extract<ViewReply, { readonly kind: 'exec
   return reply
 }
 
+/** Whether the operation can give a row a new value in one of the fields. */
+function mayAssign(operation: RowOperation, fields: readonly number[]): boolean {
+  if (operation.kind === 'update') return fields.some((id) => assigns(operation, id))
+  return operation.kind === 'put' || operation.kind === 'merge' || operation.kind === 'upsertBy'
+}
+
+/** Whether the operation can take the values in `fields` from a stored row. */
+function mayRemove(operation: RowOperation, table: Table, fields: readonly number[]): boolean {
+  if (operation.kind === 'delete' || operation.kind === 'tombstones') return true
+  if (operation.kind === 'put' && operation.onConflict !== 'replace') return false
+  return mayAssign(operation, fields) && !isSameSet(fields, keyFieldsOf(table))
+}
+
 /** The attempts of one program, in the order of their first use. */
 export class ShardAttempts {
   readonly all: ShardAttempt[] = []
@@ -116,6 +136,59 @@ export class ShardAttempts {
       this.#byCollection.set(collection.id, own)
     }
     return own[number]
+  }
+
+  /**
+   * Adds the shards of the parents and children that these writes can reach, and returns the program with `isLinked`. Returns it
+   * unchanged if it needs none.
+   */
+  link(program: Program): Program {
+    let isLinked = false
+    const descended = new Set<ShardAttempt>()
+    const beside = ({ call, number }: ShardAttempt, id: number): ShardAttempt | null => {
+      const collection = collectionWithId(call.catalog.known, id)
+      return collection && this.on(call, collection, number)
+    }
+    for (const { statements } of program.members)
+      for (const { operations } of statements)
+        for (const operation of operations) {
+          const attempt = this.all[operation.draft] as ShardAttempt
+          const { references, referrers } = attempt.table
+          if (references.length + referrers.length === 0) continue
+          for (const { from, parent } of references) {
+            if (!mayAssign(operation, from)) continue
+            isLinked = true
+            const found = 'id' in parent ? beside(attempt, parent.id) : null
+            if (found !== null) found.isParent = true
+          }
+          if (referrers.some(({ to }) => mayRemove(operation, attempt.table, to))) descended.add(attempt)
+        }
+    // The set grows as the loop descends. The rows of a `restrict` child stay, so its own children are not affected.
+    for (const attempt of descended)
+      for (const { child, onDelete } of attempt.table.referrers) {
+        const found = beside(attempt, child)
+        if (found !== null && onDelete !== 'restrict') descended.add(found)
+      }
+    if (!isLinked && descended.size === 0) return program
+    const { crossSlotCalls } = (this.all[0] as ShardAttempt).call
+    if (crossSlotCalls.isObserving)
+      crossSlotCalls.observe(this.all.map(({ table, shard }) => ({ collection: table.name, shard })))
+    return { ...program, isLinked: true }
+  }
+
+  /** Builds the write of the first shard, with those of the others that it has read or changed. Null if one is outdated. */
+  async toWrite(outputs: readonly ShardOutput[]): Promise<ShardWrite | null> {
+    const [first] = this.all as [ShardAttempt]
+    if (this.all.length === 1) return first.toWrite(outputs[0] as ShardOutput)
+    const writes = await Promise.all(
+      this.all.flatMap((one) => {
+        const output = outputs[one.draft] as ShardOutput
+        return one === first || output.watches.length + output.batches.length > 0 ? one.toWrite(output) : []
+      }),
+    )
+    if (!writes.every((write) => write !== null)) return null
+    const [write, ...linked] = writes as [ShardWrite, ...ShardWrite[]]
+    return { ...write, linked }
   }
 
   /** Builds a statement's operations. Returns a promise if it spans shards, or must wait, for example to generate keys. */

@@ -35,6 +35,8 @@ export class ShardAttempt {
   sequence: number | null = null
   /** A view has confirmed that no stored row is newer than `table`. */
   isConfirmed = false
+  /** The program may look up parents in this shard. */
+  isParent = false
   #begun: Promise<number> | null = null
   #isOutdated: Promise<boolean> | null = null
 
@@ -94,6 +96,8 @@ export class ShardAttempt {
     if (watches.length > 0) guards.watches = watches
     if (narrowed !== null) guards.narrowed = narrowed
     if (revision > 0) guards.constraintRevision = revision
+    // A delete that was planned before the reference existed ignores children, so it must not follow this write.
+    if (this.isParent) guards.enforcesRevision = 'withDeletes'
     if (givenKeys.length > 0) guards.givenKeys = coverRanges(givenKeys)
     if (generatedKeys.length > 0) guards.generatedKeys = generatedKeys
     return { shard, guards, batches }

@@ -46,6 +46,8 @@ const TABLE: Table = {
   partitions: [1],
   hasDroppedPartitions: false,
   isLoaded: true,
+  references: [],
+  referrers: [],
 }
 const DEFINITION = { table: TABLE, schema: TABLE.schema, graphs: [], lifeSeconds: null }
 const NOW_MS = 5_000

@@ -64,6 +64,10 @@ export class ViewStore implements RowStore {
     this.#sinceSeconds = expiredBefore(hosted.definition.lifeSeconds, run.logicalMs)
   }
 
+  get number(): number {
+    return this.table.shards.indexOf(this.#hosted.shard)
+  }
+
   /** Rows can be ahead of this node's catalog. Rewriting such a row would erase its newer fields. */
   isCurrentIn(views: ReadonlyMap<ByteString, Hosted>): boolean {
     const { shard, view, definition } = this.#hosted

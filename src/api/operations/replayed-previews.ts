@@ -1,0 +1,73 @@
+/**
+ * An ordinary preview receives the rows that its transaction has written. After a delete with `cascade` or `setNull`, the client
+ * does not know those rows, because the node keeps them to itself. A later statement on such a table therefore carries the
+ * transaction's earlier writes, which the node runs again before it (docs/internals/design/collections/references.md).
+ */
+
+import type { ProgramStatement } from '../../collections/executor/program.ts'
+import {
+  type PlannedStatement,
+  resolveStatements,
+} from '../../server/collections/commits/resolve-statements.ts'
+import type { Action, Call, OfCollection } from '../../server/collections/service/call.ts'
+import { programOf } from '../../server/collections/statements/row-plan.ts'
+import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
+import { planPreview } from './preview-plan.ts'
+import { addWriteFacts, type Preview } from './previews.ts'
+import type { ServiceClient } from './service-client.ts'
+import { checkStatements, requestsOf, type Statements } from './transaction-operations.ts'
+import { type Drawn, type Statement, statementRequest } from './transaction-statements.ts'
+
+export type ReplayOperations = {
+  /** Previews `statement` after the writes `earlier`, which have the form that a commit sends. */
+  previewAfter(statement: Statement, earlier: Statements): Promise<Preview>
+}
+
+/** No result equals this count. The commit compares the results of the earlier writes, so the preview need not. */
+const NOT_COMPARED = -1
+
+export function replayOperations(caller: ServiceClient): ReplayOperations {
+  return {
+    async previewAfter(statement, earlier) {
+      checkStatements(earlier)
+      const drawn: Drawn = {}
+      const last = statementRequest(caller, statement, drawn, { kind: 'transaction' })
+      const requests = [...requestsOf(caller, earlier, 0, false), last]
+      const run: Action<OfCollection, Preview> = async (call) => {
+        for (;;) {
+          const resolved = await resolveStatements(call, requests, null)
+          const reply = resolved && (await attemptAfter(call, resolved.statements, statement))
+          if (reply === null) continue
+          if (drawn.seed !== undefined) reply.observed.seed = drawn.seed
+          return reply
+        }
+      }
+      return caller.run(last.method, last.collection_name, run, [statement, earlier])
+    },
+  }
+}
+
+/** Returns null if a generated key is already in use. The next attempt generates another. */
+async function attemptAfter(
+  outer: Call,
+  all: readonly PlannedStatement[],
+  statement: Statement,
+): Promise<Preview | null> {
+  const last = all.at(-1) as PlannedStatement
+  const attempts = new ShardAttempts()
+  const statements: ProgramStatement[] = []
+  for (const { call, collection, plan } of all.slice(0, -1))
+    if (plan.shards.length > 0)
+      statements.push({
+        operations: await attempts.operationsOf(call, collection, plan),
+        expected: NOT_COMPARED,
+      })
+  const preview = planPreview(outer, last, [[], [], false])
+  const { members } = preview.programOf(await attempts.operationsOf(last.call, last.collection, last.plan))
+  const program = programOf('read', 'constraints', statements.concat(members[0]?.statements ?? []))
+  const execution = await runStatements(attempts.all, attempts.link(program))
+  if (execution.conclusion.kind === 'keyTaken') return null
+  const { reply } = preview.conclude(execution, null)
+  if (statement[0] !== 'Query') addWriteFacts(reply, statement, last, execution.conclusion)
+  return reply
+}

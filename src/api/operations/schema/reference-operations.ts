@@ -1,0 +1,146 @@
+/** The library's calls that add and drop references, and the part of `create()` that declares them. */
+
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { type Collection, collectionNamed, DELETE_ACTIONS } from '../../../collections/catalog/collections.ts'
+import {
+  type AddReference,
+  type DeclaredReference,
+  findReference,
+  keyFieldsOf,
+  referencesFrom,
+} from '../../../collections/catalog/references.ts'
+import { fieldNamed, type Schema } from '../../../collections/schema.ts'
+import { showValue } from '../../../collections/values/bad-value.ts'
+import { authorized } from '../../../server/collections/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  describedCollection,
+  type OfCollection,
+} from '../../../server/collections/service/call.ts'
+import { constrain } from '../../../server/collections/service/define-constraints.ts'
+import { addReference, bindReferences } from '../../../server/collections/service/define-references.ts'
+import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
+import { HoldfastError } from '../../holdfast-error.ts'
+import type { Reference } from '../../value-types.ts'
+import type { ServiceClient } from '../service-client.ts'
+
+export type ReferenceOperations = {
+  addReference(name: string, reference: Reference): Promise<void>
+  dropReference(name: string, reference: Reference): Promise<void>
+}
+
+/** Whoever declares an action lets the deleters of the parent write the child, and so needs that privilege too. */
+const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateRows' } as const
+
+export function referenceOperations(caller: ServiceClient): ReferenceOperations {
+  return {
+    addReference: async (name, given) => ensureReferences(caller, name, [parseReference(given)]),
+    async dropReference(name, given) {
+      const declared = parseReference(given)
+      await caller.run('DropIndex', name, async (call, target) => {
+        const child = await describedCollection(call, target)
+        const found = findReference(call.catalog.known, child, changeOf(child.schema, declared))
+        if (found !== undefined) await constrain(call, child, { kind: 'dropReference', id: found.id })
+      })
+    },
+  }
+}
+
+export function parseReference(given: unknown): DeclaredReference {
+  if (!isPlainObject(given))
+    throw invalidArgument("a reference is an object, for example { from: 'postId', table: 'posts' }")
+  checkOptions('a reference', given, ['from', 'table', 'to', 'onDelete'])
+  const { from, table, to, onDelete: action = 'restrict' } = given
+  if (typeof table !== 'string' || table === '')
+    throw invalidArgument(
+      `table of a reference must be the name of the parent table, not ${showValue(table)}`,
+    )
+  const onDelete = DELETE_ACTIONS.find((one) => one === action)
+  if (onDelete === undefined)
+    throw invalidArgument(
+      `onDelete must be one of '${DELETE_ACTIONS.join("', '")}', not ${showValue(action)}`,
+    )
+  return { from: fieldList('from', from), table, to: to === undefined ? to : fieldList('to', to), onDelete }
+}
+
+function fieldList(option: string, given: unknown): string[] {
+  const names: unknown[] = [given].flat()
+  if (
+    names.length > 0 &&
+    new Set(names).size === names.length &&
+    names.every((one) => typeof one === 'string')
+  )
+    return names
+  throw invalidArgument(`${option} of a reference must be a field name, or a list of distinct ones`)
+}
+
+/** Resolves the fields of the child. The state machine resolves those of the parent, which may not exist yet. */
+export function changeOf(schema: Schema, { from, table, to, onDelete }: DeclaredReference): AddReference {
+  const ids = from.map((name) => {
+    const field = fieldNamed(schema, name)
+    if (field === null || field.isDynamic)
+      throw invalidArgument(`a reference has from: '${name}', which is not a field of schema`)
+    return field.id
+  })
+  return { kind: 'addReference', from: ids, table, onDelete, ...(to && { to }) }
+}
+
+/** Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. */
+export async function ensureReferences(
+  caller: ServiceClient,
+  name: string,
+  wanted: readonly DeclaredReference[],
+): Promise<void> {
+  for (const declared of wanted) {
+    const isPresent = await caller.run('DescribeCollection', name, async (call, target) =>
+      hasReference(call, await describedCollection(call, target), declared),
+    )
+    if (isPresent) continue
+    // A reference makes the parent's deletes fail or cascade, and its errors reveal which parents exist.
+    await caller.run(
+      'CreateIndex',
+      declared.table,
+      authorized('Query', async () => {}),
+    )
+    const add: Action<OfCollection, void> = async (call, target) => {
+      requireVersion(call)
+      const child = await describedCollection(call, target)
+      await addReference(call, child, changeOf(child.schema, declared))
+    }
+    await caller.run(
+      'CreateIndex',
+      name,
+      authorized('Query', authorized(ACTION_METHODS[declared.onDelete], add)),
+    )
+  }
+}
+
+/** Binds the references that have waited for a new table, so that its `create()` reports one that cannot hold. */
+export function bindReferencesTo(caller: ServiceClient, { database, name }: Collection): Promise<void> {
+  return caller.run('DescribeCollection', name, async (call) => {
+    const isAwaited = ({ parent }: { readonly parent: object }): boolean =>
+      'name' in parent && parent.name === name
+    for (const child of (await call.catalog.read()).collections)
+      if (child.database === database && referencesFrom(child).some(isAwaited))
+        await bindReferences(call, child)
+  })
+}
+
+function hasReference({ catalog: { known } }: Call, child: Collection, declared: DeclaredReference): boolean {
+  const found = findReference(known, child, changeOf(child.schema, declared))
+  if (found?.isValid !== true || found.onDelete !== declared.onDelete) return false
+  const parent = collectionNamed(known, child.database, declared.table)
+  if (parent === null) return String(found.parent.fields) === String(declared.to)
+  const to = declared.to?.map((name) => fieldNamed(parent.schema, name)?.id) ?? keyFieldsOf(parent)
+  return 'id' in found.parent && String(found.parent.fields) === String(to)
+}
+
+function requireVersion({ clusterVersion }: Call): void {
+  if (clusterVersion() >= FEATURE_VERSIONS.references) return
+  throw new HoldfastError({
+    code: 'unimplemented',
+    message: `references need cluster version ${FEATURE_VERSIONS.references}, but the cluster is at ${clusterVersion()}`,
+    hint: 'Upgrade every node, and release the hold on the cluster version.',
+  })
+}

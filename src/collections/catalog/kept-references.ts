@@ -1,0 +1,111 @@
+/**
+ * Many changes of a table could break a reference: a drop, a release, a rebuild, an expiry rule or a changed field. Instead of a
+ * check in each of them, this module compares the table before and after any change. Pure.
+ */
+
+import { type Refusal, refuse } from './change.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+  fieldWithId,
+  type Reference,
+  type Referrer,
+} from './collections.ts'
+import { constraintsOf } from './constraints.ts'
+import {
+  declaredReference,
+  hasExpiry,
+  isCleared,
+  isLinked,
+  isSameSet,
+  keyFieldsOf,
+  referencesFrom,
+  referrersOf,
+  uniqueOfFields,
+} from './references.ts'
+
+/**
+ * Refuses a change that would break a reference from or to the table. `after` is null if the change drops the table. `catalog`
+ * must contain the table's parents and children.
+ */
+export function refuseBreaking(
+  catalog: Collections,
+  before: Collection,
+  after: Collection | null,
+): Refusal | null {
+  if (!isLinked(before)) return null
+  for (const rule of referencesFrom(before)) {
+    const what = after && (tableChange(before, after, rule.from) ?? childChange(before, after, rule))
+    if (what !== null) return refusal(catalog, before, what, before, rule)
+  }
+  for (const referrer of referrersOf(before)) {
+    // A table takes its references to itself with it.
+    if (after === null && referrer.child === before.id) continue
+    const what = after
+      ? (tableChange(before, after, referrer.to) ?? parentChange(before, after, referrer))
+      : 'be dropped'
+    const child = collectionWithId(catalog, referrer.child)
+    const rule = child && referencesFrom(child).find(({ id }) => id === referrer.id)
+    if (what !== null && child && rule) return refusal(catalog, before, what, child, rule)
+  }
+  return null
+}
+
+/** Refuses an operation that replaces or removes the rows of a parent without a statement, such as a truncation. */
+export function refuseEmptying(catalog: Collections, parent: Collection): Refusal | null {
+  for (const { child: id, id: ruleId } of referrersOf(parent)) {
+    const child = collectionWithId(catalog, id)
+    const rule = child && referencesFrom(child).find((one) => one.id === ruleId)
+    if (child && rule && id !== parent.id) return refusal(catalog, parent, 'be truncated', child, rule)
+  }
+  return null
+}
+
+function tableChange(before: Collection, after: Collection, fields: readonly number[]): string | null {
+  if (after.stagingId !== undefined) return 'be rebuilt or restored in place'
+  if (after.database !== before.database) return 'move to another database'
+  if (before.loaded?.some((id) => !after.loaded?.includes(id))) return 'be released'
+  for (const id of fields) {
+    const [old, field] = [fieldWithId(before, id), fieldWithId(after, id)]
+    if (field === null) return `drop the field '${old?.name}'`
+    // A first default also fills the nulls of the stored rows, which no statement would check.
+    if (old?.backfill === undefined && old?.defaultValue === null && (field.backfill?.value ?? null) !== null)
+      return `fill the nulls of '${field.name}' with a default`
+  }
+  return null
+}
+
+function childChange(before: Collection, after: Collection, { from, onDelete }: Reference): string | null {
+  const isClearedIn = (table: Collection, id: number): boolean => {
+    const field = fieldWithId(table, id)
+    return field !== null && isCleared(field)
+  }
+  const required = from.find((id) => isClearedIn(before, id) && !isClearedIn(after, id))
+  return onDelete === 'setNull' && required !== undefined
+    ? `require the field '${fieldWithId(after, required)?.name}'`
+    : null
+}
+
+function parentChange(before: Collection, after: Collection, { to }: Referrer): string | null {
+  if (hasExpiry(after)) return 'let its rows expire'
+  if (after.partitions.length < before.partitions.length) return 'drop a partition'
+  const isUnique = isSameSet(to, keyFieldsOf(after)) || uniqueOfFields(constraintsOf(after).unique, to)
+  return isUnique ? null : 'drop that unique constraint'
+}
+
+function refusal(
+  catalog: Collections,
+  changed: Collection,
+  what: string,
+  child: Collection,
+  rule: Reference,
+): Refusal {
+  const { from, table } = declaredReference(catalog, child, rule)
+  const fields = from.length === 1 ? `'${from[0]}'` : `['${from.join("', '")}']`
+  return refuse(
+    'invalid',
+    `table '${changed.name}' cannot ${what}, because (${from.join(', ')}) of '${child.name}' refers to '${table}'; ` +
+      `first call db.tables.dropReference('${child.name}', { from: ${fields}, table: '${table}' })`,
+  )
+}

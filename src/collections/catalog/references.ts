@@ -1,0 +1,274 @@
+/**
+ * Adds and drops references, which are Holdfast's foreign keys (docs/internals/design/collections/references.md). Pure. Every
+ * change is idempotent.
+ *
+ * A writer of the child needs the rule to find the parent, and a writer of the parent needs it to find the children. The catalog
+ * therefore stores each rule in both tables, and one change updates both.
+ */
+
+import { acceptsNull, DataType, type Field, fieldNamed, isVector } from '../schema.ts'
+import { hasCompositeKey, idFieldOf, isKeyField, shardKeyOf } from '../sharding.ts'
+import { type Outcome, put, refuse } from './change.ts'
+import {
+  type Collection,
+  type Collections,
+  type Constraints,
+  collectionNamed,
+  collectionWithId,
+  type DeleteAction,
+  fieldWithId,
+  type Reference,
+  type ReferenceChange,
+  type Referrer,
+  type UniqueConstraint,
+} from './collections.ts'
+import { constraintsOf, hasOptions } from './constraints.ts'
+import { expiryFieldOf, lifeSecondsOf } from './row-life.ts'
+
+/** A reference by the names that an application declares. `to` is absent only if the parent does not exist yet. */
+export type DeclaredReference = {
+  readonly from: readonly string[]
+  readonly table: string
+  readonly to?: readonly string[] | undefined
+  readonly onDelete: DeleteAction
+}
+export type AddReference = Extract<ReferenceChange, { readonly kind: 'addReference' }>
+
+const REFERENCES_MAX = 32
+/** A delete may read the shard of every child, and names them all in its log entry. */
+const REFERRERS_MAX = 256
+const UNMATCHABLE: readonly DataType[] = [DataType.json, DataType.array, DataType.bytes, DataType.text]
+
+/** The rules that the collection declares as a child. */
+export function referencesFrom(collection: Pick<Collection, 'constraints'>): readonly Reference[] {
+  return constraintsOf(collection).references ?? []
+}
+
+/** The rules in which the collection is the parent. */
+export function referrersOf(collection: Pick<Collection, 'constraints'>): readonly Referrer[] {
+  return constraintsOf(collection).referrers ?? []
+}
+
+export function isLinked(collection: Collection): boolean {
+  return referencesFrom(collection).length + referrersOf(collection).length > 0
+}
+
+/** The IDs of the collection's parents and children. */
+export function linkedIds(collection: Collection): number[] {
+  const parents = referencesFrom(collection).flatMap(({ parent }) => ('id' in parent ? parent.id : []))
+  return [...parents, ...referrersOf(collection).map(({ child }) => child)]
+}
+
+/** The IDs of the tables whose rows a delete from `parent` can change. */
+export function changedByDelete(catalog: Collections, parent: Collection): number[] {
+  const changed = new Set<number>()
+  const add = (table: Collection | null): void => {
+    for (const { child, onDelete } of table === null ? [] : referrersOf(table))
+      if (onDelete !== 'restrict') changed.add(child)
+  }
+  add(parent)
+  // The set grows as the loop descends.
+  for (const id of changed) add(collectionWithId(catalog, id))
+  return [...changed]
+}
+
+export function declaredReference(
+  catalog: Collections,
+  child: Collection,
+  { from, parent, onDelete }: Reference,
+): DeclaredReference {
+  if ('name' in parent) return { from: namesIn(child, from), table: parent.name, to: parent.fields, onDelete }
+  const table = collectionWithId(catalog, parent.id)
+  return {
+    from: namesIn(child, from),
+    table: table?.name ?? '',
+    to: table === null ? undefined : namesIn(table, parent.fields),
+    onDelete,
+  }
+}
+
+export function namesIn(collection: Collection, fields: readonly number[]): string[] {
+  return fields.map((id) => fieldWithId(collection, id)?.name ?? '')
+}
+
+/** Finds a rule by its fields and the name of its parent, which together identify it. */
+export function findReference(
+  catalog: Collections,
+  child: Collection,
+  { from, table }: Pick<AddReference, 'from' | 'table'>,
+): Reference | undefined {
+  const named = collectionNamed(catalog, child.database, table)
+  return referencesFrom(child).find(
+    ({ from: own, parent }) =>
+      own.join() === from.join() && ('id' in parent ? parent.id === named?.id : parent.name === table),
+  )
+}
+
+export function changeReferences(catalog: Collections, child: Collection, change: ReferenceChange): Outcome {
+  if (change.kind === 'addReference') return addReference(catalog, child, change)
+  const known = referencesFrom(child).find(({ id }) => id === change.id)
+  if (known === undefined || (known.isValid && change.kind !== 'dropReference'))
+    return { collections: catalog }
+  const changed = change.kind === 'validateReference' ? [{ ...known, isValid: true }] : []
+  const references = referencesFrom(child).flatMap((one) => (one === known ? changed : one))
+  const updated = withConstraints(catalog, child.id, () => ({ references }))
+  return { collections: changed.length > 0 ? updated : withoutReferrers(updated, child.id, [known]) }
+}
+
+/** Removes the parents' copies of these rules of a child. */
+export function withoutReferrers(
+  catalog: Collections,
+  child: number,
+  rules: readonly Reference[],
+): Collections {
+  let changed = catalog
+  for (const { id, parent } of rules)
+    if ('id' in parent)
+      changed = withConstraints(changed, parent.id, ({ referrers = [] }) => ({
+        referrers: referrers.filter((one) => one.child !== child || one.id !== id),
+      }))
+  return changed
+}
+
+/** Declares the rule. If it is declared already and waits for its parent, this binds it to the table that now has that name. */
+function addReference(catalog: Collections, child: Collection, change: AddReference): Outcome {
+  const { from, table, to, onDelete } = change
+  const known = findReference(catalog, child, change)
+  const parent = collectionNamed(catalog, child.database, table)
+  const fields = parent && referencedFields(parent, to)
+  const label = `(${namesIn(child, from).join(', ')}) of '${child.name}' cannot refer to '${table}'`
+  if (typeof fields === 'string') return refuse('invalid', `${label}: ${fields}`)
+  const target = parent && fields ? { id: parent.id, fields } : { name: table, ...(to && { fields: to }) }
+  if (known !== undefined) {
+    const isSameKind = 'id' in known.parent === 'id' in target
+    if (known.onDelete !== onDelete || (isSameKind && String(known.parent.fields) !== String(target.fields)))
+      return refuse(
+        'invalid',
+        `${label}: it does so already, with another to or onDelete; call dropReference() first`,
+      )
+    if (isSameKind) return { collections: catalog }
+  }
+  const problem =
+    childProblem(child, change, known === undefined) ??
+    (parent && fields && (parentProblem(parent, table) ?? pairProblem(child, from, parent, fields)))
+  if (problem !== null) return refuse('invalid', `${label}: ${problem}`)
+
+  // While a rule waits for its parent, no write can set `from`, so binding it needs no new check of the rows.
+  const revision = constraintsOf(child).revision + 1
+  const rule = { id: known?.id ?? revision, from, parent: target, onDelete, isValid: known?.isValid ?? false }
+  const references = [...referencesFrom(child).filter((one) => one !== known), rule]
+  const declared = withConstraints(catalog, child.id, () => ({ revision, references }))
+  if (parent === null || fields === null) return { collections: declared }
+  const referrer = { child: child.id, id: rule.id, from, to: fields, onDelete }
+  return {
+    collections: withConstraints(declared, parent.id, (own) => ({
+      revision: own.revision + 1,
+      referrers: [...(own.referrers ?? []), referrer],
+    })),
+  }
+}
+
+/** Resolves `to`. A string is the reason for a refusal. */
+function referencedFields(parent: Collection, to: readonly string[] | undefined): number[] | string {
+  if (to === undefined) return keyFieldsOf(parent)
+  const unknown = to.find((name) => fieldNamed(parent.schema, name) === null)
+  if (unknown !== undefined) return `that table has no field '${unknown}'`
+  const fields = to.map((name) => (fieldNamed(parent.schema, name) as Field).id)
+  return isSameSet(fields, keyFieldsOf(parent)) ||
+    uniqueOfFields(constraintsOf(parent).unique, fields)?.isValid
+    ? fields
+    : `(${to.join(', ')}) is neither its key nor a unique constraint without ignoreCase and where`
+}
+
+/** The fields that identify a row. In a sharded table, the shard key comes first. */
+export function keyFieldsOf({ schema }: Pick<Collection, 'schema'>): number[] {
+  const { id } = idFieldOf(schema)
+  return hasCompositeKey(schema) ? [(shardKeyOf(schema) as Field).id, id] : [id]
+}
+
+/** The constraint without options that has exactly these fields, in any order. */
+export function uniqueOfFields<Rule extends Pick<UniqueConstraint, 'fields' | 'folded' | 'where'>>(
+  unique: readonly Rule[],
+  fields: readonly number[],
+): Rule | undefined {
+  return unique.find((one) => !hasOptions(one) && isSameSet(one.fields, fields))
+}
+
+export function isSameSet(left: readonly number[], right: readonly number[]): boolean {
+  return left.length === right.length && left.every((id) => right.includes(id))
+}
+
+/** Whether `setNull` clears the field. A row keeps its key and its tenant. */
+export function isCleared(field: Field): boolean {
+  return acceptsNull(field) && !isKeyField(field)
+}
+
+export function hasExpiry(collection: Collection): boolean {
+  return expiryFieldOf(collection) !== null || lifeSecondsOf(collection.properties) !== null
+}
+
+function childProblem(child: Collection, { from, onDelete }: AddReference, isNew: boolean): string | null {
+  const fields = from.map((id) => fieldWithId(child, id))
+  if (!fields.every((field) => field !== null)) return 'a field was dropped'
+  if (isNew && referencesFrom(child).length >= REFERENCES_MAX)
+    return `a table has at most ${REFERENCES_MAX} references`
+  const unfit = fields.find(({ type }) => isVector(type) || UNMATCHABLE.includes(type))
+  if (unfit !== undefined) return `declare '${unfit.name}' in schema as a string, number, boolean or date`
+  const generated = fields.find(({ isAutoId }) => isAutoId)
+  if (generated !== undefined)
+    return `the node generates '${generated.name}', so a row cannot choose its parent`
+  if (onDelete === 'setNull' && !fields.some(isCleared))
+    return "onDelete: 'setNull' needs an optional field in from; make one optional, or choose another action"
+  // Such a default comes from a Milvus client, and replaces every null.
+  const refilled = fields.find((one) => isCleared(one) && one.defaultValue !== null && !one.backfill)
+  if (onDelete === 'setNull' && refilled !== undefined)
+    return `onDelete: 'setNull' cannot clear '${refilled.name}', because its default replaces a null`
+  return tableProblem(child)
+}
+
+function parentProblem(parent: Collection, name: string): string | null {
+  if (parent.name !== name) return `an alias can move to another table; use the name '${parent.name}'`
+  if (hasExpiry(parent)) return 'its rows expire, which would leave their children behind'
+  if (referrersOf(parent).length >= REFERRERS_MAX)
+    return `at most ${REFERRERS_MAX} references lead to one table`
+  return tableProblem(parent)
+}
+
+function tableProblem({ name, schema, shardCount, loaded, stagingId, temporary }: Collection): string | null {
+  if ((stagingId ?? temporary) !== undefined) return `'${name}' is being rebuilt or restored`
+  if (shardCount > 1 && shardKeyOf(schema) === null)
+    return `'${name}' has ${shardCount} shards, but no shard key that keeps related rows together`
+  return loaded === null ? `'${name}' is not loaded; call load() first` : null
+}
+
+function pairProblem(
+  child: Collection,
+  from: readonly number[],
+  parent: Collection,
+  to: readonly number[],
+): string | null {
+  const [childKey, parentKey] = [shardKeyOf(child.schema)?.id, shardKeyOf(parent.schema)?.id]
+  if (from.length !== to.length) return `from needs one field for each of (${namesIn(parent, to).join(', ')})`
+  if (
+    (childKey ?? parentKey) !== undefined &&
+    !from.some((id, at) => id === childKey && to[at] === parentKey)
+  )
+    return 'the tables cannot share a transaction; shard both or neither, and pair their shard keys in from and to'
+  for (const [at, id] of from.entries()) {
+    const [own, other] = [fieldWithId(child, id), fieldWithId(parent, to[at] as number)] as [Field, Field]
+    if (own.type !== other.type) return `'${own.name}' and '${other.name}' have different types`
+    if (child === parent && from.join() === to.join()) return 'each row would refer to itself'
+  }
+  return null
+}
+
+function withConstraints(
+  catalog: Collections,
+  id: number,
+  change: (constraints: Constraints) => Partial<Constraints>,
+): Collections {
+  const collection = collectionWithId(catalog, id)
+  if (collection === null) return catalog
+  const constraints = { ...constraintsOf(collection), ...change(constraintsOf(collection)) }
+  return (put(catalog, { ...collection, constraints }) as { readonly collections: Collections }).collections
+}

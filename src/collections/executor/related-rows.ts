@@ -1,0 +1,95 @@
+/**
+ * Finds the parents and children of rows in a draft, and watches what it has found or missed. The insert of a child and the
+ * delete of its parent therefore conflict, whichever commits first.
+ */
+
+import type { UniqueRule } from '../catalog/collections.ts'
+import { isSameSet, keyFieldsOf, uniqueOfFields } from '../catalog/references.ts'
+import type { Field } from '../schema.ts'
+import { compositeKey, hasCompositeKey } from '../sharding.ts'
+import type { Task } from '../task.ts'
+import type { Cell, Key } from '../values/cells.ts'
+import { slotOfField } from '../values/row-block.ts'
+import type { Draft } from './draft.ts'
+import type { RowFilter } from './program.ts'
+import { type RowVersion, versionsOf } from './row-version.ts'
+import { fieldIn, type Table } from './table.ts'
+import { equalToAny, keyRuleOf, PROBE_ROWS, rivalsOf, rowsWithValues } from './unique-rows.ts'
+import { tupleOf } from './unique-values.ts'
+
+/** The values of one row in the fields of a reference. None is null. */
+export type Link = readonly Key[]
+
+/** The distinct values of `rows` in these fields. A row with a null refers to nothing, and nothing refers to it. */
+export function linksOf(table: Table, rows: readonly RowVersion[], ids: readonly number[]): Link[] {
+  const fields = ids.map((id) => fieldIn(table, id))
+  const links = new Map<Cell, Link>()
+  for (const row of rows) {
+    const link = fields.map((field) => row.cell(field) as Key | null)
+    if (link.every((cell) => cell !== null))
+      links.set(link.length === 1 ? (link[0] as Key) : JSON.stringify(link.map(String)), link)
+  }
+  return [...links.values()]
+}
+
+/** Divides links into as many as one index lookup takes. */
+export function* inBatches(links: readonly Link[]): Generator<readonly Link[]> {
+  const size = links[0]?.length === 1 ? PROBE_ROWS.single : PROBE_ROWS.compound
+  for (let from = 0; from < links.length; from += size) yield links.slice(from, from + size)
+}
+
+/** Returns the links for which `parent` has no row. They must be one batch. */
+export function* withoutParent(parent: Draft, to: readonly number[], links: readonly Link[]): Task<Link[]> {
+  const { table } = parent
+  if (isSameSet(to, keyFieldsOf(table))) return yield* withoutKey(parent, to, links)
+  // A concurrent call may have dropped the reference and then the constraint.
+  const rule: UniqueRule = uniqueOfFields(table.unique, to) ?? { fields: to }
+  const probes = probesOf(to, links)
+  const found = new Set((yield* rivalsOf(parent, probes, rule)).map((row) => tupleOf(table, row, rule)))
+  return links.filter((_, at) => !found.has(tupleOf(table, probes[at] as RowVersion, rule)))
+}
+
+function* withoutKey(parent: Draft, to: readonly number[], links: readonly Link[]): Task<Link[]> {
+  const { table, own } = parent
+  const { key, schema } = table
+  const [tenantAt = 0, idAt = 0] = keyFieldsOf(table).map((id) => to.indexOf(id))
+  const keys = hasCompositeKey(schema)
+    ? links.map((link) => [compositeKey(link[idAt] as Key, link[tenantAt] as Key)])
+    : links
+  const probes = probesOf([key.id], keys)
+  const unwritten = probes.filter((row) => !own.latest.has(row.keyIn(table)))
+  const stored =
+    unwritten.length === 0 ? [] : yield* rowsWithValues(parent.store, unwritten, keyRuleOf(table))
+  const found = new Set(stored.map((row) => row.keyIn(table)))
+  const exists = (row: RowVersion): boolean => {
+    const written = own.latest.get(row.keyIn(table))
+    return written === undefined ? found.has(row.keyIn(table)) : parent.isVisible(written)
+  }
+  const hashesOf = (rows: readonly RowVersion[]): number[] =>
+    rows.map((row) => row.hash(table, [key.id]) as number)
+  // An update cannot change a key. A parent that is updated often, such as one with a counter, must not delay its children.
+  parent.reads.add({ fields: [key.id], hashes: hashesOf(stored), isDeletion: true })
+  parent.reads.add({ fields: [key.id], hashes: hashesOf(unwritten.filter((row) => !exists(row))) })
+  return links.filter((_, at) => !exists(probes[at] as RowVersion))
+}
+
+/** Builds the filter that selects the children of one batch of links, and makes the draft conflict with a write of a new one. */
+export function childrenOf(child: Draft, from: readonly number[], links: readonly Link[]): RowFilter {
+  const { table, reads } = child
+  const probes = probesOf(from, links)
+  // A record batch may omit a field with a default, and replicas do not know the value to hash.
+  if (from.some((id) => hasDefault(fieldIn(table, id)))) reads.isIncomplete = true
+  else reads.add({ fields: from, hashes: probes.map((row) => row.hash(table, from) as number) })
+  return equalToAny(table, probes, { fields: from })
+}
+
+function hasDefault({ defaultValue, backfill }: Field): boolean {
+  return (defaultValue ?? backfill?.value ?? null) !== null
+}
+
+/** Rows that have only these values, for the lookups that take rows. */
+function probesOf(fields: readonly number[], links: readonly Link[]): RowVersion[] {
+  const values: Cell[][] = []
+  for (const [at, id] of fields.entries()) values[slotOfField(id)] = links.map((link) => link[at] as Key)
+  return versionsOf({ count: links.length, values })
+}
