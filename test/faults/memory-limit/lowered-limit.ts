@@ -17,7 +17,8 @@ const range = (count: number, first = 0): number[] => Array.from({ length: count
 
 async function writeReleased(rows: Collection, count: number, rowOf: (id: number) => Row): Promise<void> {
   await rows.release()
-  for (let first = 0; first < count; first += 500) await rows.insert(range(500, first).map(rowOf))
+  for (let first = 0; first < count; first += 500)
+    await rows.insert(range(500, first).map(rowOf), { onConflict: 'replace' })
 }
 
 function withVector(dimension: number): (id: number) => Row {

@@ -22,11 +22,12 @@ test('a restore drill checks loaded tables that together exceed its memory limit
     // A released table builds no index, which would take most of the test's time.
     await table.release()
     for (let first = 0; first < ROWS; first += BATCH_ROWS)
-      await table.upsert(
+      await table.insert(
         Array.from({ length: BATCH_ROWS }, (_, at) => ({
           id: first + at,
           vector: new Float32Array(DIMENSION).map((_zero, axis) => ((first + at + 1) * (axis + 1)) % 8_191),
         })),
+        { onConflict: 'replace' },
       )
   }
   for (const name of names) await db.tables.get(name).load()
