@@ -57,7 +57,7 @@ try {
   } else {
     const related = db.tables.relate(
       { users, posts },
-      { posts: { author: { one: 'users', from: 'authorId', onDelete: 'cascade' } } },
+      { posts: { author: { one: 'users', from: 'authorId' } } },
     )
     const caseless = await createUsers('caseless', {
       fields: ['email'],

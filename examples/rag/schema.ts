@@ -36,13 +36,6 @@ export function tablesOf(db: Database) {
   }
   return db.tables.relate(tables, {
     documents: { original: { one: 'originals', from: ['owner', 'id'], to: ['owner', 'id'] } },
-    // Deleting a document deletes its chunks and its original, and neither can be written without its document.
-    chunks: {
-      document: { one: 'documents', from: ['owner', 'name'], to: ['owner', 'name'], onDelete: 'cascade' },
-    },
-    originals: {
-      document: { one: 'documents', from: ['owner', 'id'], to: ['owner', 'id'], onDelete: 'cascade' },
-    },
   })
 }
 
@@ -92,6 +85,16 @@ export function migrationsOf(db: Database): Migration[] {
           })
           await transaction((tx) => tx.keys.delete(key), { name: `delete ${id}`, hashTag: 'rag' })
         }
+      },
+    },
+    {
+      // Deleting a document deletes its chunks and its original, and neither can be written without its document.
+      name: 'rag: tie chunks and originals to their document',
+      async run() {
+        const toDocument = { table: 'rag_documents', onDelete: 'cascade' } as const
+        const byName = ['owner', 'name']
+        await db.tables.addReference('rag_chunks', { ...toDocument, from: byName, to: byName })
+        await db.tables.addReference('rag_originals', { ...toDocument, from: ['owner', 'id'] })
       },
     },
   ]

@@ -27,18 +27,7 @@ type Link<T, K, Target> = {
   readonly from?: FieldAt<T, K> | readonly FieldAt<T, K>[]
   /** The field or fields of the other table that must equal `from`. Default: `id`. */
   readonly to?: FieldAt<T, Target> | readonly FieldAt<T, Target>[]
-} & (
-  | {
-      readonly one: Target
-      readonly many?: never
-      /**
-       * Makes the related handles refuse a row of this table whose parent does not exist. When they delete a parent, `cascade` deletes its
-       * children, `restrict` refuses if it has any, and `setNull` clears their fields `from`.
-       */
-      readonly onDelete?: 'cascade' | 'restrict' | 'setNull'
-    }
-  | { readonly many: Target; readonly one?: never; readonly onDelete?: never }
-)
+} & ({ readonly one: Target; readonly many?: never } | { readonly many: Target; readonly one?: never })
 
 /** The relations of each table, by name. `one` leads to a row or null, and `many` to a list of rows. Both name a key of `T`. */
 export type Relations<T> = {
@@ -63,13 +52,14 @@ type KindsOf<Row, Names, Side> = Names extends readonly unknown[]
   ? { readonly [Index in keyof Names]: KindOf<NonNullable<At<Row, Names[Index]>>, Side> }
   : KindsOf<Row, [Names], Side>
 
-type CheckedLink<T, K, L> =
-  KindsOf<RowAt<T, K>, Option<L, 'from', 'id'>, 'from'> extends KindsOf<
-    RowAt<T, TargetOf<L>>,
-    Option<L, 'to', 'id'>,
-    'to'
-  >
-    ? Record<Exclude<keyof L, 'one' | 'many' | 'from' | 'to' | 'onDelete'>, never>
+type CheckedLink<T, K, L> = 'onDelete' extends keyof L
+  ? 'a relation only reads; declare onDelete in the option references of the child table'
+  : KindsOf<RowAt<T, K>, Option<L, 'from', 'id'>, 'from'> extends KindsOf<
+        RowAt<T, TargetOf<L>>,
+        Option<L, 'to', 'id'>,
+        'to'
+      >
+    ? Record<Exclude<keyof L, 'one' | 'many' | 'from' | 'to'>, never>
     : 'from and to must have the same types'
 
 /** Puts a message in place of each invalid relation, which the compiler then prints. */
@@ -86,14 +76,14 @@ type Checked<T, R> = {
 /** The method of `db.tables` that declares relations. */
 export interface DeclaresRelations {
   /**
-   * Returns handles whose reads can attach related rows with `with`, and test them in `where`. Their writes enforce `onDelete`. Stores nothing, and makes no
+   * Returns handles whose reads can attach related rows with `with`, and test them in `where`. Stores nothing, and makes no
    * call to the node.
    *
    * @example
    * const replies = db.tables.get('replies', { schema: { noteId: 'integer' } })
    * const tables = db.tables.relate({ notes, replies }, { notes: { replies: { many: 'replies', to: 'noteId' } } })
    * const rows = await tables.notes.query({ limit: 20, with: { replies: { limit: 3 } } })
-   * @throws `parameterInvalid` for a handle without a schema, an unknown table or field, or an `onDelete` that cannot hold.
+   * @throws `parameterInvalid` for a handle without a schema, an unknown table or field, or `onDelete`, which belongs in the table's option `references`.
    */
   relate<T extends Readonly<Record<string, { readonly name: string }>>, const R extends Relations<T>>(
     tables: T,

@@ -137,17 +137,13 @@ export class AtomicBuilder implements AtomicOperation {
     )
   }
 
-  /** A commit reads nothing, so it cannot check a parent or find children. */
+  /** A commit reads nothing, so it cannot evaluate a condition on a relation. */
   #add(collection: Named, change: RowChange): this {
     const error = declaredFields(collection).relationTestError?.(
       `${change[0].toLowerCase()}ManyRows`,
       change[2],
     )
     if (error) throw error
-    if (declaredFields(collection).enforcer?.concerns(change))
-      throw invalidArgument(
-        `an atomic commit cannot enforce the relations of '${nameOf(collection)}' that have onDelete; use db.transaction()`,
-      )
     this.#changes.push(change)
     return this
   }

@@ -38,14 +38,14 @@ export function integrityTables(db: Database) {
     },
     {
       posts: {
-        author: { one: 'users', from: 'authorId', onDelete: 'cascade' },
-        editor: { one: 'users', from: 'editorId', onDelete: 'setNull' },
+        author: { one: 'users', from: 'authorId' },
+        editor: { one: 'users', from: 'editorId' },
       },
       comments: {
-        post: { one: 'posts', from: 'postId', onDelete: 'cascade' },
-        parent: { one: 'comments', from: 'parentId', onDelete: 'cascade' },
+        post: { one: 'posts', from: 'postId' },
+        parent: { one: 'comments', from: 'parentId' },
       },
-      invoices: { user: { one: 'users', from: 'userId', onDelete: 'restrict' } },
+      invoices: { user: { one: 'users', from: 'userId' } },
     },
   )
 }

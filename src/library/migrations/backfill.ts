@@ -310,7 +310,6 @@ class Backfill {
       // A catch-up has no position, so it could apply such a result again.
       if (staysSelected && this.#key === null) continue
       keepsSelection ||= staysSelected && fields.length > 0
-      refuseReferences(handle, fields)
       changed.push(after)
     }
     await this.#recordBatch(changed, keepsSelection)
@@ -383,15 +382,6 @@ function withChanges(stored: Row, decoded: Row, result: unknown, request: Reques
     if (value !== undefined) row[name] = keepPrecision(value, stored[name])
   }
   return row
-}
-
-/** A backfill writes whole rows through a handle without a schema, which enforces no relation. */
-function refuseReferences(handle: Request['handle'], fields: readonly string[]): void {
-  const changes = Object.fromEntries(fields.map((field) => [field, null]))
-  if (declaredFields(handle).enforcer?.concerns(['Update', handle.name, [], [], { changes }]))
-    throw invalidArgument(
-      `a backfill cannot enforce the relations of '${handle.name}' that have onDelete; pass the original handle, and check for orphans afterwards`,
-    )
 }
 
 /** Whether a smaller batch may succeed where this one has failed. */

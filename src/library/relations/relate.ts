@@ -18,10 +18,8 @@ import type { Callbacks } from '../transactions/outside-writes.ts'
 import type { Transport } from '../transport.ts'
 import { Matcher, type Source } from './matcher.ts'
 import { relationTestError, withPlainConditions } from './plain-conditions.ts'
-import { linkReferences } from './references.ts'
 import type { RelatedCalls } from './related-calls.ts'
 import { type Runner, withRelatedReads } from './related-reads.ts'
-import { enforcerOf, relatedWrites, type WriteContext } from './related-writes.ts'
 import { linkTables, type Table } from './relation-graph.ts'
 import { readShardKey, Tenants } from './tenants.ts'
 
@@ -91,19 +89,17 @@ export function createRelate(
 
   return (handles, relations) => {
     const tables = linkTables(transport, handles, relations)
-    linkReferences([...tables.values()])
-    const context = { transport, transact, calls }
     return Object.fromEntries(
       Array.from(tables, ([key, table]) => [
         key,
-        relatedHandle(context, table, { run: runAlone, outsideCallback }, runnerIn),
+        relatedHandle(calls, table, { run: runAlone, outsideCallback }, runnerIn),
       ]),
     ) as never
   }
 }
 
 function relatedHandle(
-  context: WriteContext,
+  calls: RelatedCalls,
   table: Table,
   { run, outsideCallback }: Pick<Runner, 'run'> & { readonly outsideCallback: Callbacks['outside'] },
   runnerIn: (scope: ReadScope) => Runner,
@@ -111,16 +107,13 @@ function relatedHandle(
   const { handle, declaration } = table
   const observe: Runner['observe'] = (method, call) => {
     const tracked = (): Promise<unknown> =>
-      trace(`collection.${method}`, handle.name, () => context.calls.track(call))
+      trace(`collection.${method}`, handle.name, () => calls.track(call))
     // A transaction's callback may search, so it may also read the related rows of the hits.
     return /search$/i.test(method) ? outsideCallback(tracked) : tracked()
   }
   const alone = withRelatedReads(table, handle, { run, observe })
-  const enforcer = enforcerOf(context.transport, table)
-  if (enforcer !== undefined) Object.assign(alone, relatedWrites(context, table, enforcer))
   return withDeclaration(withPlainConditions(table, alone), {
     ...declaration,
-    enforcer,
     withRelations: (inTransaction, scope) =>
       withPlainConditions(table, withRelatedReads(table, inTransaction, runnerIn(scope))),
     relationTestError: (method, condition) => relationTestError(table, method, condition),

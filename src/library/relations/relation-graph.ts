@@ -20,9 +20,6 @@ export type Table = {
    */
   readonly reader: Collection
   readonly relations: Map<string, Relation>
-  /** The relations with `onDelete` that lead from this table to its parents, and those that lead to it from its children. */
-  readonly parents: Reference[]
-  readonly children: Reference[]
   /** The stored shard key, or `id`, as of the latest lookup. It may be outdated, so no join relies on it. */
   lastShardKey?: string
 }
@@ -41,12 +38,7 @@ export type Relation = {
   readonly covered: readonly Where[]
   /** The shard key of the referenced table, if the relation cannot join by it; see tenants.ts. */
   readonly missingShardKey?: string
-  /** As declared. references.ts validates it. */
-  readonly onDelete?: unknown
 }
-
-/** A relation with a valid `onDelete`. Its `source` has the children, and its `target` the parents. */
-export type Reference = Relation & { readonly onDelete: 'cascade' | 'restrict' | 'setNull' }
 
 const RESERVED_NAMES = ['and', 'or', 'not', '_count', '__proto__']
 /** The field types that can be keys. Types of one kind compare with each other. */
@@ -75,20 +67,14 @@ export function linkTables(
       throw invalidArgument(`'${key}' has relations already; pass the original handle to relate()`)
     const lenient = { ...declaration, strictFields: null }
     const reader = withDeclaration(createCollection(transport, (handle as Collection).name, lenient), lenient)
-    tables.set(key, {
-      handle: handle as Collection,
-      declaration,
-      reader,
-      relations: new Map(),
-      parents: [],
-      children: [],
-    })
+    tables.set(key, { handle: handle as Collection, declaration, reader, relations: new Map() })
   }
   const tableAt = (key: unknown, what: string): Table => {
     const table = tables.get(key as string)
     if (table !== undefined) return table
     throw invalidArgument(`${what} must be the key of a table: ${[...tables.keys()].join(', ')}`)
   }
+  const enforced: [Relation, string][] = []
   for (const [key, declared] of entriesOf(relations, 'the second argument of relate()')) {
     const table = tableAt(key, `'${key}'`)
     for (const [name, options] of entriesOf(declared, `the relations of '${key}'`)) {
@@ -107,13 +93,36 @@ export function linkTables(
         from: [from].flat(),
         to: [to].flat(),
         covered: one === undefined ? [] : coveringTests(target.declaration.unique, [to].flat()),
-        onDelete,
       }
       checkRelation(relation)
       table.relations.set(name, relation)
+      if (onDelete !== undefined) enforced.push([relation, onDelete])
     }
   }
+  if (enforced.length > 0) throw onDeleteError(enforced)
   return tables
+}
+
+/** Prints, for each child table, the option `references` that has the meaning of the relations' `onDelete`. */
+function onDeleteError(enforced: readonly (readonly [Relation, string])[]): Error {
+  const show = (names: readonly string[]): string =>
+    names.length === 1 ? `'${names[0]}'` : `['${names.join("', '")}']`
+  const rules = enforced.map(([relation, onDelete]) => {
+    const [parent, to] = referencedBy(relation)
+    const [child, from] = relation.isMany ? [relation.target, relation.to] : [relation.source, relation.from]
+    const key = String(to) === 'id' ? '' : `, to: ${show(to)}`
+    return {
+      child: child.handle.name,
+      text: `{ from: ${show(from)}, table: '${parent.handle.name}'${key}, onDelete: '${onDelete}' }`,
+    }
+  })
+  const lines = Array.from(
+    Map.groupBy(rules, ({ child }) => child),
+    ([child, own]) => `\n  '${child}': references: [${[...new Set(own.map(({ text }) => text))].join(', ')}]`,
+  )
+  return invalidArgument(
+    `a relation only reads, and takes no onDelete; remove it, and declare the rules in the options of db.tables.create(), so that the node enforces them for every writer:${lines.join('')}`,
+  )
 }
 
 export function entriesOf(value: unknown, what: string): [string, unknown][] {

@@ -1,10 +1,7 @@
 /** What the options of a typed collection handle declare about its rows. */
 
-import type { Transaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../../api/field-types.ts'
-import type { Statement } from '../../api/operations/transaction-statements.ts'
-import type { RowChange } from '../../api/operations/write-operations.ts'
 import { FieldRules, type HandleOptions, hasRules } from '../field-rules.ts'
 import type { Transport } from '../transport.ts'
 import type { SchemaFollower } from './schema-follower.ts'
@@ -18,7 +15,6 @@ export type Declaration = {
   readonly hasAutoId?: boolean
   readonly shardBy?: string | undefined
   readonly unique?: readonly DeclaredUnique[] | undefined
-  readonly expiryField?: string | undefined
   /** The only fields that the handle reads and writes, including `id`, `vector` and `text`. Null for a handle without a schema. */
   readonly strictFields: readonly string[] | null
   /** Null unless the handle generates or validates a field. */
@@ -26,26 +22,8 @@ export type Declaration = {
   readonly follower?: SchemaFollower
   /** Set by `relate()`. Adds the handle's relations to its table in a transaction. */
   readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
-  /** Set by `relate()` if the table is the child or the parent of a relation with `onDelete`. */
-  readonly enforcer?: Enforcer | undefined
   /** Set by `relate()`. Returns the error for a condition that tests a relation, or null. */
   readonly relationTestError?: (method: string, condition: unknown) => Error | null
-}
-
-export type RunStatement = (statement: Statement) => Promise<unknown>
-
-/** Keeps the references of one table valid. */
-export type Enforcer = {
-  /** Whether the change could break a reference, and must therefore go through `run`. */
-  readonly concerns: (change: RowChange) => boolean
-  /** Runs the change with its checks and actions, as statements of one transaction. Resolves with the result of the change. */
-  readonly run: (change: RowChange, run: RunStatement) => Promise<unknown>
-}
-
-/** Names the private method of `tx` through which a related handle runs a change that it has already converted. */
-export const ENFORCE: unique symbol = Symbol('enforce')
-export type Enforcing = Transaction & {
-  readonly [ENFORCE]: (enforcer: Enforcer, change: RowChange) => Promise<unknown>
 }
 
 /** Lets a call that consists of several reads run inside a transaction. */
@@ -75,7 +53,6 @@ export function declarationOf(options: HandleOptions | undefined): Declaration {
     names,
     hasAutoId: options.id === 'auto',
     shardBy: options.shardBy,
-    expiryField: options.expiryField ?? undefined,
     unique: declaredUnique(options, fields),
     strictFields: names,
     rules,

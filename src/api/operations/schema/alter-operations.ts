@@ -5,7 +5,7 @@
 
 import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import { nearFields } from '../../../collections/filter/filter-error.ts'
 import { checkFieldName } from '../../../collections/request/schema-rules.ts'
 import {
@@ -55,8 +55,6 @@ export type FieldHistory = {
   readonly shardBy?: string | undefined
   /** The current names. */
   readonly fields?: readonly string[]
-  /** Whether rows expire, by a field or by their age. */
-  readonly expires?: true
 }
 
 export type AlterOperations = Omit<
@@ -111,7 +109,7 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         ),
       ),
     async fieldHistory(name) {
-      const { schema, properties, createdMs, partitions, hasPartitionKey } = await caller.describe(name)
+      const { schema, createdMs, partitions, hasPartitionKey } = await caller.describe(name)
       // The caller may have read its rows just before a field was dropped.
       const dropped = (schema.dropped ?? []).filter((field) =>
         namesOf(field).every((one) => isDropped(schema, one)),
@@ -121,9 +119,6 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
         createdMs,
         fields: schema.fields.map((field) => field.name),
         shardBy: shardKeyOf(schema)?.name,
-        ...((expiryFieldOf({ schema, properties }) ?? lifeSecondsOf(properties)) !== null && {
-          expires: true,
-        }),
         hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
         renamed: fields.map(namesOf).filter(({ length }) => length > 1),
         relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
