@@ -12,11 +12,13 @@ import {
 import type { Action, Call, OfCollection } from '../../server/collections/service/call.ts'
 import { programOf } from '../../server/collections/statements/row-plan.ts'
 import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
+import type { RowKey } from '../api.ts'
 import { planPreview } from './preview-plan.ts'
 import { addWriteFacts, type Preview } from './previews.ts'
 import type { ServiceClient } from './service-client.ts'
 import { checkStatements, requestsOf, type Statements } from './transaction-operations.ts'
 import { type Drawn, type Statement, statementRequest } from './transaction-statements.ts'
+import type { RowChange } from './write-operations.ts'
 
 export type ReplayOperations = {
   /** Previews `statement` after the writes `earlier`, which have the form that a commit sends. */
@@ -32,7 +34,7 @@ export function replayOperations(caller: ServiceClient): ReplayOperations {
       checkStatements(earlier)
       const drawn: Drawn = {}
       const last = statementRequest(caller, statement, drawn, { kind: 'transaction' })
-      const requests = [...requestsOf(caller, earlier, 0, false), last]
+      const requests = [...requestsOf(caller, joinDeletes(earlier), 0, false), last]
       const run: Action<OfCollection, Preview> = async (call) => {
         for (;;) {
           const resolved = await resolveStatements(call, requests, null)
@@ -45,6 +47,26 @@ export function replayOperations(caller: ServiceClient): ReplayOperations {
       return caller.run(last.method, last.collection_name, run, [statement, earlier])
     },
   }
+}
+
+/** A loop of deletes by ID repeats all the earlier ones for each later statement. As one statement, they cost far less. */
+function joinDeletes(earlier: Statements): Statements {
+  const joined: Statements[number][] = []
+  let run: { readonly name: string; readonly ids: unknown[] } | undefined
+  for (const one of earlier) {
+    const [method, name, ids, , options] = Array.isArray(one[0]) ? (one[0] as RowChange) : []
+    if (method !== 'Delete' || !Array.isArray(ids) || options?.limit !== undefined) {
+      run = undefined
+      joined.push(one)
+      continue
+    }
+    if (run?.name !== name) {
+      run = { name, ids: [] }
+      joined.push([['Delete', name, run.ids as RowKey[]], { digest: '' }])
+    }
+    for (const id of ids) run.ids.push(id)
+  }
+  return joined
 }
 
 /** Returns null if a generated key is already in use. The next attempt generates another. */

@@ -96,30 +96,30 @@ export class ShardWriter {
     { shard, batches, guards, linked }: ShardWrite,
     more?: Partial<WriteGuards>,
   ): Promise<GuardedOutcome> {
-    const write = { shard, batches, guards: Object.assign({}, guards, more) }
-    return linked?.length ? this.#sendLinked(write, linked, more) : this.#batcher.propose(write)
+    const withMore = (own: WriteGuards): WriteGuards => Object.assign({}, own, more)
+    return this.#batcher.propose({
+      shard,
+      batches,
+      guards: withMore(guards),
+      linked: linked?.map((one) => ({ ...one, guards: withMore(one.guards) })),
+    })
   }
 
   /** Sends a write with those of its related shards as one atomic commit. Returns the outcome in its own shard. */
-  async #sendLinked(
-    write: ShardWrite,
-    linked: readonly ShardWrite[],
-    more: Partial<WriteGuards> = {},
-  ): Promise<GuardedOutcome> {
+  async #sendLinked(write: ShardWrite, linked: readonly ShardWrite[]): Promise<GuardedOutcome> {
     const { router } = this.#sources
     const { shard, guards } = write
     // Only the first shard has the receipt. It must refuse a retry, because the others would apply the cascade again.
     const mustBeNew = guards.request !== undefined && linked.some(({ batches }) => batches.length > 0)
     const shards = [
       guardedStep(write, mustBeNew ? { mustBeNew } : {}),
-      ...linked.map((one) => guardedStep(one, more)),
+      ...linked.map((one) => guardedStep(one, {})),
     ]
     if (bytesOfCommand([], shards) > TRANSACTION_BYTES_MAX)
       throw new RequestError(
         'parameterTooLarge',
         `the write and the rows that its references change exceed ${TRANSACTION_BYTES_MAX} bytes, so it changed nothing; split it, or delete or update the children first`,
       )
-    this.flushBefore([write, ...linked])
     const outcome = await sendCommit(router, { checks: [], commands: [], shards, tag: null })
     if (outcome.kind === 'committed') return parseGuardedOutcome(outcome.shardReplies[0] as ByteString)
     if (outcome.kind === 'split') throw storageError('crossGroup')
@@ -141,6 +141,7 @@ export class ShardWriter {
   }
 
   async #send(write: ShardWrite): Promise<GuardedOutcome> {
+    if (write.linked?.length) return this.#sendLinked(write, write.linked)
     const { router } = this.#sources
     return parseGuardedOutcome(await router.ask(write.shard, guardedStep(write, {}).args, true))
   }

@@ -34,6 +34,19 @@ async function propose(writes: ShardWrite[], replies: GuardedOutcome[] = []) {
   return { outcomes: await Promise.all(writes.map((one) => batcher.propose(one))), sent }
 }
 
+test('children of one parent table share a write, which checks all their parents', async () => {
+  const child = (key: number, batches: ShardWrite['batches'] = []): ShardWrite => ({
+    ...write(key),
+    linked: [{ shard: 'parents', batches, guards: { keyField: KEY, ...reading(10 * key) } }],
+  })
+  const { sent } = await propose([child(1), child(2), child(3, write(30).batches)])
+  const hashes = [10, 20, 30].flatMap((key) => hashesOf(rowOf(key), [KEY]))
+  assert.deepEqual(
+    sent.map(({ linked }) => linked?.map(({ guards }) => guards.watches)),
+    [[[{ fields: [KEY], hashes: hashes.slice(0, 2) }]], [[{ fields: [KEY], hashes: hashes.slice(2) }]]],
+  )
+})
+
 test('a joined write has the watches and the receipt of each member', async () => {
   const { outcomes, sent } = await propose([
     write(1, { ...reading(8), ...tagged('a', 3), note: 'x' }),

@@ -44,6 +44,7 @@ const JOINABLE_GUARDS: ReadonlySet<string> = new Set<keyof WriteGuards>([
   'unchangedSince',
   'watches',
   'constraintRevision',
+  'enforcesRevision',
   'givenKeys',
   'generatedKeys',
   'request',
@@ -62,14 +63,15 @@ export class WriteBatcher {
   }
 
   propose(write: ShardWrite): Promise<GuardedOutcome> {
-    const { shard, batches, guards } = write
+    const { shard, batches, guards, linked = [] } = write
     const only = batches.length === 1 ? joinable(batches[0]) : undefined
     const names = Object.keys(guards)
     if (
       only?.kind !== 'rows' ||
       rowsBytes(only.rows) > JOINED_BYTES_MAX ||
       guards.watches === 'all' ||
-      !names.every((name) => JOINABLE_GUARDS.has(name))
+      !names.every((name) => JOINABLE_GUARDS.has(name)) ||
+      !linked.every(onlyChecksParents)
     ) {
       this.flush(shard)
       return this.#send(write)
@@ -82,6 +84,7 @@ export class WriteBatcher {
       guards.constraintRevision,
       ...names,
       ...rows.columns.keys(),
+      ...linked.flatMap((one) => [one.shard, one.guards.unchangedSince, one.guards.constraintRevision]),
     ].join()
     let batch = this.#open.get(shard)
     if (batch?.shape !== shape || !canAdd(batch, guards, rows)) {
@@ -107,6 +110,10 @@ export class WriteBatcher {
             shard,
             batches: [{ kind: 'rows', partition, rows: joinRows(rows) }],
             guards: joinGuards(members.map(({ write }) => write.guards)),
+            linked: members[0]?.write.linked?.map((first, at) => ({
+              ...first,
+              guards: joinGuards(members.map(({ write }) => (write.linked?.[at] as ShardWrite).guards)),
+            })),
           })
     for (const { write, resolve } of members)
       resolve(joined?.then((outcome) => this.#outcomeOf(write, outcome)) ?? this.#send(write))
@@ -117,6 +124,11 @@ export class WriteBatcher {
     const { request, note = '' } = write.guards
     return { kind: 'applied', time: joined.time, result: request?.result ?? 0, note }
   }
+}
+
+/** Such a linked write changes nothing, so the members cannot affect each other through it. */
+function onlyChecksParents({ batches, guards }: ShardWrite): boolean {
+  return batches.length === 0 && Array.isArray(guards.watches) && guards.narrowed === undefined
 }
 
 /** The shard does not compare the members with each other, so this makes the checks that it would make between separate writes. */
@@ -146,10 +158,12 @@ function joinGuards(all: readonly WriteGuards[]): WriteGuards {
 }
 
 function joinWatches(watches: readonly Watch[]): Watch[] {
-  return [...Map.groupBy(watches, ({ fields }) => fields.join()).values()].map((same) => ({
-    fields: (same[0] as Watch).fields,
-    hashes: same.flatMap(({ hashes }) => hashes),
-  }))
+  return [...Map.groupBy(watches, ({ fields, isDeletion }) => `${fields} ${isDeletion}`).values()].map(
+    (same) => ({
+      ...(same[0] as Watch),
+      hashes: same.flatMap(({ hashes }) => hashes),
+    }),
+  )
 }
 
 function watchesOf({ watches = [] }: WriteGuards): readonly Watch[] {
