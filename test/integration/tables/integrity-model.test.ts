@@ -1,48 +1,33 @@
 /**
- * Runs random writes on random schemas with unique constraints and `onDelete`, and on SQLite with foreign keys, partial indexes
- * and expression indexes. Each call must have the same result or the same refusal, and leave the same rows. In between,
- * constraints come and go, a field is renamed, and tables are rebuilt and restored.
+ * Runs random writes on random schemas with unique constraints and references, and on SQLite with deferred foreign keys, partial
+ * indexes and expression indexes. Each commit must have the same results or the same refusal, and leave the same rows, whichever
+ * writer sends it (integrity-writers.ts). In between, constraints and references come and go, fields and tables are renamed, and
+ * tables are rebuilt and restored.
  *
  *   SEED=7 SEEDS=20 STEPS=500 node --test test/integration/tables/integrity-model.test.ts
  */
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
-import { type Collection, type Database, increment, open, type Row } from '../../../src/index.ts'
+import { type Collection, type Database, open, type Reference, type Row } from '../../../src/index.ts'
+import { migrateAlone } from '../api/migrate-alone.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
+import { connectMilvus } from '../milvus-client.ts'
+import { type Constraint, type Link, Oracle, type Outcome, predicateOf, TABLES } from './integrity-oracle.ts'
+import { type Call, EMAILS, Statements } from './integrity-statements.ts'
 import {
-  type Constraint,
-  keysOf,
-  type Link,
-  Oracle,
-  type Outcome,
-  predicateOf,
-  type Sql,
-  TABLES,
-} from './integrity-oracle.ts'
+  addressOf,
+  type Clients,
+  outcomeOf,
+  type Writer,
+  type WriterName,
+  writersOf,
+} from './integrity-writers.ts'
 
 const FIRST_SEED = Number(process.env['SEED'] ?? 1)
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
-const STEPS = Number(process.env['STEPS'] ?? 300)
-const IDS = [1, 2, 3, 4, 5, 6, 7, 8]
-/** The index truncates the two long values to one key. U+212A is the Kelvin sign, which folds to `k`. */
-const EMAILS = [
-  'a',
-  'A',
-  'ab',
-  'aB',
-  'é',
-  'É',
-  'σ',
-  'ς',
-  'Σ',
-  'k',
-  '\u212a',
-  '',
-  'z',
-  `${'x'.repeat(300)}a`,
-  `${'X'.repeat(300)}b`,
-]
+const STEPS = Number(process.env['STEPS'] ?? 240)
 const SCHEMA = {
   tenant: 'string',
   email: 'string?',
@@ -52,13 +37,15 @@ const SCHEMA = {
   left: 'integer?',
   right: 'integer?',
 } as const
-const COLUMNS = ['id', 'email', 'state', 'gone', 'code', 'left', 'right']
+/** The writers that know the former name of a renamed field. */
+const HANDLE_WRITERS: readonly WriterName[] = ['handle', 'handle', 'transaction', 'commit']
+const FAST_WRITERS: readonly WriterName[] = [...HANDLE_WRITERS, 'name', 'transactionByName', 'milvus', 'rest']
 
-type Writer = Pick<Collection, 'insert' | 'upsert' | 'update' | 'updateMany' | 'delete' | 'deleteMany'>
-/** One call in both dialects. A call with rows has a variant for each prefix of them, and the whole call is the last. */
-type Write = {
-  readonly table: string
-  readonly variants: readonly { readonly sql: Sql; readonly call: (rows: Writer) => Promise<unknown> }[]
+/** A commit that SQLite has run. It may have more than one valid outcome. */
+type Commit = {
+  readonly calls: readonly Call[]
+  readonly tenant: string
+  readonly expected: readonly Outcome[]
 }
 
 function drawConstraint(random: SimRandom): Constraint {
@@ -73,34 +60,36 @@ function drawConstraint(random: SimRandom): Constraint {
   return { fields, where, ignoreCase: fields.includes('email') && random.chance(0.7) }
 }
 
+function drawLink(random: SimRandom, child: string, from: string): Link {
+  const onDelete = random.pick(['cascade', 'cascade', 'restrict', 'setNull'] as const)
+  return { child, from, parent: random.pick(TABLES), to: random.pick(['id', 'id', 'code']), onDelete }
+}
+
 class Model {
   readonly outcomes = new Map<string, number>()
   readonly #db: Database
   readonly #random: SimRandom
   readonly #isSharded: boolean
   readonly #tenants: readonly string[]
-  readonly #links: readonly Link[]
   readonly #oracle: Oracle
-  #tables: Record<string, Collection> = {}
+  readonly #writers: Readonly<Record<WriterName, Writer>>
+  readonly #handles = new Map<string, Collection>()
   #snapshots = 0
 
-  constructor(db: Database, seed: number) {
+  constructor(clients: Omit<Clients, 'isSharded' | 'handleOf'>, seed: number) {
     const random = createSimRandom(seed)
-    this.#db = db
+    this.#db = clients.db
     this.#random = random
     this.#isSharded = seed % 2 === 0
     // Two spellings of a shard key are two tenants.
     this.#tenants = this.#isSharded ? ['acme', 'ACME'] : ['acme']
-    this.#links = TABLES.flatMap((child) =>
-      ['left', 'right'].map((from) => ({
-        child,
-        from,
-        parent: random.pick(TABLES),
-        to: random.pick(['id', 'id', 'code']),
-        onDelete: random.pick(['cascade', 'cascade', 'restrict', 'setNull'] as const),
-      })),
-    )
-    this.#oracle = new Oracle(this.#tenants, this.#links)
+    const links = TABLES.flatMap((child) => ['left', 'right'].map((from) => drawLink(random, child, from)))
+    this.#oracle = new Oracle(this.#tenants, links)
+    this.#writers = writersOf({
+      ...clients,
+      isSharded: this.#isSharded,
+      handleOf: (table) => this.#handle(table),
+    })
   }
 
   get #options() {
@@ -115,6 +104,16 @@ class Model {
     return this.#isSharded ? ['tenant', ...fields] : [...fields]
   }
 
+  #referenceOf({ from, parent, to, onDelete }: Link): Reference {
+    return {
+      from: this.#withTenant([from]),
+      table: parent,
+      onDelete,
+      ...(to !== 'id' && { to: this.#withTenant([to]) }),
+    }
+  }
+
+  /** Creates each table in one call, so a child may precede its parent. */
   async create(): Promise<void> {
     for (const table of TABLES) {
       const constraint = drawConstraint(this.#random)
@@ -123,209 +122,137 @@ class Model {
         this.#withTenant(['code']),
         { ...constraint, fields: this.#withTenant(constraint.fields) },
       ]
-      await this.#db.tables.create(table, { ...this.#options, unique })
+      const references = this.#oracle.links
+        .filter(({ child }) => child === table)
+        .map((one) => this.#referenceOf(one))
+      await this.#db.tables.create(table, { ...this.#options, unique, references } as never)
+      this.#renewHandle(table)
     }
-    this.#relate()
   }
 
-  #relate(): void {
-    const handles = TABLES.map((table) => {
-      const unique = this.#oracle
-        .constraintsOf(table)
-        .map((one) => ({ ...one, fields: this.#withTenant(one.fields) }))
-      return [table, this.#db.tables.get(table, { ...this.#options, unique })]
-    })
-    const relations: Record<string, Row> = Object.fromEntries(TABLES.map((table) => [table, {}]))
-    for (const { child, from, parent, to, onDelete } of this.#links)
-      (relations[child] as Row)[`${from}Row`] = {
-        one: parent,
-        from: this.#withTenant([from]),
-        to: this.#withTenant([to]),
-        onDelete,
-      }
-    this.#tables = this.#db.tables.relate(Object.fromEntries(handles), relations as never) as never
+  #renewHandle(table: string): void {
+    const unique = this.#oracle
+      .constraintsOf(table)
+      .map((one) => ({ ...one, fields: this.#withTenant(one.fields) }))
+    this.#handles.set(table, this.#db.tables.get(table, { ...this.#options, unique }) as never)
   }
 
   #handle(table: string): Collection {
-    return this.#tables[table] as Collection
+    return this.#handles.get(table) as Collection
   }
 
-  #drawValue(field: string): string | number | null {
-    const random = this.#random
-    if (field === 'state') return random.pick(['new', 'old', 'OLD'])
-    if (field === 'email') return random.chance(0.1) ? null : random.pick(EMAILS)
-    if (field === 'gone') return random.pick([null, null, 1, 2])
-    return random.chance(field === 'code' ? 0.3 : 0.55) ? null : random.pick(IDS)
-  }
-
-  #drawPut(table: string, tenant: string): Write {
-    const random = this.#random
-    const constraints = this.#oracle.constraintsOf(table)
-    const by = constraints.find((one) =>
-      constraints.every((other) => other === one || other.fields.join() !== one.fields.join()),
-    )
-    const kind = random.pick(['insert', 'error', 'ignore', 'upsert', 'byKey', 'by', 'byWithUpdate'])
-    const rule = kind === 'by' || kind === 'byWithUpdate' ? by : undefined
-    const given = COLUMNS.filter(
-      (field) => field === 'id' || rule?.fields.includes(field) || random.chance(0.85),
-    )
-    const ids = [...new Set(Array.from({ length: random.pick([1, 1, 2, 4]) }, () => random.pick(IDS)))]
-    const rows = ids.map((id) => {
-      const row: Row = Object.fromEntries(given.map((field) => [field, this.#drawValue(field)]))
-      for (const field of rule?.fields ?? []) while (row[field] === null) row[field] = this.#drawValue(field)
-      return { ...row, id, tenant } as Row
-    })
-    const field = random.pick(['gone', 'state', 'left', 'code'].filter((one) => !rule?.fields.includes(one)))
-    const update = { [field]: this.#drawValue(field) }
-    const target = rule ? `(${keysOf(rule)}) ${predicateOf(rule)}` : '(id)'
-    const assign = (fields: readonly string[]): string =>
-      `ON CONFLICT ${target} DO UPDATE SET ${fields.map((one) => `"${one}" = excluded."${one}"`).join() || 'gone = gone'}`
-    const byFields = this.#withTenant(rule?.fields ?? ['id'])
-    const [clause, method, options] = ({
-      insert: [assign(COLUMNS.slice(1)), 'insert', { onConflict: 'replace' }],
-      upsert: [assign(given.slice(1)), 'upsert', {}],
-      error: ['', 'insert', {}],
-      ignore: ['ON CONFLICT DO NOTHING', 'insert', { onConflict: 'ignore' }],
-      byWithUpdate: [
-        `ON CONFLICT ${target} DO UPDATE SET "${field}" = ?`,
-        'upsert',
-        { by: byFields, update },
-      ],
-    }[kind] ?? [assign(given.slice(1)), 'upsert', { by: byFields }]) as [string, 'insert', Row]
-    const returning = random.pick([undefined, undefined, true, ['email']])
-    const variants = rows.map((_, last) => {
-      const some = rows.slice(0, last + 1)
-      const tuples = some.map(() => `(${given.map(() => '?').join()})`).join()
-      const text = `INSERT INTO ${table} (${given.map((one) => `"${one}"`).join()}) VALUES ${tuples} ${clause} RETURNING id`
-      const values = [
-        ...some.flatMap((row) => given.map((one) => row[one])),
-        ...('update' in options ? [update[field]] : []),
-      ]
-      const call = async (handle: Writer): Promise<unknown> =>
-        this.#idsIn(
-          await handle[method](some, { ...options, ...(returning && { returning }) } as never),
-          returning,
-        )
-      return { sql: { text, values }, call }
-    })
-    return { table, variants }
-  }
-
-  /** Also checks that the result has the requested fields, and none of those that the handle has read for its checks. */
-  #idsIn(result: unknown, returning: unknown): unknown {
-    if (returning === undefined) return result
-    const fields = returning === true ? ['tenant', ...COLUMNS] : this.#withTenant(['id', 'email'])
-    for (const row of result as Row[]) assert.deepEqual(Object.keys(row).sort(), fields.toSorted())
-    return (result as Row[]).map((row) => row['id'])
-  }
-
-  #drawChange(table: string, tenant: string): Write {
-    const random = this.#random
-    const [id, other, state] = [random.pick(IDS), random.pick(IDS), this.#drawValue('state') as string]
-    const keyOf = (one: number): unknown => (this.#isSharded ? { tenant, id: one } : one)
-    const [selection, condition, limit] = random.pick<[unknown, string, number?]>([
-      [[keyOf(id)], `id = ${id}`],
-      [[keyOf(id)], `id = ${id}`],
-      [[...new Set([id, other])].map(keyOf), `id IN (${id}, ${other})`],
-      [{ where: { tenant, state, id: { gte: id } } }, `state = '${state}' AND id >= ${id}`],
-      [
-        { where: { tenant, state } },
-        `id IN (SELECT id FROM ${table} WHERE state = '${state}' ORDER BY id LIMIT 2)`,
-        2,
-      ],
-    ])
-    const returning = random.pick([undefined, undefined, true, ['email']])
-    const options = { ...(limit && { limit }), ...(returning && { returning }) } as never
-    const named = <Name extends string>(name: Name) =>
-      (Array.isArray(selection) ? name : `${name}Many`) as Name
-    const countOf = (result: unknown): unknown =>
-      returning ? (this.#idsIn(result, returning) as unknown[]).length : result
-    // SQLite does not count a selected row that a cascade has deleted before its turn.
-    const count = `SELECT count(*) AS count FROM ${table} WHERE ${condition}`
-    if (random.chance(0.3)) {
-      const sql = { text: `DELETE FROM ${table} WHERE ${condition}`, values: [], count }
-      return {
-        table,
-        variants: [
-          {
-            sql,
-            call: async (rows) => countOf(await rows[named('delete')](selection as never, options)),
-          },
-        ],
-      }
-    }
-    const fields = [...new Set([random.pick(COLUMNS.slice(1)), random.pick(COLUMNS.slice(1))])]
-    const changes: Row = Object.fromEntries(fields.map((field) => [field, this.#drawValue(field)]))
-    const incremented =
-      condition.startsWith('id =') && random.chance(0.3) ? random.pick(['code', 'left']) : null
-    const assignments = Object.keys(changes).filter((field) => field !== incremented)
-    const set = [
-      ...assignments.map((field) => `"${field}" = ?`),
-      ...(incremented ? [`"${incremented}" = coalesce("${incremented}", 0) + 1`] : []),
-    ]
-    const sql = {
-      text: `UPDATE ${table} SET ${set.join()} WHERE ${condition}`,
-      values: assignments.map((field) => changes[field]),
-      count,
-    }
-    if (incremented !== null) changes[incremented] = increment(1)
-    return {
-      table,
-      variants: [
-        {
-          sql,
-          call: async (rows) => countOf(await rows[named('update')](selection as never, changes, options)),
-        },
-      ],
-    }
+  #statements(): Statements {
+    return new Statements(this.#random, this.#oracle, this.#random.pick(this.#tenants), this.#isSharded)
   }
 
   /**
-   * SQLite checks a unique index after each row, and Holdfast at the commit. So that both judge the same state, the writes end
+   * SQLite checks a unique index after each row, and Holdfast at the commit. So that both judge the same state, the calls end
    * with the first row at which SQLite finds a duplicate.
    */
-  async write(): Promise<void> {
+  #drawCalls({ callsMax, accepts, hasReads }: Writer, statements: Statements): Call[] {
     const random = this.#random
-    const tenant = random.pick(this.#tenants)
-    const isTransaction = random.chance(0.3)
-    const drawn = Array.from({ length: isTransaction ? random.between(1, 4) : 1 }, () =>
-      random.chance(0.6)
-        ? this.#drawPut(random.pick(TABLES), tenant)
-        : this.#drawChange(random.pick(TABLES), tenant),
-    )
-    const calls: (Write['variants'][number] & { readonly table: string })[] = []
-    for (const { table, variants } of drawn) {
-      const isDuplicate = ({ sql }: Write['variants'][number]): boolean =>
-        this.#oracle.run(tenant, [...calls.map((one) => one.sql), sql], 'rollback') === 'uniqueViolation'
-      const last = isDuplicate(variants.at(-1) as never) ? variants.find(isDuplicate) : undefined
-      calls.push({ table, ...(last ?? (variants.at(-1) as Write['variants'][number])) })
-      if (last !== undefined) break
+    const calls: Call[] = []
+    const isDuplicate = (call: Call): boolean =>
+      this.#oracle.run(
+        statements.tenant,
+        [...calls, call].map(({ sql }) => sql),
+        'rollback',
+      ) === 'uniqueViolation'
+    for (let left = random.between(1, callsMax); left > 0; ) {
+      const table = random.pick(TABLES)
+      const variants = random.chance(0.55) ? statements.put(table) : [statements.change(table)]
+      const whole = variants.at(-1) as Call
+      if (accepts?.(whole, calls.length) === false) continue
+      if (isDuplicate(whole)) return [...calls, variants.find(isDuplicate) as Call]
+      calls.push(whole)
+      left -= 1
+      if (hasReads && whole.method.startsWith('delete'))
+        calls.push(...TABLES.map((one) => statements.read(one)))
     }
-    const runAll = async (handleOf: (table: string) => Writer): Promise<unknown[]> => {
-      const results: unknown[] = []
-      for (const { table, call } of calls) results.push(await call(handleOf(table)))
-      return results
-    }
-    const actual = await outcomeOf(
-      isTransaction
-        ? this.#db.transaction((tx) => runAll((table) => tx.table(this.#handle(table)) as Writer))
-        : runAll((table) => this.#handle(table)),
+    return calls
+  }
+
+  #commitInOracle(calls: readonly Call[], tenant: string): Commit {
+    const oracle = this.#oracle
+    const all = calls.map(({ sql }) => sql)
+    if (Array.isArray(oracle.predict(tenant, all)) && oracle.appliesAction(tenant, all)) this.#count('action')
+    const outcome = oracle.run(tenant, all, 'commit')
+    this.#count(typeof outcome === 'string' ? outcome : 'accepted')
+    // A commit can break both kinds of rule. SQLite then reports the duplicate, and Holdfast may report the reference.
+    const breaksBoth = outcome === 'uniqueViolation' && oracle.breaksReference(tenant, all)
+    return { calls, tenant, expected: breaksBoth ? [outcome, 'foreignKeyViolation'] : [outcome] }
+  }
+
+  #describe(name: WriterName, { calls, tenant }: Commit): string {
+    return JSON.stringify({ name, tenant, sql: calls.map(({ sql }) => sql), links: this.#oracle.links })
+  }
+
+  async #send(name: WriterName, commit: Commit): Promise<void> {
+    const [{ calls, tenant, expected }, context] = [commit, this.#describe(name, commit)]
+    const actual = await outcomeOf(this.#writers[name].send(calls, tenant)).catch((cause: unknown) => {
+      throw new Error(`the writer failed: ${context}`, { cause })
+    })
+    const [first] = expected
+    if (actual === null) assert(Array.isArray(first), `SQLite reports ${String(first)}: ${context}`)
+    else if (!expected.includes(actual))
+      assert.deepEqual(actual, first, `${JSON.stringify([actual, first])}: ${context}`)
+    this.#count(`${name} ${typeof actual === 'string' ? actual : 'accepted'}`)
+  }
+
+  /** Sends one commit, or several atomic commits at once, which the node may apply as a group. */
+  async write(names: readonly WriterName[] = FAST_WRITERS): Promise<void> {
+    const [name, statements] = [this.#random.pick(names), this.#statements()]
+    const length = name === 'commit' ? this.#random.pick([1, 4]) : 1
+    const commits = Array.from({ length }, () =>
+      this.#commitInOracle(this.#drawCalls(this.#writers[name], statements), statements.tenant),
     )
-    const statements = calls.map(({ sql }) => sql)
-    let expected = this.#oracle.run(tenant, statements, 'commit')
-    // A write can break both kinds of rule. SQLite then reports the duplicate, and Holdfast the reference.
-    if (
-      expected === 'uniqueViolation' &&
-      actual === 'foreignKeyViolation' &&
-      this.#oracle.breaksReference(tenant, statements)
+    await Promise.all(commits.map((commit) => this.#send(name, commit)))
+    await this.compareRows([statements.tenant]).catch((cause: unknown) => {
+      throw new Error(`the rows differ after ${commits.map((one) => this.#describe(name, one)).join()}`, {
+        cause,
+      })
+    })
+  }
+
+  /** Gives a slow writer only two commits: one that SQLite accepts, and one that it refuses for a reference. */
+  async writeOnceEachWay(name: WriterName): Promise<void> {
+    for (const isAccepted of [true, false])
+      for (let draws = 0; draws < 200; draws++) {
+        const statements = this.#statements()
+        const calls = this.#drawCalls(this.#writers[name], statements)
+        const outcome = this.#oracle.predict(
+          statements.tenant,
+          calls.map(({ sql }) => sql),
+        )
+        if (isAccepted ? typeof outcome === 'string' : outcome !== 'foreignKeyViolation') continue
+        await this.#send(name, this.#commitInOracle(calls, statements.tenant))
+        await this.compareRows()
+        break
+      }
+  }
+
+  /** The backfill changes one row, so its batches cannot be applied in part. */
+  async backfill(): Promise<void> {
+    const statements = this.#statements()
+    const { tenant } = statements
+    const [table, field] = [this.#random.pick(TABLES), this.#random.pick(['left', 'right'])]
+    const [value, id] = [statements.value(table, field), this.#oracle.rowsOf(tenant, table)[0]?.['id']]
+    const sql = { text: `UPDATE ${table} SET "${field}" = ? WHERE id IS ?`, values: [value, id ?? null] }
+    const [{ expected }, actual] = [
+      this.#commitInOracle([{ sql } as never], tenant),
+      await outcomeOf(
+        migrateAlone(this.#db, 'backfill', ({ backfill }) =>
+          backfill(this.#handle(table), (row) =>
+            row['tenant'] === tenant && row['id'] === id ? { [field]: value } : null,
+          ),
+        ),
+      ),
+    ]
+    assert(
+      typeof actual === 'string' ? expected.includes(actual) : Array.isArray(expected[0]),
+      JSON.stringify(sql),
     )
-      expected = actual
-    assert.deepEqual(
-      actual,
-      expected,
-      JSON.stringify({ tenant, isTransaction, statements, links: this.#links }),
-    )
-    this.#count(typeof actual === 'string' ? actual : 'accepted')
+    await this.compareRows()
   }
 
   #count(what: string): void {
@@ -348,38 +275,103 @@ class Model {
       assert.deepEqual(await outcomeOf(creation.then(() => [])), expected, JSON.stringify(constraint))
       this.#count(`constraint ${typeof expected === 'string' ? 'refused' : 'added'}`)
     }
-    this.#relate()
+    this.#renewHandle(table)
+  }
+
+  async #dropLink(link: Link): Promise<void> {
+    this.#oracle.setLinks(this.#oracle.links.filter((one) => one !== link))
+    await this.#db.tables.dropReference(link.child, this.#referenceOf(link))
+  }
+
+  /** If the stored rows have orphans, both stores must refuse the rule. They must accept it once the orphans are cleared. */
+  async #addLink(link: Link): Promise<void> {
+    const { child, from, parent, to } = link
+    const add = async (): Promise<Outcome> => {
+      const expected = this.#oracle.setLinks([...this.#oracle.links, link])
+      const actual = this.#db.tables.addReference(child, this.#referenceOf(link)).then(() => [])
+      assert.deepEqual(await outcomeOf(actual), expected, JSON.stringify(link))
+      this.#count(`reference ${typeof expected === 'string' ? 'refused' : 'added'}`)
+      return expected
+    }
+    if (typeof (await add()) !== 'string') return
+    for (const tenant of this.#tenants) {
+      const text = `UPDATE ${child} SET "${from}" = NULL WHERE "${from}" NOT IN (SELECT ${to} FROM ${parent} WHERE ${to} NOT NULL) RETURNING id`
+      const ids = this.#oracle.select(tenant, text).map(({ id }) => id as number)
+      await this.#handle(child).updateMany({ where: { tenant, id: { in: ids } } }, { [from]: null })
+    }
+    assert.deepEqual(await add(), [])
+  }
+
+  /** Replaces a rule with another, and writes while the field has none. */
+  async changeLink(): Promise<void> {
+    const link = this.#random.pick(this.#oracle.links)
+    await this.#dropLink(link)
+    for (let step = 0; step < 3; step++) await this.write()
+    await this.#addLink(drawLink(this.#random, link.child, link.from))
   }
 
   /** The handles keep the former name while the field has another. */
   async writeWhileRenamed(): Promise<void> {
     const [table, field] = [this.#random.pick(TABLES), this.#random.pick(['email', 'gone', 'left', 'code'])]
     await this.#db.tables.renameField(table, field, `${field}2`)
-    for (let step = 0; step < 10; step++) await this.write()
+    for (let step = 0; step < 10; step++) await this.write(HANDLE_WRITERS)
     await this.#db.tables.renameField(table, `${field}2`, field)
+  }
+
+  /** The rules must follow the table, and must not bind to another that takes its name meanwhile. */
+  async renameTable(): Promise<void> {
+    const { tables } = this.#db
+    const table = this.#random.pick(TABLES)
+    await tables.rename(table, 'renamed')
+    await tables.create(table, this.#options)
+    await tables.drop(table)
+    await tables.rename('renamed', table)
+  }
+
+  /** `replace` must be refused while the table has rules. Afterwards, each rule is checked against the new rows. */
+  async #replaceRows(table: string, replace: () => Promise<unknown>, inOracle?: () => void): Promise<void> {
+    const links = this.#oracle.links.filter(({ child, parent }) => child === table || parent === table)
+    await assert.rejects(replace(), { message: /first call db.tables.dropReference/ })
+    await this.compareRows()
+    for (const link of links) await this.#dropLink(link)
+    await replace()
+    inOracle?.()
+    for (const link of links) await this.#addLink(link)
+    await this.compareRows()
   }
 
   /** The options declare no constraint, so the new table must inherit them. */
   async rebuild(): Promise<void> {
-    await this.#db.tables.rebuild(this.#random.pick(TABLES), this.#options, undefined, { allowLoss: [] })
+    const table = this.#random.pick(TABLES)
+    await this.#replaceRows(table, () =>
+      this.#db.tables.rebuild(table, this.#options, undefined, { allowLoss: [] }),
+    )
   }
 
-  async restore(): Promise<void> {
-    const [collection, snapshot] = [this.#random.pick(TABLES), `s${this.#snapshots++}`]
-    await this.#db.snapshots.create(collection, snapshot)
-    await this.#db.tables.drop(collection)
-    await this.#db.snapshots.restore({ table: collection, snapshot }, collection)
+  /** Restores an earlier state of one table, in place or after a drop. */
+  async restore(isInPlace: boolean): Promise<void> {
+    const { snapshots, tables } = this.#db
+    const [table, snapshot] = [this.#random.pick(TABLES), `s${this.#snapshots++}`]
+    await snapshots.create(table, snapshot)
+    const restoreOracle = this.#oracle.snapshot(table)
+    for (let step = 0; step < 10; step++) await this.write()
+    const restore = async (): Promise<void> => {
+      if (!isInPlace) await tables.drop(table)
+      await snapshots.restore({ table, snapshot }, table, { replace: isInPlace })
+    }
+    await this.#replaceRows(table, restore, restoreOracle)
   }
 
-  async compareRows(): Promise<void> {
-    for (const table of TABLES)
-      for (const tenant of this.#tenants)
+  async compareRows(tenants = this.#tenants): Promise<void> {
+    const reads = TABLES.flatMap((table) =>
+      tenants.map(async (tenant) =>
         assert.deepEqual(
           await this.#handle(table).query({ where: { tenant } }),
-          this.#oracle
-            .select(tenant, `SELECT * FROM ${table} ORDER BY id`)
-            .map((row) => ({ ...row, tenant })),
-        )
+          this.#oracle.rowsOf(tenant, table).map((row) => ({ ...row, tenant })),
+        ),
+      ),
+    )
+    await Promise.all(reads)
   }
 
   /** Compares the reads that the index of a constraint serves. */
@@ -434,33 +426,38 @@ class Model {
   }
 }
 
-function outcomeOf(call: Promise<unknown[]>): Promise<Outcome> {
-  return call.catch((error: unknown) => {
-    const { code } = error as { code?: string }
-    if (code === 'uniqueViolation' || code === 'foreignKeyViolation') return code
-    throw error
-  })
-}
-
 async function runSeed(t: TestContext, seed: number): Promise<void> {
-  await using db = await open({ dataDir: await temporaryDirectory(t), onLog: () => {} })
-  const model = new Model(db, seed)
+  const directory = await temporaryDirectory(t)
+  const listen = { redis: 0, milvus: 0, http: 0 }
+  await using db = await open({ dataDir: join(directory, 'node'), listen, onLog: () => {} })
+  const milvus = await connectMilvus(t, { address: addressOf(db, 'milvus') })
+  const model = new Model({ db, milvus, directory }, seed)
   t.after(() => model.close())
   await model.create()
+  const rare = new Map<number, () => Promise<void>>([
+    [60, () => model.writeOnceEachWay('import')],
+    [80, () => model.writeOnceEachWay('migration')],
+    [90, () => model.backfill()],
+    [100, () => model.writeWhileRenamed()],
+    [130, () => model.renameTable()],
+    [170, () => model.rebuild()],
+    [230, () => model.restore(seed % 4 < 2)],
+  ])
   for (let step = 1; step <= STEPS; step++) {
     await model.write()
     if (step % 5 === 0) await model.compareReads()
     if (step % 20 === 0) await model.changeConstraint()
-    if (step % 300 === 100) await model.writeWhileRenamed()
-    if (step % 300 === 170) await model.rebuild()
-    if (step % 300 === 230) await model.restore()
-    await model.compareRows()
+    if (step % 50 === 25) await model.changeLink()
+    await rare.get(step % 240)?.()
   }
-  t.diagnostic(JSON.stringify(Object.fromEntries(model.outcomes)))
-  for (const outcome of ['accepted', 'uniqueViolation', 'foreignKeyViolation'])
-    assert((model.outcomes.get(outcome) ?? 0) > STEPS / 50, `too few calls ended as ${outcome}`)
+  await model.compareRows()
+  t.diagnostic(JSON.stringify(Object.fromEntries([...model.outcomes].sort())))
+  for (const outcome of ['accepted', 'action', 'uniqueViolation', 'foreignKeyViolation'])
+    assert((model.outcomes.get(outcome) ?? 0) > STEPS / 50, `too few commits had the outcome ${outcome}`)
+  for (const name of [...FAST_WRITERS, 'import', 'migration'])
+    assert(model.outcomes.has(`${name} accepted`), `the writer ${name} wrote nothing`)
 }
 
 for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
-  test(`constraints and onDelete agree with SQLite, ${seed % 2 === 0 ? 'sharded' : 'unsharded'} (seed ${seed})`, (t) =>
+  test(`constraints and references agree with SQLite, ${seed % 2 === 0 ? 'sharded' : 'unsharded'} (seed ${seed})`, (t) =>
     runSeed(t, seed))

@@ -1,4 +1,5 @@
 /** The SQLite side of integrity-model.test.ts. Each tenant has a database of its own, because no rule crosses tenants. */
+import assert from 'node:assert/strict'
 import { DatabaseSync, type SQLInputValue } from 'node:sqlite'
 import type { Row, UniqueOptions } from '../../../src/index.ts'
 
@@ -16,11 +17,11 @@ export type Link = {
   readonly to: string
   readonly onDelete: keyof typeof ACTIONS
 }
-/** The result of a statement is that of the query `count` before it, or else the IDs that it returns. */
+/** The result of a write is that of the query `count` before it, or else the IDs that it returns. A SELECT returns its rows. */
 export type Sql = { readonly text: string; readonly values: readonly unknown[]; readonly count?: string }
 export type Outcome = unknown[] | 'uniqueViolation' | 'foreignKeyViolation'
 
-/** Like NO ACTION, `restrict` judges the state at the end of the call. */
+/** Like NO ACTION, `restrict` judges the state at the commit. */
 const ACTIONS = { cascade: 'CASCADE', restrict: 'NO ACTION', setNull: 'SET NULL' } as const
 
 export function keysOf({ fields, ignoreCase }: Constraint): string {
@@ -44,14 +45,75 @@ const indexName = (table: string, constraint: Constraint): string =>
 const fold = (text: unknown): string | null =>
   typeof text === 'string' ? Array.from(text, (letter) => letter.toUpperCase().toLowerCase()).join('') : null
 
+type Counts = { readonly total: number; readonly own: number }
+
 export class Oracle {
   readonly #files = new Map<string, DatabaseSync>()
   readonly #constraints = new Map(TABLES.map((table) => [table, new Map<string, Constraint>()]))
-  readonly #links: readonly Link[]
+  #links: readonly Link[]
 
   constructor(tenants: readonly string[], links: readonly Link[]) {
     this.#links = links
     for (const tenant of tenants) this.#files.set(tenant, createFile(links))
+  }
+
+  get links(): readonly Link[] {
+    return this.#links
+  }
+
+  /** SQLite cannot alter a foreign key, so this copies the rows to new databases. It changes nothing if they have an orphan. */
+  setLinks(links: readonly Link[]): Outcome {
+    const copies = new Map(Array.from(this.#files.keys(), (tenant) => [tenant, createFile(links)]))
+    const isValid = [...copies].every(([tenant, copy]) => {
+      const indexes = this.select(
+        tenant,
+        "SELECT sql FROM sqlite_schema WHERE type = 'index' AND sql NOT NULL",
+      )
+      const statements = [
+        ...indexes.map(({ sql }) => ({ text: sql as string, values: [] })),
+        ...TABLES.flatMap((table) => insertsOf(table, this.rowsOf(tenant, table))),
+      ]
+      return typeof transact(copy, statements, 'commit') !== 'string'
+    })
+    for (const file of (isValid ? this.#files : copies).values()) file.close()
+    if (!isValid) return 'foreignKeyViolation'
+    for (const [tenant, copy] of copies) this.#files.set(tenant, copy)
+    this.#links = links
+    return []
+  }
+
+  rowsOf(tenant: string, table: string): Row[] {
+    return this.select(tenant, `SELECT * FROM ${table} ORDER BY id`)
+  }
+
+  /** Returns a function that gives the table its present rows again. */
+  snapshot(table: string): () => void {
+    const saved = Array.from(this.#files.keys(), (tenant) => [tenant, this.rowsOf(tenant, table)] as const)
+    return () => {
+      for (const [tenant, rows] of saved) {
+        const statements = [{ text: `DELETE FROM ${table}`, values: [] }, ...insertsOf(table, rows)]
+        assert(typeof this.run(tenant, statements, 'commit') !== 'string')
+      }
+    }
+  }
+
+  /** Whether the statements would delete or clear a row through a reference. */
+  appliesAction(tenant: string, statements: readonly Sql[]): boolean {
+    // `total_changes()` counts the rows of actions, and `changes()` does not.
+    const total = { text: 'SELECT total_changes() AS total, changes() AS own', values: [] }
+    const deletes = statements.flatMap((sql, at) => (sql.text.startsWith('DELETE') ? at : []))
+    return deletes.some((at) => {
+      const results = this.run(
+        tenant,
+        statements
+          .slice(0, at + 1)
+          .toSpliced(at, 0, total)
+          .concat(total),
+        'rollback',
+      )
+      const [[before], , [after]] = results.slice(-3) as [[Counts], unknown, [Counts]]
+      return after.total - before.total > after.own
+    })
   }
 
   constraintsOf(table: string): Constraint[] {
@@ -78,20 +140,16 @@ export class Oracle {
     return select(this.#files.get(tenant) as DatabaseSync, text, values)
   }
 
-  /** Runs the statements in one transaction. */
+  /** Runs the statements in one transaction. Only a commit checks the foreign keys. */
   run(tenant: string, statements: readonly Sql[], end: 'commit' | 'rollback'): Outcome {
-    const file = this.#files.get(tenant) as DatabaseSync
-    file.exec('BEGIN')
-    try {
-      const results = statements.map((sql) => execute(file, sql))
-      file.exec(end)
-      return results
-    } catch (error) {
-      file.exec('ROLLBACK')
-      if ((error as Error).message.startsWith('UNIQUE constraint')) return 'uniqueViolation'
-      if ((error as Error).message.startsWith('FOREIGN KEY constraint')) return 'foreignKeyViolation'
-      throw error
-    }
+    return transact(this.#files.get(tenant) as DatabaseSync, statements, end)
+  }
+
+  /** The outcome that a commit of the statements would have. */
+  predict(tenant: string, statements: readonly Sql[]): Outcome {
+    const orphans = { text: 'SELECT * FROM pragma_foreign_key_check', values: [] }
+    const outcome = this.run(tenant, [...statements, orphans], 'rollback')
+    return Array.isArray(outcome) && (outcome.pop() as Row[]).length > 0 ? 'foreignKeyViolation' : outcome
   }
 
   /**
@@ -105,8 +163,7 @@ export class Oracle {
     file.exec('BEGIN')
     for (const sql of statements.slice(0, -1)) execute(file, sql)
     for (const table of TABLES) {
-      for (const row of select(file, `SELECT * FROM ${table}`))
-        select(copy, `INSERT INTO ${table} VALUES (?, ?, ?, ?, ?, ?, ?)`, Object.values(row))
+      for (const sql of insertsOf(table, this.rowsOf(tenant, table))) execute(copy, sql)
       for (const one of this.constraintsOf(table))
         if (
           last.text.includes(`INTO ${table} `) &&
@@ -117,7 +174,8 @@ export class Oracle {
           )
     }
     file.exec('ROLLBACK')
-    execute(copy, last)
+    // Holdfast too refuses a duplicate key before the commit.
+    if (transact(copy, [last], 'commit') === 'uniqueViolation') return false
     return this.#links.some(
       ({ child, from, parent, to }) =>
         select(
@@ -141,12 +199,33 @@ function createFile(links: readonly Link[] | null): DatabaseSync {
       .filter(({ child }) => child === table)
       .map(
         ({ from, parent, to, onDelete }) =>
-          `, FOREIGN KEY ("${from}") REFERENCES ${parent} (${to}) ON DELETE ${ACTIONS[onDelete]}`,
+          `, FOREIGN KEY ("${from}") REFERENCES ${parent} (${to}) ON DELETE ${ACTIONS[onDelete]} DEFERRABLE INITIALLY DEFERRED`,
       )
     file.exec(`CREATE TABLE ${table} (id INT PRIMARY KEY, email TEXT, state TEXT NOT NULL DEFAULT 'new', gone INT,
       code INT ${links === null ? '' : 'UNIQUE'}, "left" INT, "right" INT ${keys.join('')})`)
   }
   return file
+}
+
+function transact(file: DatabaseSync, statements: readonly Sql[], end: 'commit' | 'rollback'): Outcome {
+  file.exec('BEGIN')
+  try {
+    const results = statements.map((sql) => execute(file, sql))
+    file.exec(end)
+    return results
+  } catch (error) {
+    file.exec('ROLLBACK')
+    if ((error as Error).message.startsWith('UNIQUE constraint')) return 'uniqueViolation'
+    if ((error as Error).message.startsWith('FOREIGN KEY constraint')) return 'foreignKeyViolation'
+    throw error
+  }
+}
+
+function insertsOf(table: string, rows: readonly Row[]): Sql[] {
+  return rows.map((row) => ({
+    text: `INSERT INTO ${table} VALUES (?, ?, ?, ?, ?, ?, ?)`,
+    values: Object.values(row),
+  }))
 }
 
 function select(file: DatabaseSync, text: string, values: readonly unknown[] = []): Row[] {
@@ -159,5 +238,6 @@ function select(file: DatabaseSync, text: string, values: readonly unknown[] = [
 function execute(file: DatabaseSync, { text, values, count }: Sql): unknown {
   const before = count === undefined ? undefined : select(file, count)[0]?.['count']
   const rows = select(file, text, values)
+  if (text.startsWith('SELECT')) return rows
   return before ?? rows.map((row) => row['id'])
 }

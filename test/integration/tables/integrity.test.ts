@@ -1,4 +1,4 @@
-/** The cases of unique options, `lower()` and `onDelete` that integrity-model.test.ts does not draw. */
+/** The cases of unique options, `lower()` and references that integrity-model.test.ts does not draw. */
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { increment, open, type TableOptions } from '../../../src/index.ts'
@@ -153,23 +153,20 @@ test('invalid options create no table', async () => {
   assert(!(await db.tables.list()).includes('invalid'))
 })
 
-async function createBlog(prefix: string, _onDelete?: string) {
+async function createBlog(prefix: string, onDelete: 'cascade' | 'restrict' = 'cascade') {
   const plain = {
     users: await db.tables.create(`${prefix}_users`, { schema: { name: 'string' } }),
     posts: await db.tables.create(`${prefix}_posts`, {
       schema: { title: 'string', authorId: 'integer' },
-      indexes: ['authorId'],
+      references: [{ from: 'authorId', table: `${prefix}_users`, onDelete }],
     }),
   }
-  const related = db.tables.relate(plain, {
-    users: { posts: { many: 'posts', to: 'authorId' } },
-    posts: { author: { one: 'users', from: 'authorId' } },
-  })
+  const related = db.tables.relate(plain, { users: { posts: { many: 'posts', to: 'authorId' } } })
   await related.users.insert([
     { id: 1, name: 'Ada' },
     { id: 2, name: 'Bob' },
   ])
-  return { plain, ...related }
+  return related
 }
 
 test('lower() orders inside with, over the rows of a transaction and in JSON, and has cursors of its own', async () => {
@@ -202,52 +199,35 @@ test('lower() orders inside with, over the rows of a transaction and in JSON, an
   }
 })
 
-test('relate() refuses a rule that cannot hold, and a write refuses a stored expiry', async () => {
+test('create() refuses a rule that cannot hold', async () => {
   const schema = { org: 'string', parent: 'integer', until: 'date?' } as const
-  const relate = (parent: object, child: object, link: object): unknown =>
-    db.tables.relate(
-      {
-        parents: db.tables.get('p', { schema, ...parent }),
-        children: db.tables.get('c', { schema, ...child }),
-      },
-      { children: { up: { one: 'parents', from: 'parent', onDelete: 'cascade', ...link } } } as never,
-    )
-  assert.throws(() => relate({}, {}, { onDelete: 'setNull' }), /the field 'parent' is required/)
-  assert.throws(() => relate({}, {}, { onDelete: 'ignore' }), /must be one of cascade/)
-  assert.throws(() => relate({}, {}, { one: undefined, many: 'parents' }), /declare it on the one relation/)
-  assert.throws(() => relate({ expiryField: 'until' }, {}, {}), /the rows of 'p' expire/)
-  assert.throws(() => relate({}, { shardBy: 'org' }, {}), /cannot share a transaction/)
-  assert.throws(() => relate({ shardBy: 'id' }, { shardBy: 'org' }, {}), /cannot share a transaction/)
-  relate({ shardBy: 'id' }, { shardBy: 'parent', expiryField: 'until' }, {})
-
-  const { children } = relate({}, {}, {}) as { children: ReturnType<typeof db.tables.get> }
-  // A write before the tables exist does not count as the check.
-  await assert.rejects(children.insert([{ id: 1, org: 'a', parent: 1 }]), { code: 'collectionNotFound' })
-  await db.tables.create('p', { schema, expiryField: 'until' })
-  await db.tables.create('c', { schema })
-  await assert.rejects(children.insert([{ id: 1, org: 'a', parent: 1 }]), /the rows of 'p' expire/)
+  let serial = 0
+  const create = async (parent: object, child: object, rule: object = {}): Promise<void> => {
+    const table = `p${++serial}`
+    await db.tables.create(table, { schema, ...parent })
+    const references = [{ from: 'parent', table, onDelete: 'cascade', ...rule } as const]
+    await db.tables.create(`c${serial}`, { schema, references, ...child })
+  }
+  const invalid = (message: RegExp): object => ({ code: 'parameterInvalid', message })
+  await assert.rejects(create({}, {}, { onDelete: 'setNull' }), invalid(/setNull/))
+  await assert.rejects(create({}, {}, { onDelete: 'ignore' }), invalid(/must be one of/))
+  await assert.rejects(create({ expiryField: 'until' }, {}), invalid(/expire/))
+  await assert.rejects(create({}, { shardBy: 'org' }), invalid(/transaction/))
+  await assert.rejects(create({ shardBy: 'id' }, { shardBy: 'org' }), invalid(/transaction|shard key/))
+  await create({ shardBy: 'id' }, { shardBy: 'parent', expiryField: 'until' })
 })
 
-test('a call that cannot enforce a rule is refused, and any other works', async () => {
-  const { users, posts } = await createBlog('refused')
+test('a backfill cannot leave an orphan', async () => {
+  const { posts } = await createBlog('backfilled')
   await posts.insert([{ id: 1, title: 'a', authorId: 1 }])
-  const refusal = /cannot enforce the relations/
-  assert.throws(() => db.atomic().deleteRows(users, [1]), refusal)
-  assert.throws(() => db.atomic().insertRows(posts, [{ id: 2, title: 'b', authorId: 1 }]), refusal)
-  assert.throws(() => db.atomic().updateRows(posts, [1], { authorId: 2 }), refusal)
-  await db
-    .atomic()
-    .updateRows(posts, [1], { title: 'b' })
-    .upsertRows(users, [{ id: 3, name: 'Cy' }])
-    .commit()
   const backfill = (name: string, changes: object): Promise<unknown> =>
     migrateAlone(db, name, (step) => step.backfill(posts, () => changes))
-  await backfill('titles', { title: 'c' })
-  await assert.rejects(backfill('authors', { authorId: 9 }), refusal)
-  assert.deepEqual(await posts.get([1]), [{ id: 1, title: 'c', authorId: 1 }])
+  await backfill('second author', { authorId: 2 })
+  await assert.rejects(backfill('missing author', { authorId: 9 }), ORPHAN)
+  assert.deepEqual(await posts.get([1]), [{ id: 1, title: 'a', authorId: 2 }])
 })
 
-test('a refusal fails its transaction even if the callback catches it, and calls on tx do not interleave', async () => {
+test('a refusal comes at the commit, so the callback cannot catch it', async () => {
   const { users, posts } = await createBlog('caught', 'restrict')
   const swallow = db.transaction(async (tx) => {
     await tx.table(users).insert([{ id: 3, name: 'Cy' }])
@@ -259,7 +239,7 @@ test('a refusal fails its transaction even if the callback catches it, and calls
   await assert.rejects(swallow, {
     ...ORPHAN,
     fields: ['authorId'],
-    message: /relation posts.author: 'caught_users' has no row with id = 9/,
+    message: /'caught_users' has no row with id = 9/,
   })
   const race = db.transaction((tx) =>
     Promise.allSettled([
@@ -267,54 +247,48 @@ test('a refusal fails its transaction even if the callback catches it, and calls
       tx.table(users).delete([1]),
     ]),
   )
-  await assert.rejects(race, { ...ORPHAN, message: /row 1 of 'caught_posts' still refers/ })
+  await assert.rejects(race, ORPHAN)
   assert.deepEqual([await users.count(), await posts.count()], [2, 0])
 })
 
 test('an insert checks generated values, and keys of each type', async () => {
-  const days = await db.tables.create('days', { id: 'string', schema: { day: 'date', big: 'bigint' } })
+  const days = await db.tables.create('days', {
+    id: 'string',
+    schema: { day: 'date', big: 'bigint' },
+    unique: [['day', 'big']],
+  })
   const shifts = await db.tables.create('shifts', {
     id: 'auto',
     schema: { name: 'string', day: 'date?', big: 'bigint?' },
     defaults: { name: () => 'monday' },
+    references: [
+      { from: 'name', table: 'days', onDelete: 'cascade' },
+      { from: ['day', 'big'], table: 'days', to: ['day', 'big'], onDelete: 'setNull' },
+    ],
   })
-  const tables = db.tables.relate(
-    { days, shifts },
-    {
-      shifts: {
-        byName: { one: 'days', from: 'name' },
-        byDay: { one: 'days', from: ['day', 'big'], to: ['day', 'big'] },
-      },
-    },
-  )
-  await assert.rejects(tables.shifts.insert([{}]), ORPHAN)
+  await assert.rejects(shifts.insert([{}]), ORPHAN)
   const key = { day: new Date(7), big: 2n ** 60n }
-  await tables.days.insert([
+  await days.insert([
     { id: 'monday', day: new Date(0), big: 0n },
     { id: 'a', ...key },
-    { id: 'b', ...key },
   ])
-  const [id] = await tables.shifts.insert([key])
-  await assert.rejects(tables.shifts.insert([{ ...key, big: key.big + 1n }]), ORPHAN)
-  // The child keeps a parent until the last row with its values is deleted.
-  await tables.days.delete(['a'])
-  assert.deepEqual(await shifts.query({ limit: 9 }), [{ id, name: 'monday', ...key }])
-  await tables.days.delete(['b'])
+  const [id] = await shifts.insert([key])
+  await assert.rejects(shifts.insert([{ ...key, big: key.big + 1n }]), ORPHAN)
+  await days.delete(['a'])
   assert.deepEqual(await shifts.query({ limit: 9 }), [{ id, name: 'monday', day: null, big: null }])
 })
 
 test('an upsert cannot take the referenced value from a parent that it finds by a default or a long string', async () => {
-  const tables = {
-    users: await db.tables.create('found_users', {
-      id: 'auto',
-      schema: { org: 'string', email: 'string', code: 'integer' },
-      defaults: { org: 'main' },
-      unique: [{ fields: ['org', 'email'], ignoreCase: true }],
-    }),
-    cards: await db.tables.create('found_cards', { id: 'auto', schema: { code: 'integer' } }),
-  }
-  const { users, cards } = db.tables.relate(tables, {
-    cards: { user: { one: 'users', from: 'code', to: 'code' } },
+  const users = await db.tables.create('found_users', {
+    id: 'auto',
+    schema: { org: 'string', email: 'string', code: 'integer' },
+    defaults: { org: 'main' },
+    unique: ['code', { fields: ['org', 'email'], ignoreCase: true }],
+  })
+  const cards = await db.tables.create('found_cards', {
+    id: 'auto',
+    schema: { code: 'integer' },
+    references: [{ from: 'code', table: 'found_users', to: 'code', onDelete: 'cascade' }],
   })
   const by = ['org', 'email'] as const
   // U+10400 and U+10428 are the cases of one letter, and each takes two UTF-16 code units.
@@ -328,12 +302,12 @@ test('an upsert cannot take the referenced value from a parent that it finds by 
   }
 })
 
-test('an update is refused if it gives a renamed field the name that the handle does not declare', async () => {
+test('a reference follows its renamed field', async () => {
   const { posts } = await createBlog('renamed')
   await posts.insert([{ id: 1, title: 'a', authorId: 1 }])
   await db.tables.renameField('renamed_posts', 'authorId', 'writerId')
   for (const writerId of [9, increment(8)])
-    await assert.rejects(posts.update([1], { writerId } as never), /handle has no field 'writerId'/)
+    await assert.rejects(db.tables.get('renamed_posts').update([1], { writerId }), ORPHAN)
   assert.equal(await posts.update([1], { authorId: 2 }), 1)
 })
 
@@ -346,39 +320,12 @@ test('a checked write returns a renamed field once, under the name that the hand
   assert.deepEqual(rows, [{ id: 1, title: 'a', authorId: 2 }])
 })
 
-test('setNull checks a reference that onUpdate assigns', async () => {
-  const { plain } = await createBlog('stamped')
-  const schema = { ownerId: 'integer?', changedBy: 'integer?' } as const
-  let changedBy = 9
-  const tables = {
-    users: plain.users,
-    files: await db.tables.create('stamped_files', { schema, onUpdate: { changedBy: () => changedBy } }),
-  }
-  const { users, files } = db.tables.relate(tables, {
-    files: {
-      owner: { one: 'users', from: 'ownerId' },
-      changer: { one: 'users', from: 'changedBy' },
-    },
-  })
-  await files.insert([{ id: 1, ownerId: 1, changedBy: 2 }])
-  await assert.rejects(users.delete([1]), ORPHAN)
-  changedBy = 2
-  await users.delete([1])
-  assert.deepEqual(await files.get([1]), [{ id: 1, ownerId: null, changedBy: 2 }])
-})
-
-test('a wide cascade is one transaction, and one beyond its limit deletes nothing', async () => {
+test('the rows of a cascade do not count toward the limits of a transaction', async () => {
   const { users, posts } = await createBlog('wide')
-  await posts.insert(range(20_000).map((id) => ({ id, title: '', authorId: 1 })))
-  const crowded = db.transaction(async (tx) => {
-    for (const id of range(16_383)) await tx.table(users).insert([{ id: id + 10, name: '' }])
+  await posts.insert(range(20_000).map((id) => ({ id, title: '', authorId: id === 0 ? 2 : 1 })))
+  const left = await db.transaction(async (tx) => {
     await tx.table(users).delete([1])
+    return tx.table(posts).count()
   })
-  await assert.rejects(crowded, {
-    message: /its cascade exceed one transaction/,
-    hint: /Delete the children first/,
-  })
-  assert.deepEqual([await users.count(), await posts.count()], [2, 20_000])
-  assert.equal(await users.delete([1]), 1)
-  assert.equal(await posts.count(), 0)
+  assert.deepEqual([left, await users.count(), await posts.count()], [1, 1, 1])
 })
