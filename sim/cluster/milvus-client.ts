@@ -14,6 +14,7 @@ import type { CommitResult } from '../../src/server/collections/commits/atomic-c
 import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
 import { REQUEST_ID_HEADER } from '../../src/server/collections/commits/request-tags.ts'
 import type { RunningNode } from '../../src/server/node-options.ts'
+import { ORPHAN_MESSAGE } from '../../test/support/integrity-workload.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { SimNode } from './sim-node.ts'
@@ -146,7 +147,8 @@ function readReply<Reply>(
   const { code = OK, reason = '' } = reply.status ?? reply
   if (code === OK) return { kind: 'done', reply: read(reply as never) }
   if (LAGGING.has(code)) return { kind: 'notThere', text: reason }
-  if (/requires? cluster version/.test(reason)) return { kind: 'refused', text: reason }
+  if (/requires? cluster version/.test(reason) || ORPHAN_MESSAGE.test(reason))
+    return { kind: 'refused', text: reason }
   if (code === INTERNAL) return { kind: 'unknown', text: reason }
   return assert.fail(`${method} returned ${code}: ${reason}`)
 }

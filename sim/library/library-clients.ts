@@ -27,7 +27,7 @@ export const LIBRARY_VERIFY_MS = 90_000
 /** The number of checked results, by workload. */
 export type LibraryCounts = Readonly<Record<string, number>>
 
-/** Slows the transactions down when they share a run with the other workloads. */
+/** Slows the transactions and the integrity workload down when they share a run with the other workloads. */
 const SHARED_PACE = 8
 
 /** The workloads that also run alone, where a seed costs less. */
@@ -57,6 +57,7 @@ export class LibraryClients {
 
   constructor(options: Omit<LibraryWorld, 'stopping'>, focus?: Focus) {
     const world = { ...options, stopping: this.#stopping.signal }
+    const slower = { ...world, pace: world.pace + SHARED_PACE }
     this.#drains = new GracefulStops(world)
     this.#workloads =
       focus !== undefined
@@ -70,8 +71,10 @@ export class LibraryClients {
             ...(world.hasLanguages === true && { languages: new Languages(world) }),
             ...(world.hasShardedTables === true && FOCUSED.buckets(world)),
             ...(world.changesNames && { names: new NameChanges(world) }),
-            ...(world.hasOrderedSessions &&
-              FOCUSED.transactions({ ...world, pace: world.pace + SHARED_PACE })),
+            ...(world.hasOrderedSessions && {
+              ...FOCUSED.transactions(slower),
+              ...FOCUSED.integrity(slower),
+            }),
             drains: this.#drains,
           }
   }

@@ -26,6 +26,6 @@ test('concurrent upserts by a unique field keep one row and its ID under faults'
   }
 })
 
-test('unique options and onDelete leave no duplicate and no orphan under faults', async () => {
+test('unique options and references leave no duplicate and no orphan under faults', async () => {
   assert(((await runLibrary(1, 'integrity')).counts['integrity'] ?? 0) > 0)
 })

@@ -6,6 +6,7 @@
 
 import { BACKUP_TESTS } from './backups.ts'
 import { FILTER_TESTS } from './filters.ts'
+import { INTEGRITY_TESTS } from './integrity.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
 import { PEER_ACCESS_TESTS } from './peer-access.ts'
@@ -69,6 +70,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   ...BACKUP_TESTS,
   ...FILTER_TESTS,
+  ...INTEGRITY_TESTS,
   ...OUTBOX_TESTS,
   ...REBUILD_TESTS,
   ...RECOVERY_TESTS,

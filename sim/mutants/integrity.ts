@@ -1,5 +1,9 @@
-/** Bugs in unique constraints with options and in `onDelete`, which the `integrity` simulation must find. */
+/** Bugs in unique constraints with options and in references. The `integrity` simulation or a directed test must find each. */
+import type { DirectedTest } from './directed-tests.ts'
 import { edit, type Mutant } from './mutant.ts'
+
+const KEEPER = 'src/collections/executor/reference-keeper.ts'
+const RELATED = 'src/collections/executor/related-rows.ts'
 
 export const INTEGRITY_MUTANTS: readonly Mutant[] = [
   {
@@ -13,8 +17,50 @@ export const INTEGRITY_MUTANTS: readonly Mutant[] = [
     edits: [edit('src/collections/executor/draft.ts', 'fieldsReadBy(rule).some', 'rule.fields.some')],
   },
   {
-    name: 'integrity-filter-unwatched',
-    source: 'a cascade conflicts with the concurrent insert of a child',
-    edits: [edit('src/collections/executor/draft.ts', 'this.#conditions.push(compiled.condition)', 'void 0')],
+    name: 'integrity-parent-unchecked',
+    source: 'a written row needs its parent at the commit',
+    edits: [edit(KEEPER, 'rule.from.some(written.isAssigned)', 'false')],
+  },
+  {
+    name: 'integrity-restrict-unchecked',
+    source: 'a parent with restrict keeps its value while it has children',
+    edits: [edit(KEEPER, 'yield* this.#requireNoOrphans(one)', 'void one')],
+  },
+  {
+    name: 'integrity-cascade-stops-at-children',
+    source: 'the rows that a cascade deletes apply their own actions',
+    edits: [edit(KEEPER, 'writes.push(writtenSince(child, from))', 'void 0')],
+  },
+  {
+    name: 'integrity-changed-value-unchecked',
+    source: 'an update cannot take a referenced unique value from its children',
+    edits: [edit(KEEPER, 'to.some(isAssigned) &&', 'false &&')],
+  },
+  {
+    name: 'integrity-parent-unwatched',
+    source: 'the insert of a child conflicts with an earlier delete of its parent',
+    edits: [edit(RELATED, 'hashes: hashesOf(stored)', 'hashes: []')],
+  },
+  {
+    name: 'integrity-children-unwatched',
+    source: 'the delete of a parent conflicts with an earlier insert of a child',
+    edits: [edit(RELATED, 'hashes: probes.map((row) => row.hash(table, from) as number)', 'hashes: []')],
+  },
+  {
+    name: 'integrity-deletion-watch-misses-tombstones',
+    source: 'a replica matches a tombstone with the watch of a parent',
+    edits: [edit('src/collections/shard/watches.ts', 'isDeletion && rows.columns.size > 1', 'isDeletion')],
+  },
+  {
+    name: 'integrity-fence-admits-deletes',
+    source: 'a shard refuses a delete that was planned before the table had children',
+    edits: [edit('src/collections/shard/guarded-write.ts', ' || fence.coversDeletes', '')],
   },
 ]
+
+export const INTEGRITY_TESTS: Readonly<Record<string, DirectedTest>> = {
+  'integrity-fence-admits-deletes': {
+    file: 'sim/regressions/library/references.test.ts',
+    title: 'a delete that was planned before its reference is planned again',
+  },
+}

@@ -15,46 +15,64 @@ const TABLES = {
     unique: [{ fields: ['email'], ignoreCase: true, where: { deletedAt: null } }],
   },
   guests: { id: 'auto', schema: { email: 'string' }, unique: [{ fields: ['email'], ignoreCase: true }] },
-  posts: { schema: { authorId: 'integer', editorId: 'integer?' }, indexes: ['authorId', 'editorId'] },
-  comments: { schema: { postId: 'integer', parentId: 'integer?' }, indexes: ['postId', 'parentId'] },
-  invoices: { schema: { userId: 'integer' }, indexes: ['userId'] },
+  posts: {
+    schema: { authorId: 'integer', editorId: 'integer?' },
+    references: [
+      { from: 'authorId', table: 'integrity_users', onDelete: 'cascade' },
+      { from: 'editorId', table: 'integrity_users', onDelete: 'setNull' },
+    ],
+  },
+  comments: {
+    schema: { postId: 'integer', parentId: 'integer?' },
+    references: [
+      { from: 'postId', table: 'integrity_posts', onDelete: 'cascade' },
+      { from: 'parentId', table: 'integrity_comments', onDelete: 'cascade' },
+    ],
+  },
+  invoices: { schema: { userId: 'integer' }, references: [{ from: 'userId', table: 'integrity_users' }] },
+  teams: { schema: { code: 'integer' }, unique: ['code'] },
+  members: {
+    schema: { teamId: 'integer?', teamCode: 'integer?', laterId: 'integer?' },
+    references: [
+      { from: 'teamId', table: 'integrity_teams', onDelete: 'cascade' },
+      { from: 'teamCode', table: 'integrity_teams', to: 'code' },
+    ],
+  },
 } as const
+/** The rule that `raceForRule` adds and drops. */
+const LATER_RULE = { from: 'laterId', table: 'integrity_teams', onDelete: 'cascade' } as const
 
 type Pick = <Item>(items: readonly Item[]) => Item
-type Tables = ReturnType<typeof integrityTables>
+type OnError = (error: unknown) => unknown
+
+export type MilvusWrite =
+  | { readonly table: string; readonly upsert: Readonly<Record<string, number>> }
+  | { readonly table: string; readonly delete: string }
+/** Sends a write through the Milvus API of some node. A write that a fault has interrupted resolves with `failed`. */
+export type MilvusWriter = (write: MilvusWrite) => Promise<'written' | 'foreignKeyViolation' | 'failed'>
+
+/** Milvus has no error code for a violated reference, so its clients recognise the message. */
+export const ORPHAN_MESSAGE = /has no row with|still refer to the row/
 
 export async function createIntegrityTables(db: Database): Promise<void> {
   for (const [name, options] of Object.entries(TABLES))
     await db.tables.create(`integrity_${name}`, { ...options, hashTag: INTEGRITY_TAG })
 }
 
-export function integrityTables(db: Database) {
-  return db.tables.relate(
-    {
-      users: db.tables.get('integrity_users', TABLES.users),
-      posts: db.tables.get('integrity_posts', TABLES.posts),
-      comments: db.tables.get('integrity_comments', TABLES.comments),
-      invoices: db.tables.get('integrity_invoices', TABLES.invoices),
-    },
-    {
-      posts: {
-        author: { one: 'users', from: 'authorId' },
-        editor: { one: 'users', from: 'editorId' },
-      },
-      comments: {
-        post: { one: 'posts', from: 'postId' },
-        parent: { one: 'comments', from: 'parentId' },
-      },
-      invoices: { user: { one: 'users', from: 'userId' } },
-    },
-  )
+export function integrityTables({ tables }: Database) {
+  return {
+    users: tables.get('integrity_users', TABLES.users),
+    posts: tables.get('integrity_posts', TABLES.posts),
+    comments: tables.get('integrity_comments', TABLES.comments),
+    invoices: tables.get('integrity_invoices', TABLES.invoices),
+    teams: tables.get('integrity_teams', TABLES.teams),
+    members: tables.get('integrity_members', TABLES.members),
+  }
 }
 
 /** Makes one random write. Resolves with `written`, or with the code of the rule that refused it. */
-export async function writeAtRandom(
-  { users, posts, comments, invoices }: Tables,
-  pick: Pick,
-): Promise<string> {
+export async function writeAtRandom(db: Database, pick: Pick): Promise<string> {
+  const { users, posts, comments, invoices } = integrityTables(db)
   const [id, other, email, optional] = [pick(IDS), pick(IDS), pick(EMAILS), pick([null, null, ...IDS])]
   const write = pick<() => Promise<unknown>>([
     () => users.upsert([{ id, email }]),
@@ -70,6 +88,18 @@ export async function writeAtRandom(
     () => comments.upsert([{ id, postId: other, parentId: optional }]),
     () => invoices.upsert([{ id: 1, userId: other }]),
     () => invoices.delete([1]),
+    () =>
+      db
+        .atomic()
+        .upsertRows(comments, [{ id, postId: other, parentId: optional }])
+        .upsertRows(posts, [{ id: other, authorId: id, editorId: null }])
+        .commit(),
+    () =>
+      db.transaction(async (tx) => {
+        await tx.table(posts).delete([id])
+        assert.equal(await tx.table(comments).count({ where: { postId: id } }), 0, 'a cascade left a child')
+        await tx.table(comments).update([id], { postId: other })
+      }),
   ])
   try {
     await write()
@@ -81,6 +111,19 @@ export async function writeAtRandom(
   }
 }
 
+/** Draws a write to the tables of `writeAtRandom`, for a Milvus client. */
+export function drawMilvusWrite(pick: Pick): MilvusWrite {
+  const [id, other] = [pick(IDS), pick(IDS)]
+  return pick<MilvusWrite>([
+    { table: 'integrity_posts', upsert: { id, authorId: other, editorId: pick(IDS) } },
+    { table: 'integrity_comments', upsert: { id, postId: other } },
+    { table: 'integrity_comments', upsert: { id, postId: other, parentId: pick(IDS) } },
+    { table: 'integrity_invoices', upsert: { id: 1, userId: other } },
+    { table: 'integrity_users', delete: `id in [${id}]` },
+    { table: 'integrity_posts', delete: `authorId == ${other}` },
+  ])
+}
+
 /**
  * Random writes seldom collide on a free email, so here all handles insert a new one at once, each in another case. `onError` gets
  * each rejection.
@@ -88,7 +131,7 @@ export async function writeAtRandom(
 export async function raceForEmail(
   handles: readonly Database[],
   serial: number,
-  onError: (error: unknown) => unknown,
+  onError: OnError,
 ): Promise<void> {
   const guestsOf = (db: Database) => db.tables.get('integrity_guests', TABLES.guests)
   await Promise.all(
@@ -104,7 +147,75 @@ export async function raceForEmail(
   assert(rows.length <= 1, `duplicate: two guests share an email in different cases\n${JSON.stringify(rows)}`)
 }
 
-/** Checks one snapshot of all tables. Resolves with the number of references in it. */
+/**
+ * Creates a team, and then inserts a member while another client deletes the team or changes its code. Each of the two clients is
+ * the library or Milvus. No other race may use the same `id`.
+ */
+export async function raceForParent(
+  handles: readonly Database[],
+  milvus: MilvusWriter,
+  id: number,
+  pick: Pick,
+  onError: OnError,
+): Promise<void> {
+  const [first, second] = [integrityTables(pick(handles)), integrityTables(pick(handles))]
+  await first.teams.insert([{ id, code: id }])
+  const field = pick(['teamId', 'teamCode'] as const)
+  const insert = pick<() => Promise<unknown>>([
+    () => first.members.insert([{ id, [field]: id }]),
+    () => milvus({ table: 'integrity_members', upsert: { id, [field]: id } }),
+  ])
+  const remove = pick<() => Promise<unknown>>([
+    () => second.teams.delete([id]),
+    () => milvus({ table: 'integrity_teams', delete: `id in [${id}]` }),
+    ...(field === 'teamCode' ? [() => second.teams.update([id], { code: -id })] : []),
+  ])
+  await Promise.all(
+    pick([
+      [insert, remove],
+      [remove, insert],
+    ]).map((write) => write().catch(onError)),
+  )
+  await requireParent(first, id, field)
+}
+
+/** Adds a rule while another client deletes the parent of a stored row. Either the rule is refused, or the delete cascades. */
+export async function raceForRule(
+  db: Database,
+  milvus: MilvusWriter,
+  id: number,
+  /** Delays the delete, so that it meets each phase of the schema change in some race. */
+  pause: () => Promise<unknown>,
+): Promise<void> {
+  const tables = integrityTables(db)
+  await db.tables.dropReference('integrity_members', LATER_RULE)
+  await tables.members.deleteMany({ where: { laterId: { ne: null } } })
+  await db
+    .atomic()
+    .insertRows(tables.teams, [{ id, code: id }])
+    .insertRows(tables.members, [{ id, laterId: id }])
+    .commit()
+  const [added, deleted] = await Promise.allSettled([
+    db.tables.addReference('integrity_members', LATER_RULE),
+    pause().then(() => milvus({ table: 'integrity_teams', delete: `id in [${id}]` })),
+  ])
+  if (deleted.status === 'rejected') throw deleted.reason
+  if (added.status === 'fulfilled') await requireParent(tables, id, 'laterId')
+  else if ((added.reason as { code?: string }).code !== 'foreignKeyViolation') throw added.reason
+}
+
+/** The team of a race never regains its ID or code, so the two reads need no common snapshot. */
+async function requireParent(
+  { teams, members }: ReturnType<typeof integrityTables>,
+  id: number,
+  field: keyof typeof TABLES.members.schema,
+): Promise<void> {
+  const [team] = await teams.get([id])
+  if (team?.code === id) return
+  assert.deepEqual(await members.get([id]), [], `orphan: a member has lost the parent of its ${field}`)
+}
+
+/** Checks one snapshot of the tables of `writeAtRandom`. Resolves with the number of references in it. */
 export async function checkIntegrity(db: Database): Promise<number> {
   const tables = integrityTables(db)
   const all = { limit: IDS.length }

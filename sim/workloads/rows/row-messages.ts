@@ -129,6 +129,12 @@ export function updateRequest(
   return { ...writeOf(name, '', [serial], columns), partial_update: isPartial }
 }
 
+/** Writes one row of a table without vectors, whose fields are all integers. */
+export function integersRequest(name: string, row: Readonly<Record<string, number>>): object {
+  const fields_data = Object.entries(row).map(([field, value]) => longs(field, [value]))
+  return { ...writeOf(name, '', [0], []), fields_data }
+}
+
 const OPERATIONS = { replace: 0, append: 1, remove: 2 } as const
 
 export function itemsRequest(
