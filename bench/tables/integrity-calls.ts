@@ -11,7 +11,7 @@ type Call = (serial: number) => Promise<unknown>
 const ROWS = 10_000
 const WARM_UP_SHARE = 0.5
 
-const [checkout = '', kind = '', seconds = ''] = process.argv.slice(2)
+const [checkout = '', kind = '', seconds = '', clock = ''] = process.argv.slice(2)
 const { open } = (await import(pathToFileURL(join(checkout, 'src/index.ts')).href)) as typeof Library
 const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-integrity-'))
 const db = await open({ dataDir, onLog: () => {} })
@@ -19,14 +19,20 @@ const times: Record<string, number> = {}
 const emailOf = (id: number): string => `User${id}@example.com`
 let serial = ROWS
 
+/** The elapsed time, or the CPU time of all threads. */
+function nowUs(): number {
+  const { user, system } = process.cpuUsage()
+  return clock === 'cpu' ? user + system : 1_000 * performance.now()
+}
+
 async function measure(name: string, callers: number, call: Call): Promise<void> {
   for (const share of [WARM_UP_SHARE, 1]) {
-    const [first, startMs] = [serial, performance.now()]
+    const [first, startMs, startUs] = [serial, performance.now(), nowUs()]
     const repeat = async (): Promise<void> => {
       while (performance.now() - startMs < 1_000 * Number(seconds) * share) await call(serial++)
     }
     await Promise.all(Array.from({ length: callers }, repeat))
-    times[name] = (1_000 * (performance.now() - startMs)) / (serial - first)
+    times[name] = (nowUs() - startUs) / (serial - first)
   }
 }
 
@@ -55,16 +61,16 @@ try {
       users.upsert([{ id, email: emailOf(id % ROWS) }], { by: 'email' }),
     )
   } else {
-    const related = db.tables.relate(
-      { users, posts },
-      { posts: { author: { one: 'users', from: 'authorId' } } },
-    )
+    const children = await db.tables.create('children', {
+      schema: { authorId: 'integer' },
+      references: [{ from: 'authorId', table: 'users', onDelete: 'cascade' }],
+    })
     const caseless = await createUsers('caseless', {
       fields: ['email'],
       ignoreCase: true,
       where: { deletedAt: null },
     })
-    const insertChecked: Call = (id) => related.posts.insert([{ id, authorId: id % ROWS }])
+    const insertChecked: Call = (id) => children.insert([{ id, authorId: id % ROWS }])
     for (const [name, callers, checked, plain] of [
       ['insert with a checked parent, 1 caller', 1, insertChecked, insertPost],
       ['insert with a checked parent, 32 callers', 32, insertChecked, insertPost],

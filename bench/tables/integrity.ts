@@ -2,7 +2,7 @@
  * The cost of integrity rules on an embedded node: calls on tables without rules against the previous release, and inserts with a
  * rule against inserts without. Each figure is the ratio of the times of two loads that run one after the other, in one round.
  *
- *   node bench/tables/integrity.ts [--rounds 5] [--seconds 0.4]
+ *   node bench/tables/integrity.ts [--rounds 5] [--seconds 0.4] [--clock elapsed|cpu]
  */
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -17,12 +17,16 @@ import { summarize } from '../reports/rounds.ts'
 type Times = Readonly<Record<string, number>>
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '5' }, seconds: { type: 'string', default: '0.4' } },
+  options: {
+    rounds: { type: 'string', default: '5' },
+    seconds: { type: 'string', default: '0.4' },
+    clock: { type: 'string', default: 'elapsed' },
+  },
 })
 const previous = checkoutOf(LATEST_RELEASE.name)
 
 function measure(checkout: string, kind: 'plain' | 'rules'): Times {
-  const args = [join(import.meta.dirname, 'integrity-calls.ts'), checkout, kind, values.seconds]
+  const args = [join(import.meta.dirname, 'integrity-calls.ts'), checkout, kind, values.seconds, values.clock]
   return JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' })) as Times
 }
 
