@@ -13,7 +13,12 @@ export type AuthCollection = Pick<
   TransactionCollection<Collection>,
   'insert' | 'upsert' | 'get' | 'query' | 'count' | 'updateMany' | 'deleteMany'
 >
-type Opened = (tx: Transaction | undefined) => AuthCollection
+type Opened = {
+  /** The stored name of the table. In an adopted table, it and the names of the fields may differ from those of the model. */
+  readonly name: string
+  readonly storedName: (field: string) => string
+  readonly handleIn: (tx: Transaction | undefined) => AuthCollection
+}
 export type OpenTable = (name: string, table: AuthTable) => Promise<Opened>
 
 type Stored = Awaited<ReturnType<Database['tables']['describe']>>
@@ -41,7 +46,7 @@ export function openTables(db: Database): OpenTable {
     try {
       // The schemas are known only at run time, so the rows are untyped.
       const collection = (await create(db, name, table.options)) as Collection
-      return (tx) => tx?.table(collection) ?? collection
+      return { name, storedName: (field) => field, handleIn: (tx) => tx?.table(collection) ?? collection }
     } catch (error) {
       if ((error as { code?: unknown }).code !== 'collectionExists') throw error
       const stored = await db.tables.describe(name)
@@ -115,7 +120,7 @@ async function adopt(
     defaults,
   })) as Collection
   const translate = translator(columns)
-  return (tx) => translate(tx?.table(collection) ?? collection)
+  return { name: table, storedName: nameOf, handleIn: (tx) => translate(tx?.table(collection) ?? collection) }
 }
 
 function codecOf(wanted: string, stored: string): Codec | null {

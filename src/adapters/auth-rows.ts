@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto'
 import type { CleanedWhere } from 'better-auth/adapters'
 import type { Database, Id, OrderBy, Row, Transaction, Where } from '../connect.ts'
 import type { AuthCollection, OpenTable } from './auth-collections.ts'
-import { type AuthTable, isSingleRow, toWhere } from './auth-tables.ts'
+import { type AuthReference, type AuthTable, isSingleRow, toWhere } from './auth-tables.ts'
 
 /** The maximum of `offset` plus `limit` in one query. */
 const WINDOW_MAX = 16_384
@@ -13,6 +13,8 @@ export type AuthStore = {
   readonly db: Database
   readonly tables: ReadonlyMap<string, AuthTable>
   readonly open: OpenTable
+  /** Declares the references once. Resolves with true if the node enforces all of them. */
+  readonly declareReferences: () => Promise<boolean>
 }
 type Find = { where: Where; limit: number; offset?: number; orderBy?: OrderBy; fields?: string[] }
 
@@ -34,7 +36,7 @@ export class AuthRows {
     const id = data['id'] as Id | undefined
     if (isSerial && id !== undefined) return this.#atomically((rows) => rows.#insertSerial(name, id, data))
     const row = isSerial ? data : { ...data, id: id ?? randomUUID() }
-    const collection = await this.#collection(name)
+    const collection = await this.#writable(name)
     return (await collection.insert([row], { onConflict: 'error', returning: true }).catch(rethrowForAuth))[0]
   }
 
@@ -54,14 +56,14 @@ export class AuthRows {
 
   async updateMany(name: string, where: Where, changes: Row): Promise<number> {
     if (Object.keys(changes).length === 0) return this.count(name, where)
-    return (await this.#collection(name)).updateMany({ where }, changes).catch(rethrowForAuth)
+    return (await this.#writable(name)).updateMany({ where }, changes).catch(rethrowForAuth)
   }
 
   updateOne(name: string, clauses: readonly CleanedWhere[], changes: Row): Promise<Row | null> {
     // Callers may pass a whole row back, with its own ID.
     const { id, ...fields } = changes
     return this.#withOne(name, clauses, async (rows, where) => {
-      const collection = await rows.#collection(name)
+      const collection = await rows.#writable(name)
       if (id !== undefined && (await rows.count(name, { and: [where], id: { ne: id as Id } })) > 0)
         throw new Error(`cannot change the ID of a row in ${name}`)
       if (Object.keys(fields).length === 0) return collection.query({ where })
@@ -70,7 +72,7 @@ export class AuthRows {
   }
 
   async deleteMany(name: string, where: Where): Promise<number> {
-    if (this.#referencesTo(name).length > 0) return (await this.#deleteReturning(name, where)).length
+    if (await this.#appliesActions(name)) return (await this.#deleteReturning(name, where)).length
     return (await (await this.#collection(name)).deleteMany({ where })) ?? 0
   }
 
@@ -78,20 +80,55 @@ export class AuthRows {
     return this.#withOne(name, clauses, (rows, where) => rows.#deleteReturning(name, where))
   }
 
-  /** Applies the `onDelete` rules in the same transaction, so that no credential outlives its user. */
-  #deleteReturning(name: string, where: Where): Promise<Row[]> {
-    return this.#atomically(async (rows) => {
-      const deleted = await (await rows.#collection(name)).deleteMany({ where }, { returning: true })
-      if (deleted.length === 0) return deleted
-      for (const { child, field, target, onDelete } of this.#referencesTo(name)) {
-        const referring = { [field]: { in: deleted.flatMap((row) => (row[target] as Id | null) ?? []) } }
-        if (onDelete === 'cascade') await rows.deleteMany(child, referring)
-        else if (onDelete === 'set null') await rows.updateMany(child, referring, { [field]: null })
-        else if ((await rows.count(child, referring)) > 0)
-          throw new Error(`cannot delete from ${name}: ${child}.${field} refers to the row`)
-      }
-      return deleted
+  async #deleteReturning(name: string, where: Where): Promise<Row[]> {
+    if (await this.#appliesActions(name))
+      return this.#atomically((rows) => rows.#deleteWithActions(name, where))
+    return (await this.#collection(name)).deleteMany({ where }, { returning: true })
+  }
+
+  /** If the node does not enforce every reference, the adapter applies them, so that no credential outlives its user. */
+  async #appliesActions(name: string): Promise<boolean> {
+    return !(await this.#store.declareReferences()) && this.#referencesTo(name).length > 0
+  }
+
+  /**
+   * The node may enforce some of the references, and its cascade would remove the rows that lead to the others. This method
+   * therefore finds all rows before it deletes any.
+   */
+  async #deleteWithActions(name: string, where: Where): Promise<Row[]> {
+    const selected = await (await this.#collection(name)).query({ where })
+    const idsOf = (rows: readonly Row[]): Id[] => rows.map(({ id }) => id as Id)
+    const deleted = new Map([[name, idsOf(selected)]])
+    const remaining = (child: string, { field, target }: AuthReference, parents: readonly Row[]): Where => ({
+      and: [
+        { [field]: { in: parents.flatMap((row) => (row[target] as Id | null) ?? []) } },
+        { id: { notIn: deleted.get(child) ?? [] } },
+      ],
     })
+    // The list grows as the loop descends. It ends in a cycle too, because each row is found only once.
+    const levels: [string, Row[]][] = selected.length === 0 ? [] : [[name, selected]]
+    for (const [table, parents] of levels)
+      for (const { child, ...reference } of this.#referencesTo(table)) {
+        if (reference.onDelete !== 'cascade') continue
+        const rows = await (await this.#collection(child)).query({
+          where: remaining(child, reference, parents),
+        })
+        if (rows.length === 0) continue
+        deleted.set(child, [...(deleted.get(child) ?? []), ...idsOf(rows)])
+        levels.push([child, rows])
+      }
+    for (const [table, parents] of levels)
+      for (const { child, ...reference } of this.#referencesTo(table)) {
+        const [{ field, onDelete }, children] = [reference, remaining(child, reference, parents)]
+        if (onDelete === 'setNull') await this.updateMany(child, children, { [field]: null })
+        else if (onDelete === 'restrict' && (await this.count(child, children)) > 0)
+          throw Object.assign(new Error(`cannot delete from ${table}: ${child}.${field} refers to the row`), {
+            code: 'foreignKeyViolation',
+          })
+      }
+    for (const [table, rows] of levels)
+      await (await this.#collection(table)).deleteMany({ where: { id: { in: idsOf(rows) } } })
+    return selected
   }
 
   /** With generated keys, only `upsert` accepts an ID. */
@@ -115,8 +152,9 @@ export class AuthRows {
     })
   }
 
-  #atomically<Result>(work: (rows: AuthRows) => Promise<Result>): Promise<Result> {
+  async #atomically<Result>(work: (rows: AuthRows) => Promise<Result>): Promise<Result> {
     if (this.#tx !== undefined) return work(this)
+    await this.#store.declareReferences()
     // The first use of a table may read it through `db`, which the library refuses in the context of the callback.
     const inCallerContext = AsyncLocalStorage.snapshot()
     return this.#store.db
@@ -124,7 +162,7 @@ export class AuthRows {
       .catch(rethrowForAuth)
   }
 
-  #referencesTo(name: string): (AuthTable['references'][number] & { child: string })[] {
+  #referencesTo(name: string): (AuthReference & { child: string })[] {
     return [...this.#store.tables].flatMap(([child, { references }]) =>
       references.filter(({ table }) => table === name).map((reference) => ({ ...reference, child })),
     )
@@ -136,8 +174,13 @@ export class AuthRows {
     return table
   }
 
+  async #writable(name: string): Promise<AuthCollection> {
+    await this.#store.declareReferences()
+    return this.#collection(name)
+  }
+
   async #collection(name: string): Promise<AuthCollection> {
-    return (await this.#store.open(name, this.#table(name)))(this.#tx)
+    return (await this.#store.open(name, this.#table(name))).handleIn(this.#tx)
   }
 }
 

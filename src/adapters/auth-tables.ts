@@ -1,15 +1,17 @@
 /** Translates the models and conditions of Better Auth to collection options and `where`. */
 import type { AdapterFactoryCustomizeAdapterCreator, CleanedWhere } from 'better-auth/adapters'
-import type { FieldType, TypedOptions, Where } from '../connect.ts'
+import type { FieldType, Reference, TypedOptions, Where } from '../connect.ts'
 
 export type AuthContext = Parameters<AdapterFactoryCustomizeAdapterCreator>[0]
 type AuthModel = AuthContext['schema'][string]
 
 /** `field` holds the value of `target` in a row of `table`. */
-type Reference = Readonly<Record<'field' | 'table' | 'target' | 'onDelete', string>>
+export type AuthReference = Readonly<Record<'field' | 'table' | 'target', string>> & {
+  readonly onDelete: NonNullable<Reference['onDelete']>
+}
 export type AuthTable = {
   readonly options: TypedOptions
-  readonly references: readonly Reference[]
+  readonly references: readonly AuthReference[]
   /** The fields for which an existing row needs a stored value. */
   readonly required: readonly string[]
   /** The field that holds each user's creation time. */
@@ -20,6 +22,11 @@ const OPERATORS: Readonly<Record<string, string>> = {
   not_in: 'notIn',
   starts_with: 'startsWith',
   ends_with: 'endsWith',
+}
+/** Any other action restricts, including `set default`. */
+const ACTIONS: Readonly<Record<string, AuthReference['onDelete']>> = {
+  cascade: 'cascade',
+  'set null': 'setNull',
 }
 const RANGES = ['lt', 'lte', 'gt', 'gte']
 
@@ -37,7 +44,7 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
   const isSerial = context.options.advanced?.database?.generateId === 'serial'
   const nameOf = (field: string): string => model.fields[field]?.fieldName ?? field
   const schema: Record<string, FieldType> = {}
-  const references: Reference[] = []
+  const references: AuthReference[] = []
   const indexes = [...(model.indexes ?? [])]
   // Every social sign-in looks up this field, although Better Auth declares no index on it.
   if (key === 'account') indexes.push({ fields: ['accountId'] })
@@ -56,7 +63,7 @@ function describeTable(context: AuthContext, key: string, model: AuthModel, hash
       field: nameOf(field),
       table: parent?.modelName ?? to.model,
       target: parent?.fields[to.field]?.fieldName ?? to.field,
-      onDelete: to.onDelete ?? 'cascade',
+      onDelete: ACTIONS[to.onDelete ?? 'cascade'] ?? 'restrict',
     })
   }
   const listed = (isUnique: boolean): (string | string[])[] =>

@@ -6,10 +6,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 // A named import would fail on an unsupported release before `checkVersion` could explain it.
 import * as authContext from '@better-auth/core/context'
+import * as authEnv from '@better-auth/core/env'
 import { type CustomAdapter, createAdapterFactory, type DBAdapterInstance } from 'better-auth/adapters'
 import { type Database, increment, type Row, type Transaction } from '../connect.ts'
 import { openTables } from './auth-collections.ts'
 import { columnName, type FieldNames, fieldNamesOf, storedSchema, translateNames } from './auth-names.ts'
+import { declareReferences } from './auth-references.ts'
 import { AuthRows, type AuthStore, rethrowForAuth } from './auth-rows.ts'
 import { type AuthContext, describeTables } from './auth-tables.ts'
 
@@ -21,7 +23,7 @@ export type HoldfastAdapterOptions = {
   readonly hashTag?: string
 }
 
-/** The `database` option of `betterAuth()`. On first use, it creates each collection or adopts an imported one, and adds new fields and indexes. */
+/** The `database` option of `betterAuth()`. On first use, it creates each collection or adopts an imported one, and adds new fields, indexes and references. */
 export function holdfastAdapter(
   db: Database,
   { hashTag = 'auth' }: HoldfastAdapterOptions = {},
@@ -32,6 +34,15 @@ export function holdfastAdapter(
     // Each transaction has its own adapter. The schema depends only on `options`, so these adapters share its translation.
     let tables: AuthStore['tables'] | undefined
     let fieldNames: FieldNames | undefined
+    let declaration: Promise<boolean> | undefined
+    const warn = (message: string): void => authEnv.createLogger(options.logger).warn(message)
+    const declared = (): Promise<boolean> =>
+      (declaration ??= declareReferences(db, open, tables as AuthStore['tables'], warn).catch(
+        (error: unknown) => {
+          declaration = undefined
+          throw error
+        },
+      ))
     const adapterIn = (tx?: Transaction): ReturnType<DBAdapterInstance> =>
       createAdapterFactory({
         config: {
@@ -41,12 +52,21 @@ export function holdfastAdapter(
           supportsArrays: true,
           customTransformInput: ({ data, field, fieldAttributes: { type, references } }) =>
             field === 'id' || references ? data : coerce(data, type),
-          transaction: tx === undefined && ((callback) => transact(db, (next) => callback(adapterIn(next)))),
+          transaction:
+            tx === undefined &&
+            (async (callback) => {
+              // A new reference changes both tables, which would make a running transaction start again.
+              await declared()
+              return transact(db, (next) => callback(adapterIn(next)))
+            }),
         },
         adapter: (context) => {
           tables ??= describeTables({ ...context, schema: storedSchema(context.schema) }, hashTag)
           fieldNames ??= fieldNamesOf(context.schema)
-          return translateNames(fieldNames, methodsOf(context, new AuthRows({ db, open, tables }, tx)))
+          return translateNames(
+            fieldNames,
+            methodsOf(context, new AuthRows({ db, open, tables, declareReferences: declared }, tx)),
+          )
         },
       })(options)
     return adapterIn()

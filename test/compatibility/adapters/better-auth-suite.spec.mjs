@@ -6,11 +6,21 @@ import { startDatabase } from './database.mjs'
 const [db] = await startDatabase()
 let adapter = holdfastAdapter(db)
 
+/** A parent can be dropped only after its children. */
+async function dropTables() {
+  const names = await db.tables.list()
+  const refusals = []
+  for (const name of names) await db.tables.drop(name).catch((error) => refusals.push(error))
+  if (refusals.length === 0) return
+  if (refusals.length === names.length) throw refusals[0]
+  await dropTables()
+}
+
 const { execute } = await suites.testAdapter({
   adapter: () => adapter,
   // The suites change the types of IDs and fields, so they expect new tables.
   runMigrations: async () => {
-    for (const name of await db.tables.list()) await db.tables.drop(name)
+    await dropTables()
     adapter = holdfastAdapter(db)
   },
   tests: [

@@ -155,6 +155,7 @@ test('names can have hyphens, and the values of a form are converted', async () 
   const auth = authOn(db, [], {
     user: { modelName: 'app-user', additionalFields },
     session: { modelName: 'app-session', fields: { userId: 'user-id' } },
+    account: { modelName: 'app-account' },
   })
   const { body } = request('form@example.com')
   const { user } = await auth.api.signUpEmail({
