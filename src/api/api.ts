@@ -247,7 +247,7 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
    * @example
    * await db.tables.rebuild('prices', { schema: { cents: 'integer' } }, (row: { euros: number }) => ({ cents: Math.round(row.euros * 100) }), { key: 'cents', allowLoss: ['field euros'] })
    * @throws `parameterInvalid` or `uniqueViolation` for a row that does not fit; `rebuildAborted`; the error of `transform`. The
-   * collection is then unchanged.
+   * collection is then unchanged. Only a refusal of the option `references`, such as `foreignKeyViolation`, follows the replacement.
    */
   rebuild<const O extends TableOptions, Old extends object = Row>(
     name: string,

@@ -1,7 +1,8 @@
-/** The compiler's check of the field names in a table's unique constraints. Part of the public API. */
+/** The compiler's check of the field names in a table's unique constraints and references. Part of the public API. */
 import type { TableOptions } from './schema-types.ts'
+import type { Reference } from './value-types.ts'
 
-/** Requires the unique constraints of `O` to name only its fields. Names whose type is `string` are checked at run time. */
+/** Requires the unique constraints and references of `O` to name only its fields. Names whose type is `string` are checked at run time. */
 export type KnownConstraints<O extends TableOptions> = NoInfer<{
   readonly unique?: readonly (
     | ConstrainedName<O>
@@ -13,6 +14,9 @@ export type KnownConstraints<O extends TableOptions> = NoInfer<{
       }
     | { readonly fields: readonly (keyof OpenSchema<O>)[] }
   )[]
+  readonly references?: readonly (Omit<Reference, 'from'> & {
+    readonly from: ReferringName<O> | readonly ReferringName<O>[]
+  })[]
 }>
 
 /** Has every key if the fields of `O` are unknown, as in a generic function that passes its options on. */
@@ -28,9 +32,9 @@ type NamesIn<C> = C extends string
   : C extends readonly (infer Name)[]
     ? Name
     : Extract<C[keyof C & ('fields' | 'ignoreCase')], readonly string[]>[number]
+type FieldName<O extends TableOptions> =
+  (O extends { readonly schema: infer S } ? keyof S & string : never) | keyof OpenSchema<O> | 'id'
+type ReferringName<O extends TableOptions> =
+  FieldName<O> | (string extends NamesIn<NonNullable<O['references']>[number]['from']> ? string : never)
 type ConstrainedName<O extends TableOptions> =
-  | (O extends { readonly schema: infer S } ? keyof S & string : never)
-  | keyof OpenSchema<O>
-  | 'id'
-  | 'text'
-  | (string extends NamesIn<ConstraintOf<O>> ? string : never)
+  FieldName<O> | 'text' | (string extends NamesIn<ConstraintOf<O>> ? string : never)

@@ -3,7 +3,8 @@
  * writes, copies its rows through the application's transform into a staging table, and switches to the copy atomically
  * (docs/internals/design/collections/rebuilds.md).
  *
- * Failure model: any error aborts the rebuild, which makes the original writable again. If this process dies, its lease expires.
+ * Failure model: any error before the switch aborts the rebuild, which makes the original writable again. If this process dies, its
+ * lease expires. The option `references` is applied after the switch, and a repeated call completes it.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
@@ -111,10 +112,37 @@ export function createRebuild(transport: HandleTransport, get: Request['get']): 
       formerKeys,
     }
     await (step === undefined ? rebuild(request, key) : outsideStep(() => rebuildInStep(request, key, step)))
+    await addReferences(transport, name, stored)
     return handle
   }
   return ((...args: Parameters<typeof call>) =>
     currentStep()?.calls.require(call(...args)) ?? call(...args)) as Collections['rebuild']
+}
+
+/**
+ * A staging table cannot have references, so the table gets them after the switch. A call that has skipped its rebuild adds them
+ * too, because an earlier one may have stopped in between. A step records each as a schema call of its own.
+ */
+async function addReferences(
+  transport: HandleTransport,
+  name: string,
+  options: CreateOptions,
+): Promise<void> {
+  try {
+    for (const reference of options.references ?? []) await transport.call('addReference', name, reference)
+  } catch (error) {
+    if (!(error instanceof HoldfastError)) throw error
+    const { code, message, fields } = error
+    throw new HoldfastError(
+      {
+        code,
+        message: `'${name}' was rebuilt, but lacks a reference of its options: ${message}`,
+        hint: `Correct the cause, and repeat the call, which then only adds the references. db.tables.addReference() adds one too.`,
+        fields,
+      },
+      { cause: error },
+    )
+  }
 }
 
 /**
@@ -200,9 +228,9 @@ async function rebuild(request: Request, named: string | undefined, step?: Runni
   const { source, staging, losses } = plan
   await underLease(transport, plan, token, async () => {
     requireAllowed(plan, losses, settings)
-    const { indexes = [], unique = [] } = options
+    const { indexes = [], unique = [], references: _references, ...others } = options
     await transport.call('create', staging, {
-      ...options,
+      ...others,
       indexes: [...plan.indexes, ...indexes],
       unique: [...plan.unique, ...unique],
     })

@@ -5,6 +5,7 @@
  * Failure model: the entry is stored before the call, and marked as done after it. If the process dies in between, the next
  * run asks the catalog whether the call was applied, or repeats a call that is idempotent.
  */
+import { isPlainObject } from '../../api/arguments.ts'
 import type { Operations } from '../../api/operations/table.ts'
 import { sha256Hex } from '../../base/checksum.ts'
 import { toWideJson } from '../../base/json/wide-json.ts'
@@ -63,7 +64,7 @@ export async function callRecorded(
 ): Promise<unknown> {
   const { record, block } = step
   step.signal.throwIfAborted()
-  const [name = '', to = ''] = args.filter((one) => typeof one === 'string')
+  const [name = '', to = referenceOf(call, args[1])] = args.filter((one) => typeof one === 'string')
   // The arguments identify the call, so its position may change when the author edits a failed step.
   const digest = sha256Hex(new TextEncoder().encode(toWideJson(args)))
   const isSame = (entry: Entry): boolean => entry.call === call && entry.digest === digest
@@ -88,6 +89,12 @@ export async function callRecorded(
     await record.store.add(`${marker} ${target ?? (await targetOf(transport, name)) ?? 0}`)
   await record.save(entry, { isDone: true, result: MARKED.includes(call) ? undefined : result })
   return result
+}
+
+/** Names the reference that a call adds or drops by its `from` and `table`, which identify it. Empty for any other call. */
+function referenceOf(call: Operation, given: unknown): string {
+  if ((call !== 'addReference' && call !== 'dropReference') || !isPlainObject(given)) return ''
+  return toWideJson([[given['from']].flat(), given['table']])
 }
 
 /** Returns the creation time of the table that has this name now, which tells it from an earlier table of that name. */
@@ -159,5 +166,7 @@ function isUndoneBy({ call, name, to, target }: Entry, later: Entry): boolean {
   if (call === 'setAlias' || call === 'dropAlias')
     return later.call === 'setAlias' || later.call === 'dropAlias'
   if (call === 'addField') return later.call === 'dropField' && later.to === to
+  if (call === 'addReference') return later.call === 'dropReference' && later.to === to
+  if (call === 'dropReference') return later.call === 'addReference' && later.to === to
   return call === 'create' && target === null && later.call === 'drop'
 }

@@ -18,7 +18,7 @@ const WRITES = {
     'Write it through tx in transaction((tx) => tx.keys.set(key, value)), and add a job with tx.enqueue(). Configure a queue outside migrate().',
   ],
   commit: [
-    'commits writes with db.transaction(), db.atomic() or a related handle',
+    'commits writes with db.transaction() or db.atomic()',
     'Make them through tx in transaction(async (tx) => { … }).',
   ],
 } as const

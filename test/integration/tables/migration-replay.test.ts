@@ -44,11 +44,12 @@ async function takeState(prefix: string): Promise<unknown> {
     await keys.get(`${prefix}a`),
     (await queues.get(`${prefix}a_jobs`).stats()).waiting,
   ]
-  for (const name of (await tables.list()).filter((one) => one.startsWith(prefix)).sort()) {
+  const names = (await tables.list()).filter((one) => one.startsWith(prefix)).sort()
+  for (const name of names) {
     const table = tables.get(name)
-    // This row shows the table's defaults and expiry.
+    // This row shows the table's defaults and expiry. It has no parent, so a refusal shows a reference.
     await table
-      .upsert([{ id: 0, until: new Date(0), price: 0 }])
+      .upsert([{ id: 0, until: new Date(0), price: -1 }])
       .catch(({ code }: HoldfastError) => state.push(code))
     const rows = (await table.query({ limit: 99 })).map(({ id: _id, ...row }) => row)
     state.push(
@@ -57,8 +58,20 @@ async function takeState(prefix: string): Promise<unknown> {
       await table.listIndexes(),
       (await snapshots.list(name)).map((one) => [one.name, one.pins.length]),
     )
+  }
+  // The samples refer only to `b`, whose rows show the action of a reference when they are deleted.
+  const parent = `${prefix}b`
+  const children = names.filter((name) => name !== parent)
+  if (names.includes(parent))
+    await tables
+      .get(parent)
+      .delete([1, 5])
+      .catch(({ code }: HoldfastError) => state.push(code))
+  for (const name of children) {
+    state.push(await tables.get(name).count())
     await tables.drop(name)
   }
+  await tables.drop(parent)
   return JSON.parse(JSON.stringify(state).replaceAll(prefix, ''))
 }
 

@@ -55,6 +55,7 @@ import {
   schemaOf,
 } from './collection-schema.ts'
 import { retiredDefault, retiredExpiry, setProperties } from './former-settings.ts'
+import { changeOf } from './reference-operations.ts'
 import { hasIndex, indexedPaths, parseIndex } from './scalar-indexes.ts'
 import { hasUnique, parseUnique, selectsNull } from './unique-constraints.ts'
 
@@ -189,6 +190,8 @@ async function begin({ call, source }: Found, token: string, options: CreateOpti
   const definition = parseDefinition(options)
   const wanted = schemaOf(name, definition)
   refuseFormerNames(source, wanted)
+  // The references are added after the switch, which would be too late to report a misspelt field.
+  for (const reference of definition.declaredReferences) changeOf(wanted, reference)
   const schema = {
     ...wanted,
     fields: wanted.fields.map((field) => withHints(field, fieldNamed(source.schema, field.name))),
