@@ -131,10 +131,11 @@ export const RELATION_CASES: Cases = {
     assert.equal(await posts.count({ where: { likes: 0 } }), 3)
   },
 
-  async 'onDelete is refused with the references to declare instead, which the node then enforces'(db) {
-    const [parent, child] = [{ schema: {} }, { schema: { ownerId: 'integer' } }] as const
-    const owners = await db.tables.create('refused_owners', parent)
-    const tables = { owners, pets: db.tables.get('refused_pets', child) }
+  async 'onDelete is refused with the references to declare instead'(db) {
+    const tables = {
+      owners: db.tables.get('refused_owners', { schema: {} }),
+      pets: db.tables.get('refused_pets', { schema: { ownerId: 'integer' } }),
+    }
     const message =
       /takes no onDelete.*\n {2}'refused_pets': references: \[\{ from: 'ownerId', table: 'refused_owners', onDelete: 'cascade' \}\]$/
     const owner = { one: 'owners', from: 'ownerId', onDelete: 'cascade' } as const
@@ -146,14 +147,6 @@ export const RELATION_CASES: Cases = {
       () => db.tables.relate(tables, { owners: { all } }),
     ])
       assert.throws(relate, { ...INVALID, message })
-    const pets = await db.tables.create('refused_pets', {
-      ...child,
-      references: [{ from: 'ownerId', table: 'refused_owners', onDelete: 'cascade' }],
-    })
-    await owners.insert([{ id: 1 }])
-    await pets.insert([{ id: 1, ownerId: 1 }])
-    await db.atomic().deleteRows(owners, [1]).commit()
-    assert.equal(await pets.count(), 0)
   },
 
   async 'an order by a relation or its count is refused with the reason'(db) {

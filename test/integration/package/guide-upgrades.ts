@@ -12,6 +12,16 @@ function toMany(before: string): Edit {
   return [before, after, new RegExp(`pass a condition to ${/\w+Many\w*/.exec(after)?.[0]}\\(\\)`)]
 }
 
+const ENFORCED_RELATIONS = `{
+  posts: { author: { one: 'users', from: 'authorId', onDelete: 'setNull' } },
+  comments: { post: { one: 'posts', from: 'postId', onDelete: 'cascade' } },
+  bookmarks: { post: { one: 'posts', from: 'postId', onDelete: 'cascade' } },
+})`
+const REFERENCES = `{ posts: { author: { one: 'users', from: 'authorId' } } })
+await db.tables.addReference('posts', { from: 'authorId', table: 'users', onDelete: 'setNull' })
+await db.tables.addReference('comments', { from: 'postId', table: 'posts', onDelete: 'cascade' })
+await db.tables.addReference('bookmarks', { from: 'postId', table: 'posts', onDelete: 'cascade' })`
+
 export const GUIDE_UPGRADES: Readonly<Record<string, readonly Edit[]>> = {
   deploying: [toMany('orders.delete({')],
   library: [
@@ -23,6 +33,19 @@ export const GUIDE_UPGRADES: Readonly<Record<string, readonly Edit[]>> = {
     ],
   ],
   queries: [toMany('orders.update({'), toMany('orders.delete({')],
+  relations: [
+    [
+      ENFORCED_RELATIONS,
+      REFERENCES,
+      /'posts': references: \[\{ from: 'authorId', table: 'users', onDelete: 'setNull' \}\]/,
+    ],
+    // The page shows how another handle writes an orphan, which the node now refuses.
+    [
+      'await tables.posts.insert([{ id: 12',
+      "await db.tables.dropReference('posts', { from: 'authorId', table: 'users' })\nawait tables.posts.insert([{ id: 12",
+      /foreignKeyViolation/,
+    ],
+  ],
   'schema-changes': [toMany('second.update({')],
   transactions: [toMany('users.update({'), toMany('accounts.update({'), toMany('.deleteRows(chunks, {')],
   'user-input': [

@@ -50,4 +50,6 @@ test('the migrations adopt a directory of 0.6.0, and its pending jobs finish', a
   assert.partialDeepStrictEqual(await base.search('sales', 'rooms', 1), [
     { spans: [{ text: 'room', isMatch: true }] },
   ])
+  await base.delete('sales', 'travel.md')
+  for (const name of ['rag_chunks', 'rag_originals']) assert.equal(await db.tables.get(name).count(), 0, name)
 })
