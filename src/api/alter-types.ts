@@ -19,6 +19,8 @@ export interface SchemaChanges {
     /** The type of each field, such as `'date?'`. A `'bigint'` is stored as `'integer'`, and a vector has its Milvus type. */
     fields: Record<string, string>
     hashTag: string | null
+    /** The foreign keys of the table, with `from` and `to` as lists. Each is a valid argument of `addReference()` and `dropReference()`. */
+    references: Reference[]
   }>
   /**
    * Adds a field, which must be optional or have a default. Unlike `create()`, it can reuse the name of a dropped field.

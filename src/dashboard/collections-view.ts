@@ -1,7 +1,7 @@
 /** The collections of a database, and the schema and rows of the selected one. */
 import { type ComponentChildren, h } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { DataReplies } from './data-types.ts'
+import type { DataReplies, ReferenceView } from './data-types.ts'
 import { choice, counted, failureLine, form, results } from './data-widgets.ts'
 import { RowsView } from './rows-view.ts'
 import { type Loaded, useData } from './use-data.ts'
@@ -81,6 +81,11 @@ function Collection({ route }: { readonly route: Route }): ComponentChildren {
   )
 }
 
+function referenceLine({ from, table: parent, to, onDelete }: ReferenceView): ComponentChildren {
+  const rule = `(${from.join(', ')}) to ${parent}${to ? ` (${to.join(', ')})` : ''}, onDelete ${onDelete}`
+  return h('p', { class: 'facts' }, h('span', null, 'Reference: ', h('code', null, rule)))
+}
+
 function schemaCard(name: string, { reply, failure }: Loaded<DataReplies['schema']>): ComponentChildren {
   return h(
     'section',
@@ -97,6 +102,7 @@ function schemaCard(name: string, { reply, failure }: Loaded<DataReplies['schema
             names.length > 0 &&
             h('p', { class: 'facts' }, h('span', null, `${label}: `, h('code', null, names.join(', ')))),
         ),
+        reply.references?.map(referenceLine),
         table({
           label: 'Schema',
           rows: reply.fields,

@@ -1,5 +1,13 @@
 /** The replies of `/data/api/`. Stored data arrives as text for display, so that no integer or byte is lost in JSON. */
 
+/** `to` is absent if the parent does not exist yet. */
+export type ReferenceView = {
+  readonly from: readonly string[]
+  readonly table: string
+  readonly to?: readonly string[] | undefined
+  readonly onDelete: string
+}
+
 export type KeySummary = {
   /** The key as displayed. Requests identify the key by the same text. */
   readonly key: string
@@ -59,6 +67,7 @@ export type DataReplies = {
     readonly fields: readonly FieldView[]
     readonly unique?: readonly string[]
     readonly indexes?: readonly string[]
+    readonly references?: readonly ReferenceView[]
   }
   readonly count: number
   /** A query, or a search if the request has `text` or `like`. */

@@ -2,6 +2,11 @@
 
 import { aliasesOf, type Collection } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import {
+  type DeclaredReference,
+  declaredReference,
+  referencesFrom,
+} from '../../collections/catalog/references.ts'
 import { nameOfRule } from '../../collections/catalog/unique-declarations.ts'
 import { maxLengthLimit } from '../../collections/request/schema-rules.ts'
 import { DataType, type Field, hasMicroseconds, isComparable, isVector } from '../../collections/schema.ts'
@@ -42,6 +47,8 @@ export type CollectionDescription = {
   /** The unique constraints and the other scalar indexes, named as by `listIndexes()`. */
   readonly unique?: readonly string[]
   readonly indexes?: readonly string[]
+  /** The foreign keys in which the table is the child. */
+  readonly references?: readonly DeclaredReference[]
 }
 
 export function describeCollection(caller: ServiceClient, name: string): Promise<CollectionDescription> {
@@ -62,6 +69,7 @@ export function describeCollection(caller: ServiceClient, name: string): Promise
       fields: fields.map((field) => describeField(collection, field, showsIndexes)),
       unique,
       indexes: showsIndexes ? indexedPaths(collection).filter((path) => !unique.includes(path)) : [],
+      references: referencesFrom(collection).map((rule) => declaredReference(catalog, collection, rule)),
     }
   })
 }

@@ -8,6 +8,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
+import type { DeclaredReference } from '../../collections/catalog/references.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import { quoteForShell } from '../target/settings.ts'
 import { renderTable, type View, type ViewFlags } from './view.ts'
@@ -51,6 +52,7 @@ function renderDescription(collection: CollectionDescription, rows: number | nul
     aliases: collection.aliases.join(', '),
     unique: collection.unique?.join(', ') ?? '',
     indexes: collection.indexes?.join(', ') ?? '',
+    references: collection.references?.map(showReference).join('; ') ?? '',
     properties: Object.entries(
       collection.indexes === undefined
         ? collection.properties
@@ -73,6 +75,10 @@ function renderDescription(collection: CollectionDescription, rows: number | nul
       ].map(showText),
   )
   return `${lines.join('')}\n${renderColumns(['FIELD', 'TYPE', 'INDEX', 'ATTRIBUTES', 'DESCRIPTION'], fields)}`
+}
+
+function showReference({ from, table, to, onDelete }: DeclaredReference): string {
+  return `(${from.join(', ')}) to ${table}${to ? ` (${to.join(', ')})` : ''}, onDelete ${onDelete}`
 }
 
 export async function queryRows(

@@ -21,11 +21,19 @@ export function isPermanent(options: unknown): boolean {
 export function createSchemaChanges(transport: HandleTransport): SchemaChanges {
   return {
     async describe(name, options) {
-      const { fields, properties } = await abortable(transport, options).call('browse.describe', name)
+      const {
+        fields,
+        properties,
+        references = [],
+      } = await abortable(transport, options).call('browse.describe', name)
       const types = fields.map(
         (one) => [one.name, (one.declaredType ?? one.type).replace(/\(\d+\)/, '')] as const,
       )
-      return { fields: Object.fromEntries(types), hashTag: properties[HASH_TAG_PROPERTY] ?? null }
+      return {
+        fields: Object.fromEntries(types),
+        hashTag: properties[HASH_TAG_PROPERTY] ?? null,
+        references: [...references],
+      }
     },
     async addField(name, field, type, options = {}) {
       const warning = await transport.call('addField', name, field, type, toPlainData(options, 'a default'))

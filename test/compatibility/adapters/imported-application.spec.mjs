@@ -162,6 +162,7 @@ test('the adapter leaves a table unchanged that it cannot use', async () => {
   expect(await db.tables.describe('account')).toEqual({
     fields: { id: 'string', balance: 'integer' },
     hashTag: null,
+    references: [],
   })
   await db.tables.create('user', {
     id: 'string',

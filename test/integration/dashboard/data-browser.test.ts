@@ -92,6 +92,7 @@ async function loadRows({ tables }: Database): Promise<void> {
       }),
     )
   }
+  await tables.addReference('articles', { from: 'year', table: 'articles' })
   const notes = await tables.create('notes', { dimension: 2, id: 'string' })
   await notes.insert([{ id: MARKUP, vector: [0.1, 0.2], [MARKUP]: MARKUP, big: 2n ** 63n - 1n }])
 }
@@ -181,6 +182,7 @@ async function pagesRows(t: TestContext, page: Page): Promise<void> {
   assert.deepEqual(await readPages(t, page, rows), expected)
   await page.getByText('Schema: 6 fields').click()
   await shows(rowOf(page, 'Schema', 'vector'), /FloatVector\(4\).*COSINE/)
+  await shows(page.getByText('Reference: '), /\(year\) to articles \(id\), onDelete restrict/)
   await screenshot(page, 'schema')
   await page.getByText('Schema: 6 fields').click()
   await submit(page, 'Filter', 'yaer > 2000')
