@@ -25,7 +25,12 @@ export type GrpcClientOptions = {
 
 export type GrpcClient = {
   /** Fields that the request omits have their protobuf default values. */
-  call(method: string, request: object, headers?: GrpcClientOptions['metadata']): Promise<unknown>
+  call(
+    method: string,
+    request: object,
+    headers?: GrpcClientOptions['metadata'],
+    timeoutMs?: number,
+  ): Promise<unknown>
   close(): void
 }
 
@@ -59,14 +64,14 @@ export function connectGrpc({
       : { 'grpc.initial_reconnect_backoff_ms': reconnectMs, 'grpc.max_reconnect_backoff_ms': reconnectMs }),
   })
   return {
-    call: (method, request, headers) =>
+    call: (method, request, headers, timeoutMs = CALL_MS_MAX) =>
       new Promise((resolve, reject) => {
         const known = methods[method]
         if (known === undefined) throw new Error(`${name} has no method ${method}`)
         const { path, requestSerialize, responseDeserialize } = known
         const sent = new Metadata()
         for (const [key, value] of Object.entries({ ...metadata, ...headers })) sent.set(key, value)
-        const deadline = Date.now() + CALL_MS_MAX
+        const deadline = Date.now() + timeoutMs
         client.makeUnaryRequest(
           path,
           requestSerialize,

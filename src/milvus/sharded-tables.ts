@@ -10,7 +10,9 @@ import type { KeyValue } from './messages.ts'
 
 /** Names the shard key in CreateCollection and in a declared description. It is not stored. */
 export const SHARD_BY_PROPERTY = 'holdfast.shard_by'
-/** Makes DescribeCollection return a sharded table as it was declared. */
+/** Lists the table's references as JSON in a declared description. It is not stored. */
+export const REFERENCES_PROPERTY = 'holdfast.references'
+/** Makes DescribeCollection return a table as it was declared. */
 export const DECLARED_HEADER = 'holdfast-declared'
 /** Makes DescribeCollection add the properties that only a copy needs. */
 export const COPY_HEADER = 'holdfast-copy'

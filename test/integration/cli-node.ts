@@ -28,6 +28,15 @@ export async function startCliNode(t: TestContext, flags: readonly string[] = []
   return { db, directory, dataDir, run }
 }
 
+/** Drops the references first, because a parent cannot be dropped. */
+export async function dropAllTables({ tables }: Database): Promise<void> {
+  const names = await tables.list()
+  for (const name of names)
+    for (const reference of (await tables.describe(name)).references)
+      await tables.dropReference(name, reference)
+  for (const name of names) await tables.drop(name)
+}
+
 /** Runs the declarations that a database import has printed. */
 export async function openDeclared<Name extends string>(
   db: Database,

@@ -66,7 +66,7 @@ export async function exportSqlite(
     )
     const sources = await listSources(connection, flags, reporter)
     for (const { collection } of sources) await loadIfRestored(connection, collection)
-    await writeDatabase(path, connection, reporter, async (copy) => {
+    await writeDatabase(path, connection, sources, reporter, async (copy) => {
       if (!node.isOffline) {
         const session = await openSession(await findNode(flags, context), flags)
         return copyGroups(session.call, connection, sources, copy, reporter).finally(() => session.close())
@@ -144,6 +144,7 @@ async function listSources(
 async function writeDatabase(
   path: string,
   connection: MilvusConnection,
+  sources: readonly ExportSource[],
   reporter: Reporter,
   fill: (copy: Copy) => Promise<void>,
 ): Promise<void> {
@@ -154,7 +155,7 @@ async function writeDatabase(
   await writeFile(partial, '', { flag: 'wx', mode: 0o600 })
   const file = new (loadSqlite().DatabaseSync)(partial)
   try {
-    const tables = new SqliteTables(file)
+    const tables = new SqliteTables(file, sources)
     await fill(async (source, pages) => {
       const { collection } = source
       const [{ table, insert, notes }, total] = [tables.add(source), await countRows(connection, collection)]

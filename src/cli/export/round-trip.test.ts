@@ -143,8 +143,9 @@ test(`an export as SQLite imports as the same rows (seed ${SEED})`, async () => 
     )
   const path = join(directory, 'rows.db')
   using file = new DatabaseSync(path)
-  const tables = new SqliteTables(file)
-  tables.add({ createdMs: 0, collection: 'c', definition, fields: schema.fields }).insert(rowsOf(values))
+  const source = { createdMs: 0, collection: 'c', definition, fields: schema.fields }
+  const tables = new SqliteTables(file, [source])
+  tables.add(source).insert(rowsOf(values))
   tables.finish(() => {})
   const database = await openSqlite(path)
   const plan = await planTable(database, await database.describe('c'), 'c', {

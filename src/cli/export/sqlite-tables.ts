@@ -4,6 +4,7 @@ import type { DatabaseSync, SQLInputValue } from 'node:sqlite'
 import type { ValueTest } from '../../collections/catalog/collections.ts'
 import { compoundIndexesOf } from '../../collections/catalog/compound-indexes.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
+import type { DeclaredReference } from '../../collections/catalog/references.ts'
 import { operandOfTest, parseRule, splitOptions } from '../../collections/catalog/unique-declarations.ts'
 import type { Column, Rows } from '../../collections/column.ts'
 import { DataType, type Field, isComparable, isVector } from '../../collections/schema.ts'
@@ -24,12 +25,19 @@ export type ExportSource = {
 
 const SQLITE_CONSTRAINT_UNIQUE = 2_067
 
+const ACTIONS = { restrict: 'NO ACTION', cascade: 'CASCADE', setNull: 'SET NULL' } as const
+
+/** The names that a source and each of its fields have in the file. */
+type SqlNames = { readonly source: ExportSource; readonly table: string; readonly columns: readonly string[] }
+
 const foldCase = (name: string): string => name.toLowerCase()
 
 export class SqliteTables {
   readonly #file: DatabaseSync
   /** Tables and indexes share a namespace, which ignores case. */
   readonly #names = new Set([EXPORT_TABLE])
+  /** By collection. A foreign key needs the names of a parent that is written later. */
+  readonly #tables = new Map<string, SqlNames>()
   readonly #indexes: {
     readonly table: string
     readonly columns: readonly string[]
@@ -41,8 +49,16 @@ export class SqliteTables {
   }[] = []
 
   /** The file needs no journal, because it gets its name only when it is complete. The commit still syncs it. */
-  constructor(file: DatabaseSync) {
+  constructor(file: DatabaseSync, sources: readonly ExportSource[]) {
     this.#file = file
+    for (const source of sources) {
+      const table = claimName(this.#names, source.collection.replace(/^(?=sqlite_)/i, '_'), foldCase)
+      const taken = new Set<string>()
+      const columns = source.fields.map(({ name }) => claimName(taken, name, foldCase))
+      this.#tables.set(source.collection, { source, table, columns })
+    }
+    // A child may be written before its parent exists.
+    file.exec('PRAGMA foreign_keys = OFF')
     file.exec(
       `PRAGMA journal_mode = MEMORY; BEGIN; CREATE TABLE ${EXPORT_TABLE} (name TEXT PRIMARY KEY, definition TEXT NOT NULL)`,
     )
@@ -54,9 +70,8 @@ export class SqliteTables {
     readonly insert: (rows: Rows) => void
     readonly notes: readonly string[]
   } {
-    const table = claimName(this.#names, collection.replace(/^(?=sqlite_)/i, '_'), foldCase)
-    const taken = new Set<string>()
-    const columns = fields.map(({ name }) => claimName(taken, name, foldCase))
+    const own = this.#tables.get(collection) as SqlNames
+    const { table, columns } = own
     const shardKey =
       columns[fields.findIndex(({ name, isPrimaryKey }) => !isPrimaryKey && name === shardByOf(definition))]
     const declared = fields.map(
@@ -64,10 +79,14 @@ export class SqliteTables {
     )
     const id = columns[fields.findIndex(({ isPrimaryKey }) => isPrimaryKey)] as string
     if (shardKey !== undefined) declared.push(`  PRIMARY KEY (${quoteName(shardKey)}, ${quoteName(id)})`)
-    this.#file.exec(`CREATE TABLE ${quoteName(table)} (\n${declared.join(',\n')}\n)`)
-    const exported: ExportedTable = { collection, createdMs, columns, definition }
-    this.#file.prepare(`INSERT INTO ${EXPORT_TABLE} VALUES (?, ?)`).run(table, JSON.stringify(exported))
     const notes = this.#planIndexes(table, columns, { definition, fields })
+    for (const reference of definition.references ?? [])
+      declared.push(...this.#planForeignKey(own, reference, notes))
+    this.#file.exec(`CREATE TABLE ${quoteName(table)} (\n${declared.join(',\n')}\n)`)
+    // The importer reads the references from the foreign keys.
+    const { references: _references, ...recorded } = definition
+    const exported: ExportedTable = { collection, createdMs, columns, definition: recorded }
+    this.#file.prepare(`INSERT INTO ${EXPORT_TABLE} VALUES (?, ?)`).run(table, JSON.stringify(exported))
     const statement = this.#file.prepare(
       `INSERT INTO ${quoteName(table)} VALUES (${fields.map(() => '?').join()})`,
     )
@@ -76,6 +95,33 @@ export class SqliteTables {
       for (let row = 0; row < rows.count; row++) statement.run(...values.map((column) => column[row] ?? null))
     }
     return { table, insert, notes }
+  }
+
+  /** Returns the clause of CREATE TABLE, or none if the parent is not exported. Like the node, it indexes the child's columns. */
+  #planForeignKey(
+    child: SqlNames,
+    { from, table, to, onDelete }: DeclaredReference,
+    notes: string[],
+  ): string[] {
+    const [parent, label] = [this.#tables.get(table), `the reference (${from.join(', ')}) to ${table}`]
+    if (parent === undefined) {
+      notes.push(`not exported: ${label}, because that table is not in the export`)
+      return []
+    }
+    const { fields } = child.source
+    if (onDelete === 'setNull' && fields.some(({ name, isNullable }) => from.includes(name) && !isNullable))
+      notes.push(
+        `in SQLite, ${label} refuses the delete of a parent, because SET NULL also clears required columns`,
+      )
+    const columns = columnsOf(child, from)
+    const sql = columnList(columns)
+    const isKey = from.join() === fields.find(({ isPrimaryKey }) => isPrimaryKey)?.name
+    if (!isKey && !this.#indexes.some((index) => index.table === child.table && index.sql === sql))
+      this.#indexes.push({ table: child.table, columns, isUnique: false, sql, exactSql: sql })
+    const target = quoteName(parent.table) + (to ? ` ${columnList(columnsOf(parent, to))}` : '')
+    return [
+      `  FOREIGN KEY ${sql} REFERENCES ${target} ON DELETE ${ACTIONS[onDelete]} DEFERRABLE INITIALLY DEFERRED`,
+    ]
   }
 
   #planIndexes(
@@ -149,6 +195,14 @@ export class SqliteTables {
     this.#file.exec('COMMIT')
     return notes
   }
+}
+
+function columnsOf({ source: { fields }, columns }: SqlNames, names: readonly string[]): string[] {
+  return names.map((name) => columns[fields.findIndex((field) => field.name === name)] ?? name)
+}
+
+function columnList(columns: readonly string[]): string {
+  return `(${columns.map(quoteName).join(', ')})`
 }
 
 function isJson({ type }: Field): boolean {

@@ -37,6 +37,8 @@ export type Checkpoint = {
   readonly keyMax: number
   /** The indexes to create once a new collection has its rows. */
   readonly indexes: Definition['indexes']
+  /** The references to add after those indexes. */
+  readonly references?: Definition['references']
   readonly isComplete: boolean
 }
 

@@ -22,6 +22,9 @@ const SERVICES = {
 const INTERNAL_ERROR = 5
 const RETRY_TIMEOUT_MS = 60_000
 const RETRY_PAUSE_MS = 500
+/** These methods check every row of a table against a constraint, which can take longer than the timeout of other calls. */
+const VALIDATING_METHODS = ['CreateIndex', 'AddReference']
+const VALIDATION_TIMEOUT_MS = 3_600_000
 /** The write may not have been applied, or not by every shard. */
 const UNCERTAIN_WRITE = /^\d+ (outcomeUnknown|partlyWritten):|: no row was written: /
 const PERMISSION_DENIED = 7
@@ -68,6 +71,7 @@ export class MilvusConnection {
       method,
       { db_name: this.#options.database, ...request },
       headers,
+      VALIDATING_METHODS.includes(method) ? VALIDATION_TIMEOUT_MS : undefined,
     )
     const { status: nested } = reply as { readonly status?: Status | null }
     const status = nested === undefined ? (reply as Status) : nested

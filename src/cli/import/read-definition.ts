@@ -3,8 +3,9 @@
 import type { SchemaHistory } from '../../collections/catalog/collections.ts'
 import { UNIQUE_PROPERTY } from '../../collections/catalog/constraints.ts'
 import { HISTORY_PROPERTY } from '../../collections/catalog/schema-history.ts'
-import { COPY_HEADER, DECLARED_HEADER } from '../../milvus/sharded-tables.ts'
+import { COPY_HEADER, DECLARED_HEADER, REFERENCES_PROPERTY } from '../../milvus/sharded-tables.ts'
 import { type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
+import { referencesIn } from './references.ts'
 import type { Definition, IndexDefinition } from './source.ts'
 
 const INDEX_NOT_EXIST = 25
@@ -31,13 +32,17 @@ export async function readDefinition(
   )
   const history = properties.find(({ key }) => key === HISTORY_PROPERTY)?.value
   const aliases = described.aliases.filter((alias) => alias !== collection_name)
+  const references = referencesIn(properties)
   return {
     id: collectionID,
     createdMs: Number(described.created_utc_timestamp),
     schema: { ...schema, fields },
     shards_num,
     consistency_level,
-    properties: properties.filter(({ key }) => key !== UNIQUE_PROPERTY && key !== HISTORY_PROPERTY),
+    properties: properties.filter(
+      ({ key }) => ![UNIQUE_PROPERTY, HISTORY_PROPERTY, REFERENCES_PROPERTY].includes(key),
+    ),
+    ...(references.length > 0 && { references }),
     ...(history !== undefined && { history: JSON.parse(history) as SchemaHistory }),
     ...(aliases.length > 0 && { aliases }),
     indexes: [...(await readIndexes(connection, collection_name)), ...unique],

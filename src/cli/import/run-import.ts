@@ -33,6 +33,7 @@ import { withoutHiddenValues } from './hidden-values.ts'
 import { markMicroseconds } from './mark-microseconds.ts'
 import { connectMilvus, isPermissionDenied, type MilvusConnection } from './milvus-connection.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from './open-node.ts'
+import { addReferencesOfCopy, referencesIn, referencesOfCopy } from './references.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
 import {
@@ -176,7 +177,7 @@ async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection |
   return `would write ${rowsText(rows)} to ${existing === null ? 'a new' : 'the existing'} table${skipped}; nothing was written`
 }
 
-/** Prints the schema of a new collection. */
+/** Prints the schema of a new collection, and what it does not take from the source. */
 async function define({ source, flags, reporter }: Omit<Run, 'connection'>): Promise<Definition> {
   const definition = await source.define((progress) => reporter.progress('inferring the schema', progress))
   const lines = showSchema(definition, flags.collection).map((line) => `  ${line}`)
@@ -187,7 +188,7 @@ async function define({ source, flags, reporter }: Omit<Run, 'connection'>): Pro
     reporter.warn(
       `the TTL of each row (${ttl} s) restarts now, because the source does not report when a row was written`,
     )
-  return definition
+  return { ...definition, references: referencesOfCopy(definition, flags.collection, reporter.warn) }
 }
 
 function collectionExists(): StorageError {
@@ -313,7 +314,9 @@ async function importIntoNew(run: Run): Promise<string> {
     else reporter.warn(`the rows imported so far are in ${opened.collection}; the same command resumes`)
     throw error
   }
-  await finishStaging(connection, { staging: opened.collection, load: flags.load }, done, reporter)
+  const { references = [] } = done
+  const names = { collection: flags.collection, staging: opened.collection }
+  await finishStaging(connection, { ...names, load: needsLoad(run, references.length > 0) }, done, reporter)
   const distinctRows = await countRows(connection, opened.collection)
   const replaced = done.rows - distinctRows
   const hasTtl = opened.properties.some(({ key }) => key === 'ttl_field' || key === LIFE_PROPERTY)
@@ -323,11 +326,19 @@ async function importIntoNew(run: Run): Promise<string> {
       `the source repeats a primary key in ${rowsText(replaced)}`,
       `To keep the last row with each key, run the same command with --replace. Otherwise drop ${opened.collection}.`,
     )
+  await addReferencesOfCopy(connection, names, references, reporter)
   await connection.call('RenameCollection', { oldName: opened.collection, newName: flags.collection })
   await complete(opened, done)
   const causes = [flags.replace === true && 'replaced by a later row with the same key', hasTtl && 'expired']
   const detail = `; ${countText(replaced)} ${causes.filter(Boolean).join(', or ')}`
   return summarize(done, rowsText(distinctRows) + (replaced > 0 ? detail : ''))
+}
+
+/** The node enforces a reference only between loaded tables, so a reference overrides `--no-load`. */
+export function needsLoad({ flags, reporter }: Run, hasReference: boolean): boolean {
+  if (hasReference && !flags.load)
+    reporter.warn('loading the table despite --no-load, because a reference needs it')
+  return flags.load || hasReference
 }
 
 async function findStaging(run: Run): Promise<[Opened, Checkpoint] | null> {
@@ -348,7 +359,10 @@ async function startStaging(run: Run): Promise<[Opened, Checkpoint]> {
   const definition = await define(run)
   const staging = await createStaging(connection, flags.collection, definition, reporter)
   const opened = await open(run, staging)
-  return [opened, startCheckpoint(run.source.version, definition.indexes)]
+  return [
+    opened,
+    { ...startCheckpoint(run.source.version, definition.indexes), references: definition.references },
+  ]
 }
 
 export async function open(
@@ -385,6 +399,7 @@ export async function open(
         .find((property) => property.key === UNIQUE_PROPERTY)
         ?.value.split(';')
         .map((names) => (splitOptions(names).fields === names ? names.split(',') : [])) ?? [],
+    refersToItself: referencesIn(properties).some(({ table }) => table === schema.name),
     maxBadRows: flags.maxBadRows ?? 0,
     warn: reporter.warn,
   }

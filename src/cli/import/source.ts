@@ -1,6 +1,7 @@
 /** The interface of an import source: files, a collection of a Milvus server, or a table of a SQL database. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { SchemaHistory } from '../../collections/catalog/collections.ts'
+import type { DeclaredReference } from '../../collections/catalog/references.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 
 export const BATCH_BYTES = 2 * 1024 * 1024
@@ -23,6 +24,7 @@ export type Definition = {
   readonly partitions?: readonly string[]
   readonly aliases?: readonly string[]
   readonly history?: SchemaHistory
+  readonly references?: readonly DeclaredReference[]
 }
 
 export type Target = {

@@ -37,6 +37,7 @@ export async function createStaging(
   {
     indexes: _,
     aliases: _aliases,
+    references: _references,
     history,
     partitions = [],
     properties: given = [],

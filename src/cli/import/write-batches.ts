@@ -21,6 +21,10 @@ import { TAKEN_KEY_HINT } from './taken-keys.ts'
 
 const KEY_BLOCK = 10 * BATCH_ROWS_MAX
 const UNIQUE_VIOLATION = 'unique constraint violated'
+const REFERENCE_VIOLATION = 'foreign key violated'
+const REFERENCE_HINT =
+  'Import the parent table first, or correct the row. If rows refer to later rows, or two tables to each other, call db.tables.dropReference() ' +
+  'before the import and addReference() after it. Earlier rows may have been written: the same command resumes, and a changed file needs --replace.'
 const IN_FLIGHT_MAX = 4
 const SAVE_INTERVAL_MS = 1_000
 const SAVE_INTERVAL_ROWS = 50_000
@@ -34,6 +38,7 @@ export type Destination = {
   readonly checkpointPath: string
   /** The fields of each unique constraint. Empty for one with options, under which equal values do not identify a duplicate. */
   readonly unique: readonly (readonly string[])[]
+  readonly refersToItself: boolean
   readonly maxBadRows: number
   /** Once this many rows have been sent, the node refuses a row whose key it has stored. Absent if such a row replaces the other. */
   readonly refusesKeysFrom?: number
@@ -61,8 +66,7 @@ export async function writeBatches(
   let checkpoint = start
   let sentRows = start.rows
   let { duplicates = 0 } = start
-  // Of two rows with one unique value, the later must be the bad row, so such batches are written in order.
-  const inFlightMax = destination.unique.length > 0 ? 1 : IN_FLIGHT_MAX
+  const inFlightMax = needsOrder(destination) ? 1 : IN_FLIGHT_MAX
   let saved = { timeMs: performance.now(), rows: start.rows }
   const settle = async (): Promise<void> => {
     const { batch, outcome } = inFlight.shift() as Write
@@ -121,6 +125,11 @@ export async function writeBatches(
   return checkpoint
 }
 
+/** Of two rows with one unique value, the later must be the bad row. In a table that refers to itself, a row may need an earlier batch. */
+function needsOrder({ unique, refersToItself }: Destination): boolean {
+  return unique.length > 0 || refersToItself
+}
+
 /** Deletes every row that an unfinished import may have written with a generated key. */
 export async function deleteGeneratedRows(destination: Destination, checkpoint: Checkpoint): Promise<void> {
   const { connection, collection, key } = destination
@@ -173,6 +182,9 @@ function upsert(
     try {
       await connection.retry('Upsert', request, 'milvus', headers)
     } catch (error) {
+      // Bisection could separate a row from its parent, so --max-bad-rows does not skip such a row.
+      if (error instanceof MilvusRefusal && error.status.detail === REFERENCE_VIOLATION)
+        throw invalidInput(`${locate(start)} or a later row: ${error.message}`, REFERENCE_HINT)
       if (
         slice === undefined ||
         !(error instanceof MilvusRefusal) ||

@@ -7,7 +7,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'pg'
 import { postgresServer } from '../../../bench/application/servers.ts'
 import { checkRelations, checkRules, FOREIGN_KEYS, RULES } from '../../integration/cli/foreign-keys.ts'
-import { type CliNode, importTables, startCliNode, suggestedWords } from '../../integration/cli-node.ts'
+import {
+  type CliNode,
+  dropAllTables,
+  importTables,
+  startCliNode,
+  suggestedWords,
+} from '../../integration/cli-node.ts'
 
 type Setup = { readonly node: CliNode; readonly sql: Client; readonly url: string }
 
@@ -28,13 +34,17 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
     await checkRules(node, 'postgres', url)
   },
 
-  async 'a foreign key that ignores case gets no onDelete'({ node, sql, url }) {
+  async 'a foreign key that ignores case becomes no reference'({ node, sql, url }) {
     await sql.query(`
       CREATE EXTENSION citext; CREATE TABLE teams (name citext PRIMARY KEY);
       CREATE TABLE players (team citext REFERENCES teams ON DELETE CASCADE)`)
-    const { out, err } = await node.run(['import', 'postgres', url, '--dry-run'])
-    assert.match(err, /not copied: the enforcement of the foreign key \(team\)/)
-    assert.doesNotMatch(out, /onDelete/)
+    const { code, out, err } = await node.run(['import', 'postgres', url, '--dry-run', '--allow-loss=rule'])
+    assert.equal(code, 0, err)
+    assert.match(
+      err,
+      /not copied: the foreign key \(team\) to teams, because it compares strings by a collation/,
+    )
+    assert.doesNotMatch(out, /references/)
   },
 
   async 'a foreign key to a partitioned table of another schema becomes one relation'({ node, sql, url }) {
@@ -42,11 +52,37 @@ const CASES: Record<string, (setup: Setup) => Promise<void>> = {
       CREATE SCHEMA sales; CREATE TABLE sales.deals (id int PRIMARY KEY) PARTITION BY RANGE (id);
       CREATE TABLE sales.rest PARTITION OF sales.deals DEFAULT; CREATE TABLE notes (deal_id int REFERENCES sales.deals)`)
     const { out, err } = await node.run(['import', 'postgres', url, '--dry-run'])
-    assert(
-      out.includes("notes: { deal: { one: 'sales_deals', from: 'deal_id', onDelete: 'restrict' } }"),
-      out,
+    assert(out.includes("references: [{ from: 'deal_id', table: 'sales_deals' }]"), out)
+    assert(out.includes("notes: { deal: { one: 'sales_deals', from: 'deal_id' } }"), out)
+    assert.doesNotMatch(err, /foreign key/)
+  },
+
+  async 'deferred keys and SET NULL of the optional columns are kept, and orphans of a NOT VALID key are reported'({
+    node,
+    sql,
+    url,
+  }) {
+    await sql.query(`
+      CREATE TABLE teams (org int, no int, PRIMARY KEY (org, no));
+      CREATE TABLE players (id int PRIMARY KEY, org int NOT NULL, team int, mentor int REFERENCES players DEFERRABLE INITIALLY DEFERRED,
+        FOREIGN KEY (org, team) REFERENCES teams ON DELETE SET NULL (team));
+      CREATE TABLE fans (org int, team int, idol int, FOREIGN KEY (org, team) REFERENCES teams ON DELETE SET NULL (team));
+      INSERT INTO teams VALUES (1, 1); INSERT INTO players VALUES (1, 1, 1, 2), (2, 1, NULL, 1); INSERT INTO fans VALUES (1, 1, 9);
+      ALTER TABLE fans ADD FOREIGN KEY (idol) REFERENCES players NOT VALID`)
+    const { teams, players, err } = await importTables<'teams' | 'players'>(
+      node,
+      'postgres',
+      url,
+      '--allow-loss=rule',
     )
-    assert.doesNotMatch(err, /no relation/)
+    assert.match(err, /fans: not copied: the foreign key \(org, team\) to teams, because 'setNull' clears/)
+    const orphans = /\(idol\) to players, because the source lacks the parent of 1 row; .*: (SELECT .*)/.exec(
+      err,
+    )
+    assert.deepEqual((await sql.query(orphans?.[1] ?? assert.fail(err))).rows, [{ idol: 9 }])
+    await assert.rejects(players.delete([2]), { code: 'foreignKeyViolation' })
+    await teams.delete([1])
+    assert.deepEqual(await players.get([1]), [{ id: 1, org: 1, team: null, mentor: 2 }])
   },
 
   async 'distinct IDs stay the IDs, and repeated ones lose no row'({ node, sql, url }) {
@@ -339,6 +375,6 @@ test('PostgreSQL schemas and settings', async (t) => {
     await sql.connect()
     await t.test(name, () => check({ node, sql, url }))
     await sql.end()
-    for (const table of await node.db.tables.list()) await node.db.tables.drop(table)
+    await dropAllTables(node.db)
   }
 })

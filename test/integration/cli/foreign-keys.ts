@@ -59,14 +59,19 @@ export async function checkRelations({ db, run, directory }: CliNode, ...source:
   const { code, out, err } = await run(['import', ...source, ...FLAGS])
   assert.equal(code, 0, err)
   for (const note of [
-    /\(omitted_id\) to omitted: that table is not imported/,
-    /\(hidden_id\) to users: one of its columns is not imported/,
+    /\(omitted_id\) to omitted, because that table is not imported/,
+    /\(hidden_id\) to users, because one of its columns is not imported/,
     /text_id and users.user_no get different types/,
-    /\(rate\) to rates: a relation cannot match/,
-    /the relation blog_posts_by_editor scans blog_posts; add \(editor\)/,
+    /\(rate\) to rates, because rate is not a string/,
   ])
     assert.match(err, note)
-  assert.doesNotMatch(out + err, /by_author scans|author_2/)
+  assert.doesNotMatch(out + err, /author_2/)
+  assert.deepEqual(
+    (await db.tables.describe('items')).references
+      .map(({ from, table, to }) => [from, table, to].join(' '))
+      .sort(),
+    ['not_id blog_posts id', 'store,num orders shop,num'],
+  )
   const file = join(directory, 'tables.mts')
   await writeFile(file, out + PROGRAM)
   const { read } = (await import(pathToFileURL(file).href)) as { read: (db: Database) => Promise<unknown> }
@@ -121,12 +126,16 @@ export async function checkRules({ db, run, directory }: CliNode, ...source: str
   assert.equal(code, 0, err)
   assert.match(err, /copied as a plain index on all rows: .*either/)
   assert.match(err, /index one_word cannot ignore case/)
-  assert.match(err, /not copied: the enforcement of the foreign key \(reader_id\)/)
+  assert.match(
+    err,
+    /not copied: the foreign key \(reader_id\) to members, because a reference has no such action/,
+  )
   assert.doesNotMatch(err, /copied.*(live_mail|one_admin|owner_id|editor_id|word_id)/)
   const stored = db.tables.get('members')
   const duplicate = { code: 'uniqueViolation' }
   await assert.rejects(stored.update([3], { org: 'a', E_Mail: 'éMILE' }), duplicate)
   await assert.rejects(stored.update([2], { admin: true, state: "it's on" }), duplicate)
+  await assert.rejects(db.tables.get('words').delete([1]), { code: 'foreignKeyViolation' })
   const file = join(directory, 'rules.mts')
   await writeFile(file, out)
   type Tables = Record<'members' | 'words' | 'notes', Collection>

@@ -5,7 +5,7 @@ import { join, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { test } from 'node:test'
 import { increment, open } from '../../../src/index.ts'
-import { type CliNode, importTables, startCliNode, suggestedWords } from '../cli-node.ts'
+import { type CliNode, dropAllTables, importTables, startCliNode, suggestedWords } from '../cli-node.ts'
 import { runHoldfast, temporaryDirectory } from '../holdfast-process.ts'
 import { checkRelations, checkRules, checkTypes, FOREIGN_KEYS, RULES } from './foreign-keys.ts'
 
@@ -63,7 +63,10 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       'name {"ignoreCase":true}',
     ])
     assert.match(err, /copied as a plain index on all rows: .*open_lead/)
-    assert.match(err, /not copied: the enforcement of the foreign key \(team\)/)
+    assert.match(
+      err,
+      /not copied: the foreign key \(team\) to teams, because it compares strings by a collation/,
+    )
   },
 
   async 'the options of a constraint reach a node with their dates and bigints'({ db }) {
@@ -103,7 +106,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       'CHECK',
       'collation',
       'at: () => new Date()',
-      "onDelete: 'restrict'",
+      "references: [{ from: 'a', table: 'order' }]",
       'virtual table words',
       'size: its numbers are stored as text',
     ])
@@ -424,7 +427,7 @@ test('SQLite import and export', async (t) => {
   const node = await startCliNode(t)
   for (const [name, check] of Object.entries(CASES)) {
     await t.test(name, () => check(node))
-    for (const table of await node.db.tables.list()) await node.db.tables.drop(table)
+    await dropAllTables(node.db)
   }
   await t.test(
     'a closed database is exported with its dynamic fields, text search and colliding names',

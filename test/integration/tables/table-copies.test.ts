@@ -291,7 +291,8 @@ const WAYS: Readonly<Record<string, Way>> = {
 const WITHOUT_ALIASES = ['snapshot', 'one table of a backup']
 
 test('a copy has the properties of its table', async (t) => {
-  for (const option of Object.keys(CREATE_OPTIONS))
+  // A reference prevents several of the ways, so test/integration/cli/import-references.test.ts covers its copies.
+  for (const option of Object.keys(CREATE_OPTIONS).filter((name) => name !== 'references'))
     assert(option in PROPERTIES && (option in DOCS || option in USERS), option)
   const directory = await temporaryDirectory(t)
   const [source, target] = await Promise.all([

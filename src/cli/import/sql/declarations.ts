@@ -1,6 +1,7 @@
 /** Prints the TypeScript that opens the imported tables. */
 import { inspect } from 'node:util'
 import { showJson } from '../../../api/browse/display.ts'
+import type { DeclaredReference } from '../../../collections/catalog/references.ts'
 
 const LINE_CHARS = 100
 
@@ -16,13 +17,15 @@ export class Generated {
 /** The handles are properties, because a table may have the name of a reserved word. */
 export function showDeclarations(
   plans: readonly { collection: string; options: object | null }[],
+  references: ReadonlyMap<string, readonly DeclaredReference[]>,
   relations: ReadonlyMap<string, ReadonlyMap<string, object>>,
 ): string {
   const lines = plans.flatMap(({ collection, options }) => {
     if (options === null) return []
-    const used = Object.entries(options).filter(
-      ([name, value]) => name === 'schema' || !/^(\[\]|\{\})$/.test(literal(value, '')),
-    )
+    const used = Object.entries({
+      ...options,
+      references: (references.get(collection) ?? []).map(abbreviate),
+    }).filter(([name, value]) => name === 'schema' || !/^(\[\]|\{\})$/.test(literal(value, '')))
     return `    ${propertyName(collection)}: await db.tables.create('${collection}', ${literal(Object.fromEntries(used), '    ')}),\n`
   })
   if (lines.length === 0) return ''
@@ -33,6 +36,17 @@ export function showDeclarations(
       ? `return ${tables}`
       : `const tables = ${tables}\n  return db.tables.relate(tables, ${literal(declared, '  ')})`
   return `import type { Database } from 'holdfast'\n\nexport async function openTables(db: Database) {\n  ${body}\n}\n`
+}
+
+/** Omits the options that have their defaults. */
+function abbreviate({ from, table, to = ['id'], onDelete }: DeclaredReference): object {
+  const single = (names: readonly string[]): unknown => (names.length === 1 ? names[0] : names)
+  return {
+    from: single(from),
+    table,
+    ...(to.join() !== 'id' && { to: single(to) }),
+    ...(onDelete !== 'restrict' && { onDelete }),
+  }
 }
 
 function propertyName(name: string): string {
@@ -46,7 +60,13 @@ function literal(value: unknown, indent: string): string {
   if (value instanceof Date) return `new Date('${value.toISOString()}')`
   if (typeof value === 'string') return /^[\p{L}\w ?[\].-]*$/u.test(value) ? `'${value}'` : showJson(value)
   if (typeof value !== 'object' || value === null) return inspect(value)
-  if (Array.isArray(value)) return `[${value.map((item) => literal(item, indent)).join(', ')}]`
+  if (Array.isArray(value)) {
+    const items = value.map((item) => literal(item, `${indent}  `))
+    const isLong = items.join(', ').length > LINE_CHARS && value.every((item) => typeof item === 'object')
+    return isLong
+      ? `[\n${items.map((item) => `${indent}  ${item},\n`).join('')}${indent}]`
+      : `[${items.join(', ')}]`
+  }
   const members = Object.entries(value).map(
     ([name, item]) => `${propertyName(name)}: ${literal(item, `${indent}  `)}`,
   )

@@ -1,6 +1,6 @@
 /**
- * `holdfast import postgres` and `import sqlite`: copies tables from one snapshot into staging collections, and renames them
- * when all are complete.
+ * `holdfast import postgres` and `import sqlite`: copies tables from one snapshot into staging collections, adds their
+ * references, and renames them when all are complete.
  *
  * Failure model: the next run drops the staging collections of a killed one and reads a new snapshot. If the renames had begun,
  * it finishes them instead. Either way, the tables never come from two snapshots.
@@ -9,6 +9,7 @@ import { hash, randomUUID } from 'node:crypto'
 import { showText } from '../../../base/display/show-bytes.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { MIGRATION_JOURNAL } from '../../../base/ids.ts'
+import type { DeclaredReference } from '../../../collections/catalog/references.ts'
 import { checkName } from '../../../collections/request/schema-rules.ts'
 import { writableFields } from '../../../milvus/json/column-builder.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
@@ -16,14 +17,32 @@ import type { CommandContext } from '../../command-context.ts'
 import { type Reporter, rowsText } from '../../progress-bar.ts'
 import { type Checkpoint, removeCheckpoint, startCheckpoint } from '../checkpoint.ts'
 import { isTemporary, type MilvusConnection } from '../milvus-connection.ts'
-import { discard, type ImportFlags, type Opened, open, type Run, runCommand, write } from '../run-import.ts'
+import { addReference, readReferences } from '../references.ts'
+import {
+  discard,
+  type ImportFlags,
+  needsLoad,
+  type Opened,
+  open,
+  type Run,
+  runCommand,
+  write,
+} from '../run-import.ts'
 import { invalidInput, type Source } from '../source.ts'
-import { createStaging, finishStaging, hasCollection, listStaging, lostAlias } from '../staging.ts'
+import {
+  createStaging,
+  finishStaging,
+  hasCollection,
+  isStagingName,
+  listStaging,
+  lostAlias,
+} from '../staging.ts'
 import { locateRefusal } from '../write-batches.ts'
 import { isZoneName } from '../zone-names.ts'
 import { showDeclarations } from './declarations.ts'
 import { refuseLosses } from './losses.ts'
 import { type Loss, type Note, summarize } from './notes.ts'
+import { lostKey, type PlannedReference, planReferences } from './plan-references.ts'
 import { planRelations } from './plan-relations.ts'
 import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
 import {
@@ -71,7 +90,7 @@ async function copyDatabase({ openDatabase, flags, context, reporter, connect }:
   const database = await openDatabase()
   try {
     const plans = await planTables(database, flags, reporter)
-    const related = planRelations(plans)
+    const related = await planReferences(database, plans)
     for (const { text } of related.notes) reporter.warn(showText(text))
     const notes = databaseNotes(database, flags)
     for (const { text } of notes) reporter.warn(showText(text))
@@ -91,16 +110,31 @@ async function copyDatabase({ openDatabase, flags, context, reporter, connect }:
     }))
     const runs = connection === null ? [] : tables.map((table) => ({ ...table, connection }))
     const interrupted = await findInterrupted(runs)
+    const kept = new Set(related.references)
+    const link = async (staged: readonly Staged[]): Promise<void> => {
+      for (const [reference, note] of await addReferences(staged, related.references)) {
+        reporter.warn(showText(note.text))
+        differences.push(note)
+        kept.delete(reference)
+      }
+      refuseLosses(differences, flags)
+    }
     if (flags.dryRun === true)
       for (const table of tables) await checkRows(table.plan, table.source, table.reporter)
-    else await publish(interrupted ?? (await stage(runs, database)))
+    else if (interrupted === null) await publish(await stage(runs, database, related.references, link))
+    else await link(interrupted).then(() => publish(interrupted))
     const summary = summarize(differences)
     if (summary !== null) reporter.warn(summary)
     if (flags.dryRun === true) refuseLosses(differences, flags)
-    return showDeclarations(plans, related.relations)
+    return showDeclarations(plans, byChild(kept), planRelations(related.links))
   } finally {
     await database.close()
   }
+}
+
+function byChild(references: Iterable<PlannedReference>): Map<string, DeclaredReference[]> {
+  const groups = Map.groupBy(references, ({ link }) => link.child.collection)
+  return new Map(Array.from(groups, ([child, own]) => [child, own.map(({ declared }) => declared)]))
 }
 
 /** Gives each note of a table its subject, and offers the server's zone for timestamps that have none. */
@@ -275,14 +309,23 @@ async function findInterrupted(runs: readonly TableRun[]): Promise<Staged[] | nu
   return staged
 }
 
-async function stage(runs: readonly TableRun[], database: SqlDatabase): Promise<Staged[]> {
+/** `link` adds the references once every table has its rows and its unique constraints. If a step fails, all tables are dropped. */
+async function stage(
+  runs: readonly TableRun[],
+  database: SqlDatabase,
+  references: readonly PlannedReference[],
+  link: (staged: readonly Staged[]) => Promise<void>,
+): Promise<Staged[]> {
   // The tag identifies the leftovers of this source even if the earlier run saved no checkpoint.
   const tag = hash('sha256', database.identity).slice(0, TAG_DIGITS)
+  const leftovers: Opened[] = []
   for (const run of runs)
     for (const name of await listStaging(run.connection, run.flags.collection)) {
-      if (name.split('_').at(-1)?.startsWith(tag)) await discard(await open(run, name))
+      if (hasTag(name, tag)) leftovers.push(await open(run, name))
       else run.reporter.warn(`${name} belongs to another import; drop it if that was abandoned`)
     }
+  await discardAll(leftovers, tag)
+  const linked = new Set(references.flatMap(({ link: { child, parent } }) => [child, parent]))
   const [created, staged]: [Opened[], Staged[]] = [[], []]
   try {
     for (const run of runs) {
@@ -302,16 +345,52 @@ async function stage(runs: readonly TableRun[], database: SqlDatabase): Promise<
     for (const { run, opened, done } of staged)
       await finishStaging(
         run.connection,
-        { staging: opened.collection, load: run.flags.load },
+        { staging: opened.collection, load: needsLoad(run, linked.has(run.plan)) },
         done,
         run.reporter,
       )
+    await link(staged)
     return staged
   } catch (error) {
     const isReachable = !(error instanceof StorageError && error.name === 'connectionFailed')
-    if (isReachable) for (const opened of created) await discard(opened)
+    if (isReachable) await discardAll(created, tag)
     throw withRowHint(error)
   }
+}
+
+function hasTag(name: string, tag: string): boolean {
+  return isStagingName(name) && name.split('_').at(-1)?.startsWith(tag) === true
+}
+
+/** A table cannot be dropped while another refers to it. That one is from the same run, which may have selected other tables. */
+async function discardAll(tables: readonly Opened[], tag: string): Promise<void> {
+  const connection = tables[0]?.connection
+  if (connection === undefined) return
+  const names = new Set(tables.map(({ collection }) => collection))
+  const shown = await connection.retry<{ collection_names: string[] }>('ShowCollections', {})
+  for (const collection_name of shown.collection_names.filter((name) => hasTag(name, tag)))
+    if ((await readReferences(connection, collection_name)).some(({ table }) => names.has(table)))
+      await connection.retry('DropReferences', { collection_name }, 'extensions')
+  for (const opened of tables) await discard(opened)
+}
+
+/** Returns a note for each reference that the node refuses. A reference follows its tables through their renames. */
+async function addReferences(
+  staged: readonly Staged[],
+  references: readonly PlannedReference[],
+): Promise<Map<PlannedReference, Note>> {
+  const current = new Map(staged.map(({ run, opened }) => [run.plan.collection, opened.collection]))
+  const refused = new Map<PlannedReference, Note>()
+  for (const { run } of staged) {
+    const own = references.filter(({ link }) => link.child === run.plan)
+    for (const [at, reference] of own.entries()) {
+      const { link, declared } = reference
+      run.reporter.progress(`checking the reference to ${declared.table}`, at / own.length)
+      const reason = await addReference(run.connection, run.plan.collection, declared, current)
+      if (reason !== null) refused.set(reference, lostKey(link.child, link.key, reason))
+    }
+  }
+  return refused
 }
 
 function withRowHint(error: unknown): unknown {

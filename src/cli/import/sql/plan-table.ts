@@ -161,6 +161,7 @@ async function planExported(
   { definition, columns }: ExportedTable,
 ): Promise<TablePlan> {
   const reads = writableFields(definition.schema).map((field, at) => ({
+    column: columns[at] as string,
     field: fromMilvusField(field),
     select: quoteName(columns[at] as string),
   }))

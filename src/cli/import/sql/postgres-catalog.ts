@@ -112,9 +112,10 @@ const FOREIGN_KEYS = `
   SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname AS "table",
     ARRAY(SELECT attname::text FROM generate_subscripts(conkey, 1) k JOIN pg_attribute ON attrelid = conrelid AND attnum = conkey[k] ORDER BY k) AS columns,
     ARRAY(SELECT attname::text FROM generate_subscripts(confkey, 1) k JOIN pg_attribute ON attrelid = confrelid AND attnum = confkey[k] ORDER BY k) AS "references",
-    CASE WHEN condeferred OR confmatchtype = 'f' AND cardinality(conkey) > 1 OR to_jsonb(pg_constraint) ->> 'confdelsetcols' IS NOT NULL
+    CASE WHEN confmatchtype = 'f' AND cardinality(conkey) > 1
       OR to_jsonb(pg_constraint) ->> 'conenforced' = 'false' OR to_jsonb(pg_constraint) ->> 'conperiod' = 'true' THEN NULL
       WHEN confdeltype = 'c' THEN 'cascade' WHEN confdeltype = 'n' THEN 'setNull' WHEN confdeltype IN ('a', 'r') THEN 'restrict' END AS "onDelete",
+    ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = conrelid AND to_jsonb(pg_constraint) -> 'confdelsetcols' @> to_jsonb(attnum)) AS clears,
     confupdtype NOT IN ('a', 'r') AS "followsUpdates"
   FROM pg_constraint JOIN pg_class c ON c.oid = confrelid JOIN pg_namespace n ON n.oid = relnamespace
   WHERE conrelid = $1 AND contype = 'f' AND conparentid = 0 ORDER BY conkey, conname`

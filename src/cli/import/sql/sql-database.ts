@@ -94,8 +94,10 @@ export type ForeignKey = {
   readonly columns: readonly string[]
   readonly table: string
   readonly references: readonly string[]
-  /** Null if no `onDelete` means the same, as for SET DEFAULT or a deferred key. */
+  /** Null if no `onDelete` means the same, as for SET DEFAULT or MATCH FULL. */
   readonly onDelete: 'cascade' | 'restrict' | 'setNull' | null
+  /** The columns that SET NULL names. Absent or empty if it clears all. */
+  readonly clears?: readonly string[]
   /** Whether the database changes the children when a referenced value changes. */
   readonly followsUpdates: boolean
 }
@@ -127,7 +129,11 @@ export type SqlTable = {
   readonly exported?: ExportedTable | undefined
 }
 
-export type ColumnRead = Pick<Mapping, 'select' | 'convert'> & { readonly field: Field }
+export type ColumnRead = Pick<Mapping, 'select' | 'convert'> & {
+  readonly field: Field
+  /** The column of the source that the field holds, if any. */
+  readonly column?: string
+}
 /** A timestamp is a bigint of microseconds since 1970, and the value of a bytes field is raw. */
 export type SqlRow = (Scalar | null)[]
 

@@ -35,7 +35,6 @@ type IndexRow = { name: string; unique: number; partial: number; origin: string;
 
 const CONSTANT = /^(x?('[^']*')+|[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?|true|false|null)$/i
 const QUOTED_OR_COMMENT = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--.*|\/\*[\s\S]*?\*\//g
-const DEFERRED = /(?<!NOT\s+)DEFERRABLE\s+INITIALLY\s+DEFERRED/i
 const ACTIONS: Readonly<Record<string, ForeignKey['onDelete']>> = {
   CASCADE: 'cascade',
   'SET NULL': 'setNull',
@@ -72,7 +71,7 @@ export function describeTable(query: Query, name: string, tables: readonly strin
   const omit = (feature: string, effect: Effect): number =>
     notes.push({ text: `not copied: ${feature}`, effect })
   for (const trigger of query<{ name: string }>(TRIGGERS, name)) omit(`trigger ${trigger.name}`, 'rule')
-  const foreignKeys = foreignKeysOf(query, name, DEFERRED.test(keywords))
+  const foreignKeys = foreignKeysOf(query, name)
   if (checks.length > lists.filter(Boolean).length) omit('its CHECK clauses', 'rule')
   if (/\bCOLLATE\b/i.test(keywords)) omit('its COLLATE clauses', 'collation')
   if (/\bON CONFLICT\b/i.test(keywords)) omit('its ON CONFLICT clauses', 'rule')
@@ -125,13 +124,12 @@ function hasCollation(keywords: string, column: number): boolean {
   return /\bCOLLATE\b(?!\s+BINARY\b)/i.test(splitList(keywords)[column] ?? '')
 }
 
-/** SQLite does not tell which key of a table is deferred. */
-function foreignKeysOf(query: Query, name: string, mayBeDeferred: boolean): ForeignKey[] {
+function foreignKeysOf(query: Query, name: string): ForeignKey[] {
   return Array.from(Map.groupBy(query<KeyRow>(FOREIGN_KEYS, name), ({ id }) => id).values(), (rows) => ({
     columns: rows.map(({ from }) => from),
     table: (rows[0] as KeyRow).table,
     references: rows.flatMap(({ to }) => to ?? []),
-    onDelete: mayBeDeferred ? null : (ACTIONS[(rows[0] as KeyRow).on_delete] ?? null),
+    onDelete: ACTIONS[(rows[0] as KeyRow).on_delete] ?? null,
     followsUpdates: ACTIONS[(rows[0] as KeyRow).on_update] !== 'restrict',
   }))
 }

@@ -53,6 +53,7 @@ import {
 import { extractHistory, withCopiedState } from './copied-state.ts'
 import { loadedShare } from './load-methods.ts'
 import { change, type Method, OK, schemaTimestamp } from './method.ts'
+import { withReferencesProperty } from './reference-methods.ts'
 import { defineWithUnique, withUniqueProperty } from './unique-index.ts'
 
 export const createCollection: Method<
@@ -111,7 +112,11 @@ export const describeCollection: Method<OfCollection & { readonly collectionID: 
   const found =
     request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
   const shown = call.metadata(COPY_HEADER) === 'true' ? await withCopiedState(call, found) : found
-  return describe(collections, call.metadata(DECLARED_HEADER) === 'true' ? asDeclared(shown) : shown)
+  const isDeclared = call.metadata(DECLARED_HEADER) === 'true'
+  return describe(
+    collections,
+    isDeclared ? asDeclared(withReferencesProperty(call.catalog.known, shown)) : shown,
+  )
 }
 
 export const batchDescribeCollection: Method<

@@ -1,8 +1,9 @@
-/** The RPC that reserves the primary keys of an autoID collection for an import (protocols/holdfast.proto). */
+/** The table of the RPCs in protocols/holdfast.proto, and the one that reserves the primary keys of an autoID collection for an import. */
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { describedCollection, type OfCollection } from '../service/call.ts'
 import { reserveIds } from '../statements/auto-ids.ts'
 import { type Method, OK } from './method.ts'
+import { addReferenceMethod, dropReferences } from './reference-methods.ts'
 
 const RESERVED_MAX = 1_048_576
 
@@ -16,4 +17,6 @@ const reserveRowIds: Method<OfCollection & { readonly count: number }> = async (
 
 export const EXTENSION_METHODS: ReadonlyMap<string, Method<never>> = new Map<string, Method<never>>([
   ['ReserveRowIds', reserveRowIds],
+  ['AddReference', addReferenceMethod],
+  ['DropReferences', dropReferences],
 ])

@@ -270,7 +270,11 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
     'Or `GetLoadState`',
   ),
   'CreateIndex AlterIndex': onForwarded('CreateIndex'),
-  DropIndex: onForwarded('DropIndex'),
+  AddReference: {
+    ...onForwarded('CreateIndex'),
+    note: "And the other privileges of the library's `addReference`",
+  },
+  'DropIndex DropReferences': onForwarded('DropIndex'),
   'DescribeIndex GetIndexStatistics GetIndexState GetIndexBuildProgress': onCollection('IndexDetail'),
   'Insert ReserveRowIds': onCollection('Insert'),
   Upsert: onCollection('Upsert'),

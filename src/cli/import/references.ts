@@ -1,0 +1,99 @@
+/**
+ * Adds the references of imported tables. An import adds them after it has written all rows, so it can load the tables, and the rows
+ * of a cycle, in any order.
+ *
+ * Failure model: adding a reference again has no effect, so a resumed import repeats the step.
+ */
+import { showText } from '../../base/display/show-bytes.ts'
+import type { DeclaredReference } from '../../collections/catalog/references.ts'
+import type { KeyValue } from '../../milvus/messages.ts'
+import { DECLARED_HEADER, REFERENCES_PROPERTY } from '../../milvus/sharded-tables.ts'
+import type { Reporter } from '../progress-bar.ts'
+import { isTemporary, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
+import type { Definition } from './source.ts'
+import { hasCollection } from './staging.ts'
+
+/** `properties` are those of a declared description. */
+export function referencesIn(properties: readonly KeyValue[]): DeclaredReference[] {
+  return JSON.parse(properties.find(({ key }) => key === REFERENCES_PROPERTY)?.value ?? '[]')
+}
+
+export async function readReferences(
+  connection: MilvusConnection,
+  collection_name: string,
+): Promise<DeclaredReference[]> {
+  const { properties } = await connection.retry<{ properties: KeyValue[] }>(
+    'DescribeCollection',
+    { collection_name },
+    'milvus',
+    { [DECLARED_HEADER]: 'true' },
+  )
+  return referencesIn(properties)
+}
+
+/**
+ * Adds a reference, for which the node checks the child's rows. Returns null on success, or else the node's reason for refusing it.
+ * `current` maps the final name of each staging table to the name that it has now.
+ */
+export async function addReference(
+  connection: MilvusConnection,
+  child: string,
+  { from, table, to = [], onDelete }: DeclaredReference,
+  current: ReadonlyMap<string, string>,
+): Promise<string | null> {
+  const [collection_name, parent] = [child, table].map((name) => current.get(name) ?? name)
+  const request = { collection_name, from, table: parent, to, on_delete: onDelete }
+  try {
+    await connection.retry('AddReference', request, 'extensions')
+    return null
+  } catch (error) {
+    if (!(error instanceof MilvusRefusal) || isTemporary(error)) throw error
+    return [...current].reduce((text, [name, staging]) => text.replaceAll(staging, name), error.message)
+  }
+}
+
+/**
+ * Chooses the references for the copy of one table. A reference to the table itself leads to the copy. A copy under another name
+ * takes no other reference, because it would start to restrict the deletes from the original's parents, or to follow them.
+ */
+export function referencesOfCopy(
+  { schema, references = [] }: Definition,
+  collection: string,
+  warn: Reporter['warn'],
+): DeclaredReference[] {
+  return references.flatMap((reference) => {
+    if (reference.table === schema.name) return { ...reference, table: collection }
+    if (collection === schema.name) return reference
+    warn(lostReference(collection, reference, `the copy is not named ${schema.name}`))
+    return []
+  })
+}
+
+/** Adds the references of one table. Its parents come from other commands, so a reference that fails only gets a warning. */
+export async function addReferencesOfCopy(
+  connection: MilvusConnection,
+  { collection, staging }: { readonly collection: string; readonly staging: string },
+  references: readonly DeclaredReference[],
+  { warn, progress }: Reporter,
+): Promise<void> {
+  for (const [at, reference] of references.entries()) {
+    progress(`checking the reference to ${reference.table}`, at / references.length)
+    const hasParent = reference.table === collection || (await hasCollection(connection, reference.table))
+    const reason = hasParent
+      ? await addReference(connection, collection, reference, new Map([[collection, staging]]))
+      : 'that table does not exist'
+    if (reason !== null) warn(lostReference(collection, reference, reason))
+  }
+}
+
+function lostReference(
+  child: string,
+  { from, table, to, onDelete }: DeclaredReference,
+  reason: string,
+): string {
+  const list = (names: readonly string[]): string => `['${names.join("', '")}']`
+  const rule = `{ from: ${list(from)}, table: '${table}', ${to ? `to: ${list(to)}, ` : ''}onDelete: '${onDelete}' }`
+  return showText(
+    `not copied: the reference (${from.join(', ')}) to ${table}, because ${reason}; to add it, call db.tables.addReference('${child}', ${rule})`,
+  )
+}

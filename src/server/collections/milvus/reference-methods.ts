@@ -1,0 +1,75 @@
+/**
+ * Carries references over the Milvus protocol, for export and import. DescribeCollection lists them in a property, and two methods
+ * of protocols/holdfast.proto add and drop them.
+ */
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import {
+  type Collection,
+  type Collections,
+  DELETE_ACTIONS,
+} from '../../../collections/catalog/collections.ts'
+import { declaredReference, referencesFrom } from '../../../collections/catalog/references.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { fieldNamed } from '../../../collections/schema.ts'
+import { REFERENCES_PROPERTY } from '../../../milvus/sharded-tables.ts'
+import { authorized } from '../service/authorize.ts'
+import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
+import { constrain } from '../service/define-constraints.ts'
+import { addReference } from '../service/define-references.ts'
+import { type Method, OK } from './method.ts'
+
+type AddReferenceRequest = OfCollection & {
+  readonly from: readonly string[]
+  readonly table: string
+  readonly to: readonly string[]
+  readonly on_delete: string
+}
+
+/** A user who declares an action lets the deleters of the parent write the child, and so needs the privilege for that write too. */
+const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateRows' } as const
+
+export function withReferencesProperty(catalog: Collections, collection: Collection): Collection {
+  const declared = referencesFrom(collection).map((rule) => declaredReference(catalog, collection, rule))
+  if (declared.length === 0) return collection
+  const properties = { ...collection.properties, [REFERENCES_PROPERTY]: JSON.stringify(declared) }
+  return { ...collection, properties }
+}
+
+/** Needs the same privileges as the library's `addReference()`. */
+export const addReferenceMethod: Method<AddReferenceRequest> = async (call, request) => {
+  const { from: names, table, to } = request
+  const onDelete = DELETE_ACTIONS.find((action) => action === request.on_delete)
+  const hasRepeats = [names, to].some((list) => new Set(list).size < list.length)
+  if (onDelete === undefined || table === '' || names.length === 0 || hasRepeats)
+    throw new RequestError(
+      'parameterInvalid',
+      `a reference needs a table, distinct fields in from and in to, and on_delete ${DELETE_ACTIONS.join(' or ')}`,
+    )
+  if (call.clusterVersion() < FEATURE_VERSIONS.references)
+    throw new RequestError(
+      'unimplemented',
+      `references need cluster version ${FEATURE_VERSIONS.references}, but the cluster is at ${call.clusterVersion()}`,
+    )
+  const mayReadParent = authorized<OfCollection, void>('Query', async () => {})
+  await authorized('CreateIndex', mayReadParent)(call, { ...request, collection_name: table })
+
+  const add: Action<OfCollection, void> = async (checked, target) => {
+    const child = await describedCollection(checked, target)
+    const from = names.map((name) => {
+      const field = fieldNamed(child.schema, name)
+      if (field === null || field.isDynamic)
+        throw new RequestError('parameterInvalid', `'${child.name}' has no field '${name}'`)
+      return field.id
+    })
+    const change = { kind: 'addReference', from, table, onDelete, ...(to.length > 0 && { to }) } as const
+    await addReference(checked, child, change)
+  }
+  await authorized('Query', authorized(ACTION_METHODS[onDelete], add))(call, request)
+  return OK
+}
+
+export const dropReferences: Method<OfCollection> = async (call, request) => {
+  const child = await describedCollection(call, request)
+  for (const { id } of referencesFrom(child)) await constrain(call, child, { kind: 'dropReference', id })
+  return OK
+}
