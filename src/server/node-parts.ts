@@ -178,6 +178,7 @@ export class NodeParts implements RunningNode {
       scrubber: this.#scrubber,
       queues: this.#queues,
       crossSlotCalls: this.crossSlotCalls,
+      tables: () => this.#collections.catalog.known,
       status: () => this.status(),
       resumeStorage: () => this.#resumeStorage(),
     })

@@ -9,7 +9,7 @@ import { type CollectionsChange, type Outcome, put, type Refusal, refuse } from 
 import { inheritHistory } from './change-fields.ts'
 import { type Collection, type Collections, collectionWithId } from './collections.ts'
 import { constraintsOf } from './constraints.ts'
-import { refuseBreaking } from './kept-references.ts'
+import { refuseReplacing } from './kept-references.ts'
 import { isLinked } from './references.ts'
 
 type ChangeOf<Kind> = Extract<CollectionsChange, { readonly kind: Kind }>
@@ -74,7 +74,7 @@ export function beginStaging(
 ): Outcome {
   const temporary = { source: source.id, untilMs: timeMs + LEASE_MS }
   const locked = { ...source, stagingId: staging.id }
-  return refuseBreaking(collections, source, locked) ?? putAll(collections, locked, { ...staging, temporary })
+  return refuseReplacing(collections, source) ?? putAll(collections, locked, { ...staging, temporary })
 }
 
 export function changeRebuild(
@@ -119,7 +119,10 @@ export function refuseTemporary({ name, temporary }: Collection, change: Collect
   return refuse('collectionRebuilding', `collection '${name}' belongs to a rebuild, which will remove it`)
 }
 
-/** The collection as a snapshot or backup presents it to a restore: without the marks of work that is pending in its cluster, and without references, whose other tables the copy lacks. */
+/**
+ * The collection as a snapshot or backup presents it to a restore. It lacks the marks of work that is pending in its cluster, and its
+ * references, because the copy's rows need not match those of the other tables.
+ */
 export function restorableDefinition({
   loadsOnUse: _loadsOnUse,
   copiedNext: _copiedNext,

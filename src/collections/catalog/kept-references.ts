@@ -3,6 +3,8 @@
  * check in each of them, this module compares the table before and after any change. Pure.
  */
 
+import { slotOfShard } from '../../base/buckets.ts'
+import { shardId } from '../shard/shard-records.ts'
 import { type Refusal, refuse } from './change.ts'
 import {
   type Collection,
@@ -12,17 +14,15 @@ import {
   type Reference,
   type Referrer,
 } from './collections.ts'
-import { constraintsOf } from './constraints.ts'
 import {
   declaredReference,
   hasExpiry,
+  identifiesRow,
   isCleared,
   isLinked,
-  isSameSet,
-  keyFieldsOf,
+  referenceCall,
   referencesFrom,
   referrersOf,
-  uniqueOfFields,
 } from './references.ts'
 
 /**
@@ -52,12 +52,29 @@ export function refuseBreaking(
   return null
 }
 
-/** Refuses an operation that replaces or removes the rows of a parent without a statement, such as a truncation. */
+/** Refuses to give the table's name to a copy, as a rebuild and a restore in place do. */
+export function refuseReplacing(catalog: Collections, table: Collection): Refusal | null {
+  return refuseBreaking(catalog, table, { ...table, stagingId: table.id })
+}
+
+/** Refuses a truncation, which removes the rows of a parent without a statement. */
 export function refuseEmptying(catalog: Collections, parent: Collection): Refusal | null {
   for (const { child: id, id: ruleId } of referrersOf(parent)) {
     const child = collectionWithId(catalog, id)
     const rule = child && referencesFrom(child).find((one) => one.id === ruleId)
     if (child && rule && id !== parent.id) return refusal(catalog, parent, 'be truncated', child, rule)
+  }
+  return null
+}
+
+/** Refuses to let the key slots move while a reference joins tables in different slots, because their writes would fail. */
+export function refuseUnpinning(catalog: Collections): Refusal | null {
+  const slotOf = (collection: number): number => slotOfShard(shardId({ collection, number: 0 }))
+  for (const child of catalog.collections) {
+    const rule = referencesFrom(child).find(
+      ({ parent }) => 'id' in parent && slotOf(parent.id) !== slotOf(child.id),
+    )
+    if (rule !== undefined) return refusal(catalog, child, 'be unpinned from its group', child, rule)
   }
   return null
 }
@@ -71,7 +88,7 @@ function tableChange(before: Collection, after: Collection, fields: readonly num
     if (field === null) return `drop the field '${old?.name}'`
     // A first default also fills the nulls of the stored rows, which no statement would check.
     if (old?.backfill === undefined && old?.defaultValue === null && (field.backfill?.value ?? null) !== null)
-      return `fill the nulls of '${field.name}' with a default`
+      return `fill the nulls of '${field.name}' with a default (keepNulls avoids that)`
   }
   return null
 }
@@ -90,8 +107,7 @@ function childChange(before: Collection, after: Collection, { from, onDelete }: 
 function parentChange(before: Collection, after: Collection, { to }: Referrer): string | null {
   if (hasExpiry(after)) return 'let its rows expire'
   if (after.partitions.length < before.partitions.length) return 'drop a partition'
-  const isUnique = isSameSet(to, keyFieldsOf(after)) || uniqueOfFields(constraintsOf(after).unique, to)
-  return isUnique ? null : 'drop that unique constraint'
+  return identifiesRow(after, to) ? null : 'drop that unique constraint'
 }
 
 function refusal(
@@ -101,11 +117,11 @@ function refusal(
   child: Collection,
   rule: Reference,
 ): Refusal {
-  const { from, table } = declaredReference(catalog, child, rule)
-  const fields = from.length === 1 ? `'${from[0]}'` : `['${from.join("', '")}']`
+  const declared = declaredReference(catalog, child, rule)
+  const { from, table } = declared
   return refuse(
     'invalid',
     `table '${changed.name}' cannot ${what}, because (${from.join(', ')}) of '${child.name}' refers to '${table}'; ` +
-      `first call db.tables.dropReference('${child.name}', { from: ${fields}, table: '${table}' })`,
+      `first call ${referenceCall('dropReference', child.name, declared)}`,
   )
 }

@@ -91,17 +91,42 @@ export function namesIn(collection: Collection, fields: readonly number[]): stri
   return fields.map((id) => fieldWithId(collection, id)?.name ?? '')
 }
 
-/** Finds a rule by its fields and the name of its parent, which together identify it. */
+/**
+ * Finds a rule by its fields and the name of its parent, which together identify it. After a rename of its parent, a bound rule can
+ * share both with one that waits for the new name. The waiting one is found first.
+ */
 export function findReference(
   catalog: Collections,
   child: Collection,
   { from, table }: Pick<AddReference, 'from' | 'table'>,
 ): Reference | undefined {
   const named = collectionNamed(catalog, child.database, table)
-  return referencesFrom(child).find(
-    ({ from: own, parent }) =>
-      own.join() === from.join() && ('id' in parent ? parent.id === named?.id : parent.name === table),
+  const rules = referencesFrom(child).filter((rule) => rule.from.join() === from.join())
+  return (
+    rules.find(({ parent }) => 'name' in parent && parent.name === table) ??
+    rules.find(({ parent }) => 'id' in parent && parent.id === named?.id)
   )
+}
+
+/** The changes that bind the rules of `child` whose parents have been created since the rules were declared. */
+export function bindingsOf(catalog: Collections, child: Collection): AddReference[] {
+  return referencesFrom(child).flatMap(({ from, parent, onDelete }) => {
+    if ('id' in parent || collectionNamed(catalog, child.database, parent.name) === null) return []
+    const to = parent.fields && { to: parent.fields }
+    return { kind: 'addReference', from, table: parent.name, onDelete, ...to }
+  })
+}
+
+/** The library's call that adds or drops a rule, for the advice in messages. */
+export function referenceCall(
+  method: 'addReference' | 'dropReference',
+  child: string,
+  { from, table, to, onDelete }: DeclaredReference,
+): string {
+  const list = (names: readonly string[]): string =>
+    names.length === 1 ? `'${names[0]}'` : `['${names.join("', '")}']`
+  const rest = method === 'addReference' ? `${to ? `, to: ${list(to)}` : ''}, onDelete: '${onDelete}'` : ''
+  return `db.tables.${method}('${child}', { from: ${list(from)}, table: '${table}'${rest} })`
 }
 
 export function changeReferences(catalog: Collections, child: Collection, change: ReferenceChange): Outcome {
@@ -115,7 +140,7 @@ export function changeReferences(catalog: Collections, child: Collection, change
   return { collections: changed.length > 0 ? updated : withoutReferrers(updated, child.id, [known]) }
 }
 
-/** Removes the parents' copies of these rules of a child. */
+/** Removes the parents' copies of these rules of a child. A parent's revision rises, so that its fence can record the end of a rule. */
 export function withoutReferrers(
   catalog: Collections,
   child: number,
@@ -124,7 +149,8 @@ export function withoutReferrers(
   let changed = catalog
   for (const { id, parent } of rules)
     if ('id' in parent)
-      changed = withConstraints(changed, parent.id, ({ referrers = [] }) => ({
+      changed = withConstraints(changed, parent.id, ({ revision, referrers = [] }) => ({
+        revision: revision + 1,
         referrers: referrers.filter((one) => one.child !== child || one.id !== id),
       }))
   return changed
@@ -136,22 +162,32 @@ function addReference(catalog: Collections, child: Collection, change: AddRefere
   const known = findReference(catalog, child, change)
   const parent = collectionNamed(catalog, child.database, table)
   const fields = parent && referencedFields(parent, to)
-  const label = `(${namesIn(child, from).join(', ')}) of '${child.name}' cannot refer to '${table}'`
-  if (typeof fields === 'string') return refuse('invalid', `${label}: ${fields}`)
+  const refuseFor = (problem: string): Outcome => {
+    const label = `(${namesIn(child, from).join(', ')}) of '${child.name}' cannot refer to '${table}'`
+    const drop = known && referenceCall('dropReference', child.name, declaredReference(catalog, child, known))
+    return refuse(
+      'invalid',
+      `${label}: ${problem}${drop ? `; to end the declared reference, call ${drop}` : ''}`,
+    )
+  }
+  if (typeof fields === 'string') return refuseFor(fields)
   const target = parent && fields ? { id: parent.id, fields } : { name: table, ...(to && { fields: to }) }
   if (known !== undefined) {
     const isSameKind = 'id' in known.parent === 'id' in target
     if (known.onDelete !== onDelete || (isSameKind && String(known.parent.fields) !== String(target.fields)))
-      return refuse(
-        'invalid',
-        `${label}: it does so already, with another to or onDelete; call dropReference() first`,
-      )
+      return refuseFor('it does so already, with another to or onDelete')
     if (isSameKind) return { collections: catalog }
+    const twin =
+      parent && referrersOf(parent).find((one) => one.child === child.id && one.from.join() === from.join())
+    if (twin)
+      return twin.onDelete === onDelete && String(twin.to) === String(fields)
+        ? changeReferences(catalog, child, { kind: 'dropReference', id: known.id })
+        : refuseFor('it did so before that table was renamed, with another to or onDelete')
   }
   const problem =
     childProblem(child, change, known === undefined) ??
     (parent && fields && (parentProblem(parent, table) ?? pairProblem(child, from, parent, fields)))
-  if (problem !== null) return refuse('invalid', `${label}: ${problem}`)
+  if (problem !== null) return refuseFor(problem)
 
   // While a rule waits for its parent, no write can set `from`, so binding it needs no new check of the rows.
   const revision = constraintsOf(child).revision + 1
@@ -174,10 +210,21 @@ function referencedFields(parent: Collection, to: readonly string[] | undefined)
   const unknown = to.find((name) => fieldNamed(parent.schema, name) === null)
   if (unknown !== undefined) return `that table has no field '${unknown}'`
   const fields = to.map((name) => (fieldNamed(parent.schema, name) as Field).id)
-  return isSameSet(fields, keyFieldsOf(parent)) ||
-    uniqueOfFields(constraintsOf(parent).unique, fields)?.isValid
+  return identifiesRow(parent, fields)
     ? fields
     : `(${to.join(', ')}) is neither its key nor a unique constraint without ignoreCase and where`
+}
+
+/** Whether at most one row has any values in these fields. */
+export function identifiesRow(parent: Collection, fields: readonly number[]): boolean {
+  const valid = constraintsOf(parent).unique.filter(({ isValid }) => isValid)
+  return isSameSet(fields, keyFieldsOf(parent)) || uniqueOfFields(valid, fields) !== undefined
+}
+
+/** Whether the table is loaded and has the unique constraint on `to`. Its `create()` provides both in later steps. */
+export function isReadyAsParent(parent: Collection, to: readonly string[] | undefined): boolean {
+  const fields = to?.flatMap((name) => fieldNamed(parent.schema, name)?.id ?? []) ?? keyFieldsOf(parent)
+  return parent.loaded !== null && (fields.length < (to?.length ?? 0) || identifiesRow(parent, fields))
 }
 
 /** The fields that identify a row. In a sharded table, the shard key comes first. */
@@ -228,14 +275,16 @@ function childProblem(child: Collection, { from, onDelete }: AddReference, isNew
 
 function parentProblem(parent: Collection, name: string): string | null {
   if (parent.name !== name) return `an alias can move to another table; use the name '${parent.name}'`
-  if (hasExpiry(parent)) return 'its rows expire, which would leave their children behind'
+  if (hasExpiry(parent))
+    return 'its rows expire, which would leave their children behind; remove its expiry, and delete old rows instead'
   if (referrersOf(parent).length >= REFERRERS_MAX)
     return `at most ${REFERRERS_MAX} references lead to one table`
   return tableProblem(parent)
 }
 
 function tableProblem({ name, schema, shardCount, loaded, stagingId, temporary }: Collection): string | null {
-  if ((stagingId ?? temporary) !== undefined) return `'${name}' is being rebuilt or restored`
+  if ((stagingId ?? temporary) !== undefined)
+    return `'${name}' is being rebuilt or restored; try again afterwards`
   if (shardCount > 1 && shardKeyOf(schema) === null)
     return `'${name}' has ${shardCount} shards, but no shard key that keeps related rows together`
   return loaded === null ? `'${name}' is not loaded; call load() first` : null

@@ -13,6 +13,7 @@ import { notFound } from '../catalog/change-collections.ts'
 import { changeRebuild } from '../catalog/change-rebuilds.ts'
 import { type Collection, type Collections, collectionNamed, databaseNamed } from '../catalog/collections.ts'
 import { allocateCollectionId } from '../catalog/hash-tag.ts'
+import { refuseReplacing } from '../catalog/kept-references.ts'
 import { NO_ROW_MARKS } from '../catalog/row-marks.ts'
 import { completeJob, isActive, type JobUpdate, newJob, updateJob } from '../jobs/job.ts'
 import type { ChangeContext, ChangeOf, RestoredCopy, SnapshotOutcome } from './snapshot-change.ts'
@@ -31,7 +32,7 @@ const JOB_RETENTION_MS = 3 * 3_600_000
 export function beginRestore(
   { state, collections, timeMs, clockOffsetMs }: ChangeContext,
   id: number,
-  { source, sourceName, target, shardCount, slot, replaces }: ChangeOf<'restore'>,
+  { source, sourceName, target, shardCount, slot, replaces, omittedReferences }: ChangeOf<'restore'>,
 ): SnapshotOutcome {
   const refusal = refuseTarget(collections, target, replaces)
   if (refusal !== null) return refusal
@@ -57,6 +58,7 @@ export function beginRestore(
     collectionId,
     shardCount,
     ...(replaces && { replaces }),
+    ...(omittedReferences && { omittedReferences }),
     ...(clockOffsetMs !== undefined && { clockOffsetMs }),
   }
   return {
@@ -187,6 +189,8 @@ function refuseTarget(
         'invalid',
         `collection ${collection} is being rebuilt or replaced; restore it when that has ended`,
       )
+    const breaking = refuseReplacing(collections, live)
+    if (breaking !== null) return breaking
   } else if (live !== null)
     return refuse('collectionExists', `${alreadyExists(target)}; restore under another name`)
   return refuseAnotherCollection(collections)

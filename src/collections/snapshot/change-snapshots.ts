@@ -5,7 +5,9 @@ import { toWideJson } from '../../base/json/wide-json.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
 import { restorableDefinition } from '../catalog/change-rebuilds.ts'
+import type { Collections } from '../catalog/collections.ts'
 import { type Collection, collectionWithId } from '../catalog/collections.ts'
+import { declaredReference, referencesFrom } from '../catalog/references.ts'
 import { beginRestore, publishRestore, retainedJobs, updateRestore } from './change-restores.ts'
 import type {
   Allocation,
@@ -239,17 +241,24 @@ function capture({ state, collections }: ChangeContext, snapshot: CollectionSnap
   const { schemaRevision, ...captured } = snapshot
   // The pinned rows may have nulls in a field that is now required.
   if (collection.schema.revision !== schemaRevision) return refuse('invalid', FIELDS_CHANGED)
-  const descriptor: CollectionDescriptor = {
-    collection: restorableDefinition(collection),
-    nextId: collections.nextId,
-    nextRowId: collections.nextRowId,
-  }
+  const descriptor = descriptorOf(collections, collection)
   return (
     refuseTakenName(state, collection, snapshot.name) ?? {
       state: { ...state, snapshots: replaceById(state.snapshots, { ...captured, isCaptured: true }) },
       descriptor: { snapshot: snapshot.id, value: utf8ToBytes(toWideJson(descriptor)) },
     }
   )
+}
+
+/** `catalog` must contain the collection's parents. */
+export function descriptorOf(catalog: Collections, collection: Collection): CollectionDescriptor {
+  const references = referencesFrom(collection).map((rule) => declaredReference(catalog, collection, rule))
+  return {
+    collection: restorableDefinition(collection),
+    nextId: catalog.nextId,
+    nextRowId: catalog.nextRowId,
+    ...(references.length > 0 && { references }),
+  }
 }
 
 /** Starts the retention period of a dropped collection's snapshots. Returns `state` itself if it has none. */

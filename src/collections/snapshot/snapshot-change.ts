@@ -20,7 +20,7 @@ export type Allocation =
   /** `slot`: the slot that the restored collection's shard must have (catalog/hash-tag.ts). */
   | ({ readonly kind: 'restore'; readonly slot?: number } & Pick<
       RestoreJob,
-      'source' | 'sourceName' | 'target' | 'shardCount' | 'replaces'
+      'source' | 'sourceName' | 'target' | 'shardCount' | 'replaces' | 'omittedReferences'
     >)
 
 /** Changes of one existing snapshot. */

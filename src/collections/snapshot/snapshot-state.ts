@@ -1,8 +1,10 @@
 /** The control group's record of snapshots, pins and restore jobs (docs/internals/formats/collection-snapshots.md). */
+
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { rememberLast } from '../../base/containers/remember-last.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import type { Collection } from '../catalog/collections.ts'
+import type { DeclaredReference } from '../catalog/references.ts'
 import { isActive, type Job } from '../jobs/job.ts'
 
 export const SNAPSHOT_PHASES = ['PENDING', 'COMMITTED', 'DELETING'] as const
@@ -55,6 +57,8 @@ export type CollectionDescriptor = {
   readonly collection: Collection
   readonly nextId: number
   readonly nextRowId: number
+  /** The references that the collection declared, which a copy lacks. Absent if there were none. */
+  readonly references?: readonly DeclaredReference[]
 }
 
 /** A client's request that a snapshot not be dropped. */
@@ -89,6 +93,8 @@ export type RestoreJob = Job & {
   readonly collectionId: number
   readonly shardCount: number
   readonly replaces?: Replacement
+  /** The `references` of the source's descriptor. Absent below cluster version 12. */
+  readonly omittedReferences?: readonly DeclaredReference[]
   /** The clock offset at `startedMs`. Absent below cluster version 10. */
   readonly clockOffsetMs?: number
 }

@@ -8,7 +8,6 @@ import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { CATALOG_RANGE, decodeCollections } from '../../collections/catalog/catalog-records.ts'
-import { restorableDefinition } from '../../collections/catalog/change-rebuilds.ts'
 import type { Collections } from '../../collections/catalog/collections.ts'
 import {
   batchKey,
@@ -37,7 +36,7 @@ export async function readBackupCollections(source: RunSource, manifest: Manifes
   refuseNewerBackup(manifest)
   const catalog = await collectionsIn(readState(source, runsOf(manifest, CONTROL_GROUP), CATALOG_RANGE.from))
   const visible = catalog.collections.filter(({ temporary }) => temporary === undefined)
-  return { ...catalog, collections: visible.map(restorableDefinition) }
+  return { ...catalog, collections: visible }
 }
 
 /** `pages`: the control group's records, by ascending key. */

@@ -8,7 +8,7 @@
 import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { showBytes, showText } from '../../base/display/show-bytes.ts'
-import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
+import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
 import { keySlotOwner } from '../../cluster/key-slots.ts'
 import type { Clock } from '../../env/clock.ts'
 import { commandKeys, mayHaveSeveralKeys } from '../../kv/command-keys.ts'
@@ -57,7 +57,7 @@ export class CrossSlotCalls {
   mayShareEntry(uses: readonly Exclude<SlotUse, ByteString>[]): boolean {
     const slots = new Set(uses.map(({ shard }) => slotOfShard(shard)).filter((slot) => !isBucketSlot(slot)))
     const catalog = this.#sources.clusterCatalog()
-    return slots.size < 2 || (catalog !== null && keySlotOwner(catalog) !== null)
+    return slots.size < 2 || (catalog !== null && soleGroup(catalog) !== null)
   }
 
   observeCommand({ info, args }: ParsedCommand): void {

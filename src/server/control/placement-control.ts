@@ -9,6 +9,8 @@ import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine
 import { pinReason } from '../../cluster/key-slots.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { PlacingChange } from '../../cluster/slow-disks.ts'
+import type { Collections } from '../../collections/catalog/collections.ts'
+import { refuseUnpinning } from '../../collections/catalog/kept-references.ts'
 import { type Clock, clockOffsetOf, logicalNowMs, sleep } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
@@ -35,6 +37,7 @@ export type PlacementSources = {
   /** The live nodes on which the change should place replicas, in order of preference. */
   readonly reachable: (change: PlacingChange) => readonly ReplicaId[]
   readonly moves: () => MoveService | null
+  readonly tables: () => Collections
   readonly random: Random
 }
 
@@ -60,6 +63,8 @@ export function placementControl(sources: PlacementSources): PlacementControl {
             : 'the cluster is not bootstrapped yet'
         return refusal === null ? ask({ kind: 'read' }, false) : error(`ERR ${refusal}`)
       }
+      const needed = change.kind === 'unpin' ? refuseUnpinning(sources.tables()) : null
+      if (needed !== null) return error(`ERR ${needed.message}`)
       if (change.kind === 'acceptClock') return ask(recordClockCommand(sources.clock, true), true)
       if (change.kind === 'removeNode') return ask({ ...change, reachable: reachable(change) }, true)
       if (change.kind !== 'addGroup') return ask(commandOf(change), true)

@@ -5,6 +5,7 @@ import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
+import type { Collections } from '../../collections/catalog/collections.ts'
 import { clockOffsetOf } from '../../env/clock.ts'
 import { randomHex } from '../../env/random.ts'
 import { error } from '../../kv/reply.ts'
@@ -45,6 +46,7 @@ export type RedisAdmin = {
   readonly scrubber: Scrubber
   readonly queues: QueueMonitor
   readonly crossSlotCalls: CrossSlotCalls
+  readonly tables: () => Collections
   readonly status: () => NodeStatus
   readonly resumeStorage: () => Promise<StorageError | null>
 }
@@ -154,6 +156,7 @@ function wireFacts(
       router: () => node.routers?.cluster ?? null,
       reachable: (change) => node.placementNodes(change),
       moves: () => node.moves,
+      tables: admin.tables,
       random: node.world.random,
     }),
     recovery: recoveryControl(admin.recovery),

@@ -9,17 +9,29 @@ import { type Collection, collectionNamed } from '../../../collections/catalog/c
 import { GRAPH_PARAMETERS, graphParameter } from '../../../collections/catalog/graph-parameters.ts'
 import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
 import { metricOf } from '../../../collections/catalog/index-types.ts'
-import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../../collections/schema.ts'
+import {
+  DataType,
+  type Field,
+  fieldNamed,
+  isDropped,
+  isVector,
+  type Schema,
+} from '../../../collections/schema.ts'
 import { idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
 import { ChangeRefused } from '../../../server/collections/collection-catalog.ts'
 import { authorized } from '../../../server/collections/service/authorize.ts'
-import { databaseOf, describedCollection, nameOf } from '../../../server/collections/service/call.ts'
 import {
-  defineCollection,
-  visibleCollections,
-} from '../../../server/collections/service/define-collections.ts'
+  type Action,
+  databaseOf,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+} from '../../../server/collections/service/call.ts'
+import { creationOf, visibleCollections } from '../../../server/collections/service/define-collections.ts'
 import { requireShardKeyIn } from '../../../server/collections/service/define-constraints.ts'
 import { defineIndex } from '../../../server/collections/service/define-indexes.ts'
+import { checkNewTable, childrenAwaiting } from '../../../server/collections/service/define-references.ts'
+import { createOrRepeat } from '../../../server/collections/service/repeated-creation.ts'
 import { isPlainObject } from '../../arguments.ts'
 import type { Unique } from '../../value-types.ts'
 import { fieldsOf } from '../error-fields.ts'
@@ -33,7 +45,7 @@ import {
 } from './collection-schema.ts'
 import { addOptionalVector, applySettings } from './collection-settings.ts'
 import { mismatchError, reconcileFields } from './reconcile-fields.ts'
-import { bindReferencesTo, changeOf, ensureReferences } from './reference-operations.ts'
+import { bindReferencesTo, changeOf, ensureReferences, runAsDeclarer } from './reference-operations.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
@@ -95,7 +107,11 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       // An unchanged, loaded collection needs no privilege beyond a reader's.
       if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
       warnings.push(...(await ensureIndexes(caller, name, definition.unique, true, restores === true)))
-      await ensureReferences(caller, name, definition.declaredReferences)
+      // The previous release of an application still starts after a later one has dropped the field.
+      const references = definition.declaredReferences.filter(
+        ({ from }) => !from.some((field) => isDropped(found.schema, field)),
+      )
+      await ensureReferences(caller, name, references)
       if (found.loaded === null) await bindReferencesTo(caller, found)
       return warnings
     },
@@ -141,18 +157,26 @@ async function ensureCollection(
     const wanted = schemaOf(name, definition)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
     for (const index of definition.indexes) parseIndex(wanted, index)
-    for (const reference of definition.declaredReferences) changeOf(wanted, reference)
     for (const rule of definition.unique.map((given) => parseUnique(wanted, given))) {
       requireCoverage(wanted, rule)
       requireShardKeyIn(wanted, rule.fields)
     }
     return wanted
   }
+  const define: Action<OfCollection, void> = async (call, target) => {
+    const creation = await creationOf(call, target, { properties, schema })
+    const { database, fields } = creation
+    const own = definition.declaredReferences.map((reference) => changeOf({ fields }, reference))
+    if (own.length > 0 || childrenAwaiting(call.catalog.known, { database, name }).length > 0) {
+      const unique = definition.unique.map((given) => parseUnique({ fields }, given))
+      await checkNewTable(call, creation, unique, own)
+    }
+    await createOrRepeat(call, creation)
+  }
+  for (const reference of exists ? [] : definition.declaredReferences)
+    await runAsDeclarer(caller, name, reference)
   try {
-    if (!exists)
-      await caller.run('CreateCollection', name, (call, target) => {
-        return defineCollection(call, target, { properties, schema })
-      })
+    if (!exists) await caller.run('CreateCollection', name, define)
   } catch (error) {
     // A concurrent call created it first.
     if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error

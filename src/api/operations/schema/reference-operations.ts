@@ -7,19 +7,24 @@ import {
   type DeclaredReference,
   findReference,
   keyFieldsOf,
-  referencesFrom,
 } from '../../../collections/catalog/references.ts'
-import { fieldNamed, type Schema } from '../../../collections/schema.ts'
+import { fieldNamed, isDropped, type Schema } from '../../../collections/schema.ts'
 import { showValue } from '../../../collections/values/bad-value.ts'
 import { authorized } from '../../../server/collections/service/authorize.ts'
 import {
   type Action,
   type Call,
   describedCollection,
+  newestVersion,
   type OfCollection,
 } from '../../../server/collections/service/call.ts'
-import { constrain } from '../../../server/collections/service/define-constraints.ts'
-import { addReference, bindReferences } from '../../../server/collections/service/define-references.ts'
+import {
+  addReference,
+  bindReferences,
+  childrenAwaiting,
+  dropReference,
+} from '../../../server/collections/service/define-references.ts'
+import { loadRestored } from '../../../server/collections/service/load-on-use.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { Reference } from '../../value-types.ts'
@@ -40,8 +45,10 @@ export function referenceOperations(caller: ServiceClient): ReferenceOperations 
       const declared = parseReference(given)
       await caller.run('DropIndex', name, async (call, target) => {
         const child = await describedCollection(call, target)
+        // A migration that runs again finds the field dropped.
+        if (declared.from.some((field) => isDropped(child.schema, field))) return
         const found = findReference(call.catalog.known, child, changeOf(child.schema, declared))
-        if (found !== undefined) await constrain(call, child, { kind: 'dropReference', id: found.id })
+        if (found !== undefined) await dropReference(call, child, found)
       })
     },
   }
@@ -93,37 +100,41 @@ export async function ensureReferences(
   wanted: readonly DeclaredReference[],
 ): Promise<void> {
   for (const declared of wanted) {
-    const isPresent = await caller.run('DescribeCollection', name, async (call, target) =>
-      hasReference(call, await describedCollection(call, target), declared),
-    )
+    const isPresent = await caller.run('DescribeCollection', name, async (call, target) => {
+      const child = await describedCollection(call, target)
+      await bindReferences(call, child)
+      return hasReference(call, newestVersion(call, child), declared)
+    })
     if (isPresent) continue
-    // A reference makes the parent's deletes fail or cascade, and its errors reveal which parents exist.
-    await caller.run(
-      'CreateIndex',
-      declared.table,
-      authorized('Query', async () => {}),
-    )
-    const add: Action<OfCollection, void> = async (call, target) => {
-      requireVersion(call)
+    await runAsDeclarer(caller, name, declared, async (call, target) => {
       const child = await describedCollection(call, target)
       await addReference(call, child, changeOf(child.schema, declared))
-    }
-    await caller.run(
-      'CreateIndex',
-      name,
-      authorized('Query', authorized(ACTION_METHODS[declared.onDelete], add)),
-    )
+    })
   }
 }
 
-/** Binds the references that have waited for a new table, so that its `create()` reports one that cannot hold. */
-export function bindReferencesTo(caller: ServiceClient, { database, name }: Collection): Promise<void> {
-  return caller.run('DescribeCollection', name, async (call) => {
-    const isAwaited = ({ parent }: { readonly parent: object }): boolean =>
-      'name' in parent && parent.name === name
-    for (const child of (await call.catalog.read()).collections)
-      if (child.database === database && referencesFrom(child).some(isAwaited))
-        await bindReferences(call, child)
+/** Runs `action` on the child, if the caller and the cluster version allow the rule. Loads either table if it was just restored. */
+export async function runAsDeclarer(
+  caller: ServiceClient,
+  name: string,
+  { table, onDelete }: DeclaredReference,
+  action: Action<OfCollection, void> = async () => {},
+): Promise<void> {
+  const prepare = async (call: Call, target: OfCollection): Promise<void> => {
+    requireVersion(call)
+    await call.catalog.read()
+    await loadRestored(call, [target])
+  }
+  const onChild: typeof action = (call, target) => prepare(call, target).then(() => action(call, target))
+  // A reference makes the parent's deletes fail or cascade, and its errors reveal which parents exist.
+  await caller.run('CreateIndex', table, authorized('Query', prepare))
+  await caller.run('CreateIndex', name, authorized('Query', authorized(ACTION_METHODS[onDelete], onChild)))
+}
+
+/** Binds the references that have waited for a new table, so that no write of their children has to. */
+export function bindReferencesTo(caller: ServiceClient, parent: Collection): Promise<void> {
+  return caller.run('DescribeCollection', parent.name, async (call) => {
+    for (const child of childrenAwaiting(await call.catalog.read(), parent)) await bindReferences(call, child)
   })
 }
 

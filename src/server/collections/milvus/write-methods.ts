@@ -2,11 +2,13 @@
 
 import { storageError } from '../../../base/errors/errors.ts'
 import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import { refuseEmptying } from '../../../collections/catalog/kept-references.ts'
 import type { Column } from '../../../collections/column.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { primaryKeyOf } from '../../../collections/schema.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
 import { COMPOSITE_KEY_NAME, hasCompositeKey } from '../../../collections/sharding.ts'
 import { toColumn } from '../../../collections/values/cells.ts'
 import { type RowBlock, valuesIn } from '../../../collections/values/row-block.ts'
@@ -16,10 +18,12 @@ import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/mes
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
 import { NEW_KEYS_HEADER } from '../../../milvus/sharded-tables.ts'
 import { writeOnce } from '../commits/write-once.ts'
-import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { type Call, describedCollection, newestVersion, type OfCollection } from '../service/call.ts'
 import { deleteRows } from '../statements/delete-rows.ts'
 import type { Planner } from '../statements/row-plan.ts'
+import { shardNumbers } from '../statements/shard-routing.ts'
 import { insertRows, type RowSource, upsertRows } from '../statements/write-rows.ts'
+import type { ShardWrite } from '../write-batcher.ts'
 import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
 import { type Method, OK, schemaTimestamp } from './method.ts'
 
@@ -82,12 +86,24 @@ export const deleteEntities: Method<DeleteRequest> = async (call, request) => {
 
 export const truncateCollection: Method<OfCollection> = async (call, request) => {
   const collection = await describedCollection(call, request)
-  const partitions = collection.partitions.map(({ id }) => id)
   if (collection.stagingId !== undefined) throw storageError('collectionRebuilding')
-  const refusal = refuseEmptying(call.catalog.known, collection)
-  if (refusal !== null) throw new RequestError('parameterInvalid', refusal.message)
-  await call.writer.emptyPartitions(collection, partitions)
-  // A truncation has no guards, so a rebuild that began meanwhile may have copied the rows first.
+  // The revision makes a shard refuse the truncation once the table has become a parent.
+  const writeTo = (number: number): ShardWrite => {
+    const table = newestVersion(call, collection)
+    const refusal = refuseEmptying(call.catalog.known, table)
+    if (refusal !== null) throw new RequestError('parameterInvalid', refusal.message)
+    return {
+      shard: shardId({ collection: table.id, number }),
+      batches: table.partitions.map(({ id }) => ({ kind: 'droppedPartition', partition: id })),
+      guards: { keyField: primaryKeyOf(table.schema).id, constraintRevision: constraintsOf(table).revision },
+    }
+  }
+  await call.writer.apply(
+    shardNumbers(collection).map(writeTo),
+    () => {},
+    (number) => call.catalog.read().then(() => writeTo(number)),
+  )
+  // A rebuild that began meanwhile may have copied the rows first.
   const catalog = await call.catalog.read().catch((cause: unknown) => {
     throw storageError('outcomeUnknown', { cause })
   })

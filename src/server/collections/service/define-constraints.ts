@@ -4,11 +4,11 @@
  * Failure model: an interrupted call leaves a constraint that new writes obey. Calling again validates it or removes it.
  */
 
-import type { ReferenceChange } from '../../../collections/catalog/collections.ts'
 import {
   type Collection,
   type ConstraintChange,
   collectionWithId,
+  type ReferenceChange,
   type UniqueRule,
 } from '../../../collections/catalog/collections.ts'
 import { constraintsOf, fieldsReadBy, uniqueOn } from '../../../collections/catalog/constraints.ts'

@@ -5,13 +5,25 @@
  * Failure model: an interrupted call leaves a reference that new writes obey. Calling again validates it or removes it.
  */
 
+import { headerOf } from '../../../collections/catalog/catalog-records.ts'
+import { type Outcome, put } from '../../../collections/catalog/change.ts'
+import { changeCollections } from '../../../collections/catalog/change-collections.ts'
 import {
   type Collection,
+  type Collections,
   collectionNamed,
   collectionWithId,
   type Reference,
+  type UniqueRule,
 } from '../../../collections/catalog/collections.ts'
-import { type AddReference, findReference, referencesFrom } from '../../../collections/catalog/references.ts'
+import {
+  type AddReference,
+  bindingsOf,
+  changeReferences,
+  findReference,
+  isReadyAsParent,
+  referencesFrom,
+} from '../../../collections/catalog/references.ts'
 import { Draft } from '../../../collections/executor/draft.ts'
 import { missingParent, withoutParentIn } from '../../../collections/executor/reference-keeper.ts'
 import { asRejection, type Rejection } from '../../../collections/executor/rejection.ts'
@@ -22,33 +34,51 @@ import { everyRow } from '../../../collections/executor/unique-rows.ts'
 import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
 import type { Key } from '../../../collections/values/cells.ts'
 import { toBlock } from '../../../collections/values/row-block.ts'
+import { sleep } from '../../../env/clock.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
 import { type Call, newestVersion } from './call.ts'
 import { constrain, fenceWriters } from './define-constraints.ts'
+import { loadRestored } from './load-on-use.ts'
+import type { Creation } from './repeated-creation.ts'
 
 const PAGE_ROWS = 8_192
 const PROGRESS_ROWS = 128 * PAGE_ROWS
 /** A missing parent counts once this many reads in a row have found a child without it. */
 const CONFIRMATIONS = 3
+/** The `create()` of a table may still be running for this long after it has listed the table. */
+const CREATION_MS = 5_000
+const CREATION_POLL_MS = 50
 
 export async function addReference(call: Call, found: Collection, change: AddReference): Promise<void> {
   const child = await declare(call, found, change)
   const rule = findReference(call.catalog.known, child, change) ?? refuseDropped()
   if (rule.isValid) return
-  const parent = 'id' in rule.parent ? collectionWithId(call.catalog.known, rule.parent.id) : null
+  const parent = parentOf(call, rule)
   await Promise.all([...new Set([child, parent ?? child])].map((one) => fenceWriters(call, one)))
 
   let orphan: Rejection | null = null
   for (const number of shardNumbers(child))
     orphan ??= await validate(call, child, parent, number, rule).catch(asRejection)
+  // The parent may have been created meanwhile, and the row written after that.
+  if (orphan && parent === null && collectionNamed(await call.catalog.read(), child.database, change.table))
+    return addReference(call, child, change)
   const kind = orphan ? 'abandonReference' : 'validateReference'
   const changed = await constrain(call, child, { kind, id: rule.id })
   if (!referencesFrom(changed).some(({ id, isValid }) => id === rule.id && isValid))
     throw orphan ?? refuseDropped()
+}
+
+export async function dropReference(call: Call, child: Collection, rule: Reference): Promise<void> {
+  await constrain(call, child, { kind: 'dropReference', id: rule.id })
+  // Tombstones have no schema revision. If the catalog loses this change, only the fence shows that they may have left orphans.
+  const parent = parentOf(call, rule)
+  if (parent !== null) await fenceWriters(call, parent)
 }
 
 /**
@@ -56,37 +86,122 @@ export async function addReference(call: Call, found: Collection, change: AddRef
  * the case for almost every write.
  */
 export function bindReferences(call: Call, child: Collection): Promise<void> | null {
-  const awaited = (): AddReference[] =>
-    referencesFrom(newestVersion(call, child)).flatMap(({ from, parent, onDelete }) =>
-      'name' in parent && collectionNamed(call.catalog.known, child.database, parent.name) !== null
-        ? {
-            kind: 'addReference',
-            from,
-            table: parent.name,
-            onDelete,
-            ...(parent.fields && { to: parent.fields }),
-          }
-        : [],
-    )
-  if (referencesFrom(child).length === 0 || awaited().length === 0) return null
+  const bindings = (): AddReference[] => bindingsOf(call.catalog.known, newestVersion(call, child))
+  if (referencesFrom(child).length === 0 || bindings().length === 0) return null
   // Concurrent writes take turns, so that only the first one proposes the change.
   return call.writer.catalogChanges.run([String(child.id)], async () => {
-    for (const change of awaited()) await declare(call, child, change)
+    for (const change of bindings()) {
+      await loadRestored(call, [{ db_name: child.database, collection_name: change.table }])
+      // If the catalog loses the binding, the fence shows that the rows may have values in `from`.
+      await fenceWriters(call, await declare(call, child, change))
+    }
   })
 }
 
-function declare(call: Call, child: Collection, change: AddReference): Promise<Collection> {
-  const parent = collectionNamed(call.catalog.known, child.database, change.table)
-  const uses = [child, parent ?? child].map((one) => ({
-    collection: one.name,
-    shard: tableOf(one).shards[0] as string,
+/**
+ * Throws if a reference from or to a new table would be refused, so that `create()` leaves no table behind. It applies the changes to a
+ * copy of the catalog. `unique` are the constraints that the table will get.
+ */
+export async function checkNewTable(
+  call: Call,
+  creation: Creation,
+  unique: readonly UniqueRule[],
+  own: readonly AddReference[],
+): Promise<void> {
+  const { database, collection: name } = creation
+  const read = await awaitParents(call, { database, name }, own)
+  // The copy omits the index of the node's catalog, which would not show the changes.
+  const { collections, aliases, dropped } = read
+  const created = changeCollections({ ...headerOf(read), collections, aliases, dropped }, creation, 0)
+  // The creation itself reports such a refusal.
+  if ('refusal' in created) return
+  const bare = collectionNamed(created.collections, database, name) as Collection
+  const table: Collection = {
+    ...bare,
+    loaded: bare.partitions.map(({ id }) => id),
+    constraints: { revision: 0, unique: unique.map((rule) => ({ ...rule, id: 0, isValid: true })) },
+  }
+  let catalog = collectionsOf(put(created.collections, table))
+  for (const child of [table, ...childrenAwaiting(catalog, table)])
+    for (const change of child === table ? own : bindingsOf(catalog, child)) {
+      if (child !== table && change.table !== table.name) continue
+      const current = collectionWithId(catalog, child.id) as Collection
+      catalog = collectionsOf(changeReferences(catalog, current, change))
+      requireOneGroup(call, catalog, child, change)
+    }
+}
+
+/** The tables with a rule that waits for a parent of this name. */
+export function childrenAwaiting(
+  { collections }: Collections,
+  { database, name }: Pick<Collection, 'database' | 'name'>,
+): Collection[] {
+  const isAwaited = ({ parent }: Reference): boolean => 'name' in parent && parent.name === name
+  return collections.filter((one) => one.database === database && referencesFrom(one).some(isAwaited))
+}
+
+function collectionsOf(outcome: Outcome): Collections {
+  if ('refusal' in outcome) throw new ChangeRefused(outcome.refusal, outcome.message)
+  return outcome.collections
+}
+
+function parentOf({ catalog }: Call, { parent }: Reference): Collection | null {
+  return 'id' in parent ? collectionWithId(catalog.known, parent.id) : null
+}
+
+async function declare(call: Call, child: Collection, change: AddReference): Promise<Collection> {
+  const catalog = await awaitParents(call, child, [change])
+  const uses = requireOneGroup(call, catalog, child, change)
+  try {
+    const declared = await constrain(call, child, change)
+    call.crossSlotCalls.observe(uses)
+    return declared
+  } catch (error) {
+    const hasParent = (one: Collections): boolean =>
+      collectionNamed(one, child.database, change.table) !== null
+    // A concurrent `create()` may have listed the parent after the read.
+    if (!(error instanceof ChangeRefused) || hasParent(catalog) || !hasParent(await call.catalog.read()))
+      throw error
+    return declare(call, child, change)
+  }
+}
+
+/** A concurrent `create()` lists its table before it loads it and adds its unique constraints. Returns a catalog after those steps. */
+async function awaitParents(
+  { catalog, clock }: Call,
+  child: Pick<Collection, 'database' | 'name'>,
+  changes: readonly AddReference[],
+): Promise<Collections> {
+  for (let waitedMs = 0; ; waitedMs += CREATION_POLL_MS) {
+    const read = await catalog.read()
+    const isInCreation = ({ table, to }: AddReference): boolean => {
+      const parent = table === child.name ? null : collectionNamed(read, child.database, table)
+      return (
+        parent !== null && !isReadyAsParent(parent, to) && clock.wallMs() < parent.createdMs + CREATION_MS
+      )
+    }
+    if (waitedMs >= CREATION_MS || !changes.some(isInCreation)) return read
+    await sleep(clock, CREATION_POLL_MS)
+  }
+}
+
+/** Returns a shard of each table, from which `CrossSlotCalls` pins the key slots. */
+function requireOneGroup(
+  { crossSlotCalls }: Call,
+  catalog: Collections,
+  child: Collection,
+  { table }: AddReference,
+): readonly { readonly collection: string; readonly shard: string }[] {
+  const parent = collectionNamed(catalog, child.database, table)
+  const uses = [child, parent ?? child].map(({ id, name }) => ({
+    collection: name,
+    shard: shardId({ collection: id, number: 0 }),
   }))
-  if (!call.crossSlotCalls.mayShareEntry(uses))
-    throw new RequestError(
-      'parameterInvalid',
-      `'${child.name}' cannot refer to '${change.table}', because the key slots are in several groups, so the tables cannot share a transaction; give both the same hashTag, or shard both`,
-    )
-  return constrain(call, child, change).finally(() => call.crossSlotCalls.observe(uses))
+  if (crossSlotCalls.mayShareEntry(uses)) return uses
+  throw new RequestError(
+    'parameterInvalid',
+    `'${child.name}' cannot refer to '${table}', because the key slots are in several groups, so the tables cannot share a transaction; give both the same hashTag, or shard both`,
+  )
 }
 
 /** Looks up the parents of each page of children, so the memory does not grow with the tables. */

@@ -9,7 +9,7 @@ import type { Field } from '../../../collections/schema.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
 
-type Creation = Extract<CollectionsChange, { readonly kind: 'createCollection' }>
+export type Creation = Extract<CollectionsChange, { readonly kind: 'createCollection' }>
 
 /**
  * Creates the collection, or succeeds if an identical one exists. The gateway compares the definitions, so that the

@@ -5,6 +5,7 @@ import { collectionNamed } from '../../../collections/catalog/collections.ts'
 import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
 import { batchKey, EMPTY_HEAD, shardId } from '../../../collections/shard/shard-records.ts'
 import { type PinnedHead, pinnedHeadOf } from '../../../collections/shard/snapshot-steps.ts'
+import { descriptorOf } from '../../../collections/snapshot/change-snapshots.ts'
 import {
   type CollectionDescriptor,
   type QualifiedName,
@@ -172,8 +173,5 @@ export async function findInBackup(
     throw storageError('backupDamaged', {
       message: `collection ${name} in backup ${backup} has an invalid definition`,
     })
-  return {
-    manifest,
-    descriptor: { collection, nextId: collections.nextId, nextRowId: collections.nextRowId },
-  }
+  return { manifest, descriptor: descriptorOf(collections, collection) }
 }

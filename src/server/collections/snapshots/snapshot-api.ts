@@ -5,9 +5,11 @@
  */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { slotOf } from '../../../base/key-slot.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { placementOf } from '../../../collections/catalog/hash-tag.ts'
+import { referenceCall } from '../../../collections/catalog/references.ts'
 import { countTasks, isActive } from '../../../collections/jobs/job.ts'
 import { restoreJobNotFound } from '../../../collections/request/messages.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
@@ -205,7 +207,10 @@ export class SnapshotApi {
     checkName('collection', target.collection)
     const { descriptor, ...source } = await this.#resolve(origin)
     const live = mode === 'create' ? null : liveCollection(await collections.read(), target)
-    const job = { kind: 'restore', ...source, ...layoutOf(descriptor, live), target } as const
+    const { references } = descriptor
+    const omitted = references &&
+      this.#context.clusterVersion() >= FEATURE_VERSIONS.references && { omittedReferences: references }
+    const job = { kind: 'restore', ...source, ...layoutOf(descriptor, live), ...omitted, target } as const
     if (live === null) return catalog.allocate(job)
     // The replaced rows become a snapshot.
     stores.assertWritable()
@@ -372,10 +377,29 @@ export class SnapshotApi {
       tasks: countTasks(job),
       startedMs,
       elapsedMs,
-      ...(job.source.kind === 'backup' && isBucketed(job.collectionId) && { warning: OUTBOX_OMITTED }),
+      ...warningOf(job),
       ...(state === 'Completed' && job.replaces && { replacedSnapshot: replacedSnapshotName(job) }),
     }
   }
+}
+
+/** Names the parts of the source that the job does not copy. */
+function warningOf({
+  source,
+  collectionId,
+  target,
+  omittedReferences,
+}: RestoreJob): Pick<RestoreInfo, 'warning'> {
+  const calls = omittedReferences?.map((rule) => referenceCall('addReference', target.collection, rule))
+  const warnings = [
+    ...(source.kind === 'backup' && isBucketed(collectionId) ? [OUTBOX_OMITTED] : []),
+    ...(calls
+      ? [
+          `the restored table '${target.collection}' has no references, because its rows may lack their parents; to check the rows and enforce the references again, call ${calls.join(' and ')}.`,
+        ]
+      : []),
+  ]
+  return warnings.length === 0 ? {} : { warning: warnings.join(' Also, ') }
 }
 
 /** `live` is the collection that the restore replaces, if any. */

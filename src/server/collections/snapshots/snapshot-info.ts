@@ -49,7 +49,7 @@ export type RestoreInfo = {
   readonly elapsedMs: number
   /** Set once the job has replaced a collection: the snapshot of that collection which keeps the replaced rows. */
   readonly replacedSnapshot?: string
-  /** What the restore leaves out: set for a sharded table of a backup, whose outbox it does not copy. */
+  /** What the restore leaves out: the table's references, and the outbox of a sharded table in a backup. */
   readonly warning?: string
 }
 

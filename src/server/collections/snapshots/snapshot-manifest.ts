@@ -173,6 +173,12 @@ export function asSnapshotError(error: unknown): unknown {
 }
 
 const isPositive = integerBetween(1, Number.MAX_SAFE_INTEGER)
+const isReference = objectWith({
+  from: listOf(isString),
+  table: isString,
+  to: optional(listOf(isString)),
+  onDelete: isString,
+})
 const hasManifestShape = objectWith({
   clusterId: isString,
   id: isCount,
@@ -181,7 +187,12 @@ const hasManifestShape = objectWith({
   createdMs: isCount,
   clockOffsetMs: optional(isCount),
   keyCheck: nullable(isString),
-  descriptor: objectWith({ collection: isValidCollection, nextId: isPositive, nextRowId: isPositive }),
+  descriptor: objectWith({
+    collection: isValidCollection,
+    nextId: isPositive,
+    nextRowId: isPositive,
+    references: optional(listOf(isReference)),
+  }),
   shards: listOf(
     objectWith({
       cut: objectWith({ next: isCount, time: matching(/^\d{1,19}$/), rows: isCount }),
