@@ -76,14 +76,13 @@ export async function callRecorded(
   const checked = isNewDrop ? await requireBackfilled(step, entry) : null
   const target = await targetOf(transport, name)
   await record.save(entry, { target })
-  // In a step, `create` also restores the indexes that an earlier step has dropped.
-  const result = await (transport.call as Send)(call, ...args, ...(call === 'create' ? [true] : [])).catch(
-    async (error: unknown) => {
-      // A refused call needs no entry. If the entry cannot be erased, the next run treats the call as interrupted.
-      if (earlier === undefined && !isInDoubt(error)) await Promise.allSettled([record.erase(entry)])
-      throw error
-    },
-  )
+  // In a step, `dropReference` is permanent, and `create` also restores the indexes and references that an earlier step has dropped.
+  const flags = call === 'create' || call === 'dropReference' ? [true] : []
+  const result = await (transport.call as Send)(call, ...args, ...flags).catch(async (error: unknown) => {
+    // A refused call needs no entry. If the entry cannot be erased, the next run treats the call as interrupted.
+    if (earlier === undefined && !isInDoubt(error)) await Promise.allSettled([record.erase(entry)])
+    throw error
+  })
   checked?.()
   if (MARKED.includes(call))
     await record.store.add(`${marker} ${target ?? (await targetOf(transport, name)) ?? 0}`)

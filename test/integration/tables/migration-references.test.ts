@@ -4,7 +4,8 @@ import { after, beforeEach, test } from 'node:test'
 import { type MigrationStep, open, type Reference, type Row, type TableOptions } from '../../../src/index.ts'
 import { dropJournal } from '../api/migrate-alone.ts'
 
-const db = await open({ dataDir: ':memory:', onLog: () => {} })
+const warnings: string[] = []
+const db = await open({ dataDir: ':memory:', onLog: ({ message }) => warnings.push(message) })
 after(() => db.close())
 beforeEach(() => dropJournal(db))
 
@@ -130,3 +131,31 @@ for (const first of ['addReference', 'dropReference'] as const)
     await assert.rejects(run(true), /failed/)
     await assert.rejects(run(false), new RegExp(`has skipped ${first}.*undid with ${undo}`))
   })
+
+test("the previous deployment's create() neither restores a reference that a step has dropped, nor fails on its successor", async () => {
+  const { posts, comments, toPosts } = await createBlog('previous')
+  const restart = (): Promise<unknown> =>
+    db.tables.create(comments.name, { ...COMMENTS, references: [toPosts] })
+  await restart()
+  // Outside a migration, the drop is not permanent.
+  await db.tables.dropReference(comments.name, toPosts)
+  await restart()
+  await assert.rejects(comments.insert([{ id: 3, postId: 9 }]), VIOLATION)
+
+  await migrate(async () => {
+    await db.tables.dropReference(comments.name, { from: 'postId', table: posts.name })
+    await db.tables.renameField(comments.name, 'postId', 'articleId')
+  })
+  await restart()
+  await posts.delete([1])
+  assert.equal(await comments.count(), 2)
+  assert.match(
+    warnings.join('\n'),
+    /reference from \(postId\) of 'previous_comments' to 'previous_posts' was dropped/,
+  )
+
+  await comments.delete([1])
+  await db.tables.addReference(comments.name, { from: 'articleId', table: posts.name })
+  await restart()
+  await assert.rejects(posts.delete([2]), VIOLATION)
+})

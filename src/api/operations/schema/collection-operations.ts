@@ -111,7 +111,7 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
       const references = definition.declaredReferences.filter(
         ({ from }) => !from.some((field) => isDropped(found.schema, field)),
       )
-      await ensureReferences(caller, name, references)
+      warnings.push(...(await ensureReferences(caller, name, references, restores === true)))
       if (found.loaded === null) await bindReferencesTo(caller, found)
       return warnings
     },

@@ -1,26 +1,37 @@
 /**
  * `create()` refuses a default or an expiry field that the table does not have. But the previous deployment of an application
  * declares the one that a migration has replaced, and must still start. A migration therefore records each setting that it
- * replaces, in a property of the table (docs/internals/formats/collections.md).
+ * replaces, in a property of the table (docs/internals/formats/collections.md). It also records a reference that it drops, which
+ * that deployment's `create()` would otherwise add again.
  */
 import { sha256Hex } from '../../../base/checksum.ts'
 import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
+import type { DeclaredReference } from '../../../collections/catalog/references.ts'
 import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
-import { type Field, fieldNamed, namesOf, type ScalarValue } from '../../../collections/schema.ts'
+import {
+  type Field,
+  fieldNamed,
+  namesOf,
+  type ScalarValue,
+  type Schema,
+} from '../../../collections/schema.ts'
 import { type Call, newestVersion } from '../../../server/collections/service/call.ts'
 
 const DEFAULTS_PREFIX = 'holdfast.former_defaults.'
 const EXPIRY_FIELDS = 'holdfast.former_expiry_fields'
+const REFERENCES = 'holdfast.former_references'
 /** How many values each property keeps. */
 const VALUES_MAX = 8
+/** One migration may drop every reference of a table. */
+const REFERENCES_MAX = 32
 
 function listOf(properties: Properties, name: string): string[] {
   return properties[name]?.split(',') ?? []
 }
 
-function withValue(properties: Properties, name: string, value: string): Properties {
+function withValue(properties: Properties, name: string, value: string, max = VALUES_MAX): Properties {
   const others = listOf(properties, name).filter((one) => one !== value)
-  return { [name]: [...others, value].slice(-VALUES_MAX).join() }
+  return { [name]: [...others, value].slice(-max).join() }
 }
 
 function digestOf(value: ScalarValue): string {
@@ -42,6 +53,27 @@ export function retiredDefault(
 export function retiredExpiry(collection: Collection, next: string | undefined): Properties {
   const name = expiryFieldOf(collection)?.name
   return name === undefined || name === next ? {} : withValue(collection.properties, EXPIRY_FIELDS, name)
+}
+
+/** Returns the properties to set before a migration drops the reference. */
+export function retiredReference(
+  { schema, properties }: Collection,
+  reference: DeclaredReference,
+): Properties {
+  return withValue(properties, REFERENCES, referenceDigest(schema, reference), REFERENCES_MAX)
+}
+
+export function wasReference({ schema, properties }: Collection, reference: DeclaredReference): boolean {
+  return listOf(properties, REFERENCES).includes(referenceDigest(schema, reference))
+}
+
+/** Uses the oldest name of each field, because a rename changes the current one, and a rebuild changes the ID. */
+function referenceDigest(schema: Schema, { from, table, onDelete }: DeclaredReference): string {
+  const names = from.map((name) => {
+    const field = fieldNamed(schema, name)
+    return field?.formerNames?.at(-1) ?? name
+  })
+  return digestOf(JSON.stringify([names, table, onDelete]))
 }
 
 export function wasDefault({ properties }: Collection, field: Field, value: ScalarValue): boolean {

@@ -29,10 +29,12 @@ import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { Reference } from '../../value-types.ts'
 import type { ServiceClient } from '../service-client.ts'
+import { retiredReference, setProperties, wasReference } from './former-settings.ts'
 
 export type ReferenceOperations = {
   addReference(name: string, reference: Reference): Promise<void>
-  dropReference(name: string, reference: Reference): Promise<void>
+  /** With `isPermanent`, `create()` does not add the reference again. */
+  dropReference(name: string, reference: Reference, isPermanent?: boolean): Promise<void>
 }
 
 /** Whoever declares an action lets the deleters of the parent write the child, and so needs that privilege too. */
@@ -40,15 +42,19 @@ const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateR
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {
-    addReference: async (name, given) => ensureReferences(caller, name, [parseReference(given)]),
-    async dropReference(name, given) {
+    addReference: async (name, given) =>
+      void (await ensureReferences(caller, name, [parseReference(given)], true)),
+    async dropReference(name, given, isPermanent) {
       const declared = parseReference(given)
       await caller.run('DropIndex', name, async (call, target) => {
         const child = await describedCollection(call, target)
         // A migration that runs again finds the field dropped.
         if (declared.from.some((field) => isDropped(child.schema, field))) return
         const found = findReference(call.catalog.known, child, changeOf(child.schema, declared))
-        if (found !== undefined) await dropReference(call, child, found)
+        if (found === undefined) return
+        if (isPermanent === true)
+          await setProperties(call, child, retiredReference(child, { ...declared, onDelete: found.onDelete }))
+        await dropReference(call, child, found)
       })
     },
   }
@@ -93,24 +99,35 @@ export function changeOf(schema: Schema, { from, table, to, onDelete }: Declared
   return { kind: 'addReference', from: ids, table, onDelete, ...(to && { to }) }
 }
 
-/** Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. */
+/**
+ * Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. Without `restores`, it
+ * returns a warning instead for each one that a migration has dropped.
+ */
 export async function ensureReferences(
   caller: ServiceClient,
   name: string,
   wanted: readonly DeclaredReference[],
-): Promise<void> {
+  restores: boolean,
+): Promise<string[]> {
+  const warnings: string[] = []
   for (const declared of wanted) {
-    const isPresent = await caller.run('DescribeCollection', name, async (call, target) => {
+    const state = await caller.run('DescribeCollection', name, async (call, target) => {
       const child = await describedCollection(call, target)
       await bindReferences(call, child)
-      return hasReference(call, newestVersion(call, child), declared)
+      if (hasReference(call, newestVersion(call, child), declared)) return 'present'
+      return !restores && wasReference(child, declared) ? 'dropped' : 'missing'
     })
-    if (isPresent) continue
+    if (state === 'dropped')
+      warnings.push(
+        `the reference from (${declared.from.join(', ')}) of '${name}' to '${declared.table}' was dropped; remove it from references, or call addReference()`,
+      )
+    if (state !== 'missing') continue
     await runAsDeclarer(caller, name, declared, async (call, target) => {
       const child = await describedCollection(call, target)
       await addReference(call, child, changeOf(child.schema, declared))
     })
   }
+  return warnings
 }
 
 /** Runs `action` on the child, if the caller and the cluster version allow the rule. Loads either table if it was just restored. */
