@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { test } from 'node:test'
 import { isPermissionDenied, MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
+import { BATCH_ROWS_MAX } from '../../../src/cli/import/source.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import { type CliNode, dropAllTables, importTables, startCliNode, suggestedWords } from '../cli-node.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
@@ -252,6 +253,16 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     await db.tables.get('posts').insert([{ id: 2, slug: 'b' }])
     await succeed(node, 'import', path, '--table=comments')
     assert.equal(await db.tables.get('comments').count(), 4)
+  },
+
+  async 'the rows of a file may refer to those of an earlier batch'(node) {
+    const references = [{ from: 'previous', table: 'chain' }] as const
+    const chain = await node.db.tables.create('chain', { schema: { previous: 'integer?' }, references })
+    const path = join(node.directory, 'chain.csv')
+    const lines = Array.from({ length: BATCH_ROWS_MAX }, (_, previous) => `${previous + 1},${previous}\n`)
+    await writeFile(path, `id,previous\n0,\n${lines.join('')}`)
+    await succeed(node, 'import', path, '--table=chain')
+    assert.equal(await chain.count(), BATCH_ROWS_MAX + 1)
   },
 
   async 'describe lists the references'(node) {
