@@ -28,8 +28,9 @@ const VALIDATION_TIMEOUT_MS = 3_600_000
 /** The write may not have been applied, or not by every shard. */
 const UNCERTAIN_WRITE = /^\d+ (outcomeUnknown|partlyWritten):|: no row was written: /
 const PERMISSION_DENIED = 7
+const UNIMPLEMENTED = 12
 /** gRPC's INVALID_ARGUMENT, PERMISSION_DENIED, UNIMPLEMENTED and UNAUTHENTICATED. */
-const PERMANENT_CODES: ReadonlySet<number | undefined> = new Set([3, PERMISSION_DENIED, 12, 16])
+const PERMANENT_CODES: ReadonlySet<number | undefined> = new Set([3, PERMISSION_DENIED, UNIMPLEMENTED, 16])
 
 export type ConnectionOptions = {
   readonly address: Address
@@ -122,14 +123,22 @@ export function connectMilvus({ address, tls, ...login }: NodeTarget, database: 
 }
 
 export function isPermissionDenied(error: unknown): boolean {
-  return (
-    error instanceof StorageError &&
-    (error.cause as { readonly code?: number } | undefined)?.code === PERMISSION_DENIED
-  )
+  return grpcCodeOf(error) === PERMISSION_DENIED
+}
+
+/** Whether the server does not have the method, as a node of an earlier release may not. */
+export function isUnimplemented(error: unknown): boolean {
+  return grpcCodeOf(error) === UNIMPLEMENTED
+}
+
+function grpcCodeOf(error: unknown): number | undefined {
+  return error instanceof StorageError
+    ? (error.cause as { readonly code?: number } | undefined)?.code
+    : undefined
 }
 
 export function isTemporary(error: unknown): boolean {
   if (error instanceof MilvusRefusal) return error.status.retriable || UNCERTAIN_WRITE.test(error.message)
   if (!(error instanceof StorageError) || error.name !== 'connectionFailed') return false
-  return !PERMANENT_CODES.has((error.cause as { readonly code?: number } | undefined)?.code)
+  return !PERMANENT_CODES.has(grpcCodeOf(error))
 }

@@ -9,7 +9,7 @@ import type { DeclaredReference } from '../../collections/catalog/references.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { DECLARED_HEADER, REFERENCES_PROPERTY } from '../../milvus/sharded-tables.ts'
 import type { Reporter } from '../progress-bar.ts'
-import { isTemporary, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
+import { isTemporary, isUnimplemented, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition } from './source.ts'
 import { hasCollection } from './staging.ts'
 
@@ -47,6 +47,7 @@ export async function addReference(
     await connection.retry('AddReference', request, 'extensions')
     return null
   } catch (error) {
+    if (isUnimplemented(error)) return 'the release of the node has no references'
     if (!(error instanceof MilvusRefusal) || isTemporary(error)) throw error
     return [...current].reduce((text, [name, staging]) => text.replaceAll(staging, name), error.message)
   }
