@@ -19,6 +19,7 @@ import {
   type OfCollection,
 } from '../../../server/collections/service/call.ts'
 import {
+  ACTION_METHODS,
   addReference,
   bindReferences,
   childrenAwaiting,
@@ -36,9 +37,6 @@ export type ReferenceOperations = {
   /** With `isPermanent`, `create()` does not add the reference again. */
   dropReference(name: string, reference: Reference, isPermanent?: boolean): Promise<void>
 }
-
-/** Whoever declares an action lets the deleters of the parent write the child, and so needs that privilege too. */
-const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateRows' } as const
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {

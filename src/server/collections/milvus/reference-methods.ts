@@ -14,8 +14,7 @@ import { fieldNamed } from '../../../collections/schema.ts'
 import { REFERENCES_PROPERTY } from '../../../milvus/sharded-tables.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
-import { constrain } from '../service/define-constraints.ts'
-import { addReference } from '../service/define-references.ts'
+import { ACTION_METHODS, addReference, dropReference } from '../service/define-references.ts'
 import { type Method, OK } from './method.ts'
 
 type AddReferenceRequest = OfCollection & {
@@ -24,9 +23,6 @@ type AddReferenceRequest = OfCollection & {
   readonly to: readonly string[]
   readonly on_delete: string
 }
-
-/** A user who declares an action lets the deleters of the parent write the child, and so needs the privilege for that write too. */
-const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateRows' } as const
 
 export function withReferencesProperty(catalog: Collections, collection: Collection): Collection {
   const declared = referencesFrom(collection).map((rule) => declaredReference(catalog, collection, rule))
@@ -70,6 +66,6 @@ export const addReferenceMethod: Method<AddReferenceRequest> = async (call, requ
 
 export const dropReferences: Method<OfCollection> = async (call, request) => {
   const child = await describedCollection(call, request)
-  for (const { id } of referencesFrom(child)) await constrain(call, child, { kind: 'dropReference', id })
+  for (const rule of referencesFrom(child)) await dropReference(call, child, rule)
   return OK
 }

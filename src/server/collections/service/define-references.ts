@@ -55,6 +55,9 @@ const CONFIRMATIONS = 3
 const CREATION_MS = 5_000
 const CREATION_POLL_MS = 50
 
+/** A user who declares an action lets the deleters of the parent write the child, and so needs the privilege for that write too. */
+export const ACTION_METHODS = { restrict: 'Query', cascade: 'Delete', setNull: 'UpdateRows' } as const
+
 export async function addReference(call: Call, found: Collection, change: AddReference): Promise<void> {
   const child = await declare(call, found, change)
   const rule = findReference(call.catalog.known, child, change) ?? refuseDropped()
