@@ -29,7 +29,7 @@ export const INTEGRITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'integrity-cascade-stops-at-children',
     source: 'the rows that a cascade deletes apply their own actions',
-    edits: [edit(KEEPER, 'writes.push(writtenSince(child, from))', 'void 0')],
+    edits: [edit(KEEPER, 'next.push({ draft: child, rows })', 'void 0')],
   },
   {
     name: 'integrity-changed-value-unchecked',

@@ -8,6 +8,7 @@ import type { Rows } from '../column.ts'
 import { gatherRows } from '../gather-rows.ts'
 import { storedRows } from '../missing-values.ts'
 import { batchesOf, deletionsOf, type RecordBatch } from '../record-batch.ts'
+import { rowsBytes } from '../rows-codec.ts'
 import { spreadRows } from '../spread.ts'
 import type { Task } from '../task.ts'
 import { blockBytes, CELL_ROWS_MAX, type RowBlock, toRows } from '../values/row-block.ts'
@@ -19,7 +20,15 @@ import type { Table } from './table.ts'
 /** Rows of one partition that are encoded together. */
 type Run = { readonly partition: number; readonly rows: RowBlock }
 
-export function* batchesOfDraft({ table, store, own, writeCount }: Draft): Task<RecordBatch[]> {
+export function* batchesOfDraft(draft: Draft): Task<RecordBatch[]> {
+  const deleted = draft.takeDeleted()
+  const batches = yield* batchesOfVersions(draft)
+  if (deleted === null) return batches
+  yield* draft.store.admit(rowsBytes(deleted))
+  return batches.concat(deletionsOf(deleted))
+}
+
+function* batchesOfVersions({ table, store, own, writeCount }: Draft): Task<RecordBatch[]> {
   if (own.versions.length === 0) return []
   // Write only the last version of each key, so that the order of the runs does not matter. The rows of a single
   // operation can skip that step, because equal keys stay in order, unless a partition key sends them to different

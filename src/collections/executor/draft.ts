@@ -9,6 +9,7 @@ import assert from 'node:assert/strict'
 import { hasBit } from '../bitmap.ts'
 import type { UniqueRule } from '../catalog/collections.ts'
 import { fieldsReadBy } from '../catalog/constraints.ts'
+import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { evaluateFilter } from '../filter/evaluate-filter.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
@@ -21,10 +22,18 @@ import { gatherBlock, keysInBlock, type RowBlock, toBlock, toRows, valuesIn } fr
 import { comparePositions, decodeOrderValue, positionsIn } from '../view/order-position.ts'
 import { firstRows, type OrderKey, rowComparator, withKeyOrder } from '../view/row-order.ts'
 import { ShardView } from '../view/shard-view.ts'
+import { DeletedRows } from './deleted-rows.ts'
 import { OwnRows } from './own-rows.ts'
 import type { RowFilter, RowQuery, RowStore } from './program.ts'
 import { ReadSet, requiredWatches, WATCHED_HASHES_MAX } from './read-set.ts'
-import { blockOfCells, blockOfVersions, isExpired, type RowVersion, TOMBSTONE } from './row-version.ts'
+import {
+  blockOfCells,
+  blockOfVersions,
+  isExpired,
+  type RowVersion,
+  TOMBSTONE,
+  versionsOf,
+} from './row-version.ts'
 import type { Table } from './table.ts'
 
 /** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
@@ -36,13 +45,15 @@ const NO_FIELD = (): boolean => false
 export class Draft {
   readonly store: RowStore
   readonly table: Table
-  readonly own: OwnRows
   /** The unique constraints that must be checked at the end, because a statement may have changed one of their fields. */
   readonly affected: UniqueRule[] = []
   /** The number of operations that have written. */
   writeCount = 0
   /** Whether the last of them may have given its rows a new value in a field. */
   lastAssigned: (field: number) => boolean = NO_FIELD
+  readonly #own: OwnRows
+  /** The rows that `deleteMatches` has deleted since the last use of `own`. Their tombstones follow all own versions. */
+  #deleted: DeletedRows | null = null
   readonly #isSerializable: boolean
   #reads: ReadSet | undefined
   /**
@@ -59,8 +70,26 @@ export class Draft {
   constructor(store: RowStore, isSerializable: boolean) {
     this.store = store
     this.table = store.table
-    this.own = new OwnRows(store.table)
+    this.#own = new OwnRows(store.table)
     this.#isSerializable = isSerializable
+  }
+
+  get own(): OwnRows {
+    this.#addTombstones()
+    return this.#own
+  }
+
+  /** Turns the rows of `deleteMatches` into own versions, so that reads and rollbacks see them. */
+  #addTombstones(): void {
+    const keys = this.takeDeleted()
+    if (keys !== null) this.write(versionsOf(toBlock(keys), TOMBSTONE), NO_FIELD)
+  }
+
+  /** Removes and returns the keys of the deleted rows that are not in `own` yet. The caller must write their tombstones. */
+  takeDeleted(): Rows | null {
+    const keys = this.#deleted?.toRows() ?? null
+    this.#deleted = null
+    return keys
   }
 
   get reads(): ReadSet {
@@ -80,9 +109,10 @@ export class Draft {
 
   /** Adds the rows of one operation to the draft. `isAssigned` tells whether they may have a new value in a field. */
   write(rows: readonly RowVersion[], isAssigned: (field: number) => boolean): void {
+    const { versions } = this.own
     this.writeCount += 1
     this.lastAssigned = isAssigned
-    for (const row of rows) this.own.versions.push(row)
+    for (const row of rows) versions.push(row)
     for (const rule of this.table.unique)
       if (!this.affected.includes(rule) && fieldsReadBy(rule).some(isAssigned)) this.affected.push(rule)
   }
@@ -114,7 +144,25 @@ export class Draft {
     return rows
   }
 
-  *query(query: RowQuery): Task<RowBlock> {
+  query(query: RowQuery): Task<RowBlock> {
+    this.#addTombstones()
+    return this.#query(query)
+  }
+
+  /**
+   * Deletes the matches of a query, which must read the key, and returns them. It builds no versions for them unless a later
+   * operation uses the draft. Returns null and deletes nothing if the matches may exceed the query's limit.
+   */
+  *deleteMatches(query: RowQuery): Task<RowBlock | null> {
+    const rows = yield* this.#query(query)
+    if (rows.count === query.limit) return null
+    if (rows.count === 0) return rows
+    this.#deleted ??= new DeletedRows(this.table.key)
+    return yield* this.#deleted.add(rows)
+  }
+
+  /** The result may include rows of `#deleted`. */
+  *#query(query: RowQuery): Task<RowBlock> {
     if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.query(query)
     const { table } = this
     const { fields, limit, orderBy = [] } = query
@@ -134,6 +182,7 @@ export class Draft {
 
   /** All stored matches, and then the draft's own. Each block is in key order. */
   *matches(filter: RowFilter, fields: readonly number[]): Task<RowBlock[]> {
+    this.#addTombstones()
     const { table } = this
     const compiled = this.#watchFilter(filter)
     const stored = yield* this.#queryUnwritten({ filter, fields, limit: Number.MAX_SAFE_INTEGER }, compiled)
@@ -144,6 +193,7 @@ export class Draft {
   }
 
   *count(filter: RowFilter): Task<number> {
+    this.#addTombstones()
     if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.count(filter)
     const compiled = this.#watchFilter(filter)
     const own = this.#ownMatches(compiled).length
@@ -177,7 +227,7 @@ export class Draft {
    */
   *#queryUnwritten(query: RowQuery, compiled: Filter): Task<RowBlock> {
     const { key } = this.table
-    const { latest } = this.own
+    const { latest } = this.#own
     let rows = yield* this.store.query(query, compiled)
     for (let retries = 0; latest.size > 0 && retries < 2; retries++) {
       const keys = keysInBlock(rows, key)
@@ -210,7 +260,7 @@ export class Draft {
   }
 
   #ownMatches(filter: Filter): RowVersion[] {
-    const { table, own } = this
+    const [table, own] = [this.table, this.#own]
     if (own.versions.length === 0) return []
     const required = requiredWatches(filter.condition, table.schema)
     const rows = (required === null ? [...own.latest.values()] : own.candidates(required)).filter((row) =>

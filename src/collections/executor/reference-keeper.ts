@@ -12,18 +12,20 @@ import { RequestError } from '../request/request-error.ts'
 import type { Task } from '../task.ts'
 import { showValue } from '../values/bad-value.ts'
 import type { Cell, Key } from '../values/cells.ts'
-import { slotOfField } from '../values/row-block.ts'
+import { type RowBlock, slotOfField } from '../values/row-block.ts'
 import { storedValues } from '../values/stored-values.ts'
 import type { Draft } from './draft.ts'
 import { runOperation } from './operations.ts'
-import type { RowFilter, RowOperation } from './program.ts'
+import type { RowFilter } from './program.ts'
 import { Rejection } from './rejection.ts'
 import { childrenOf, inBatches, type Link, linksOf, withoutParent } from './related-rows.ts'
-import { type RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
+import { RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
 import { fieldIn, type Table } from './table.ts'
 
 /** The most rows that the actions of one commit may delete or clear. They are all in memory, and in one log entry. */
 export const ACTION_ROWS_MAX = 2_000_000
+/** A long chain has few rows at each level, so the keeper also yields after this many levels. */
+const STEP_LEVELS = 256
 
 /** The versions in [from, to) of a draft, which one operation has written. */
 type Written = {
@@ -32,6 +34,8 @@ type Written = {
   readonly to: number
   readonly isAssigned: (field: number) => boolean
 }
+/** The rows that a cascade has deleted from a draft, with the fields to which other rows refer. */
+type Cascaded = { readonly draft: Draft; readonly rows: RowBlock }
 /** The values that rows of a parent no longer have. */
 type Lost = { readonly parent: Draft; readonly referrer: Referrer; readonly links: readonly Link[] }
 
@@ -50,14 +54,16 @@ export class ReferenceKeeper {
 
   /** Applies the actions for the operation that has just written the draft's versions from position `from` on. */
   *afterWrite(draft: Draft, from: number): Task<void> {
-    // The list grows as the loop descends. It ends in a cycle too, because a row is deleted only once.
-    const writes = [writtenSince(draft, from)]
-    for (const written of writes) {
-      if (written.draft.table.references.length > 0) this.#children.push(written)
-      for (let first = written.from; first < written.to; first += STEP_ROWS) {
-        const part = { ...written, from: first, to: Math.min(written.to, first + STEP_ROWS) }
-        yield* this.#followRows(part, writes)
-      }
+    const written = writtenSince(draft, from)
+    if (draft.table.references.length > 0) this.#children.push(written)
+    // The loop ends in a cycle too, because a row is deleted only once.
+    let level: (Written | Cascaded)[] = [written]
+    for (let depth = 1; level.length > 0; depth++) {
+      const next: (Written | Cascaded)[] = []
+      for (const one of level)
+        yield* 'rows' in one ? this.#followCascaded(one, next) : this.#followWritten(one, next)
+      level = next
+      if (depth % STEP_LEVELS === 0) yield
     }
   }
 
@@ -77,26 +83,45 @@ export class ReferenceKeeper {
     this.#lost = []
   }
 
-  /** Finds the values that the rows had before the write, and appends the writes of their actions to `writes`. */
-  *#followRows(written: Written, writes: Written[]): Task<void> {
-    const { draft: parent, from, isAssigned } = written
-    const { table, own } = parent
-    const isDelete = own.versions[from]?.partition === TOMBSTONE
+  /** Finds the values that the rows had before the write, and appends the results of their actions to `next`. */
+  *#followWritten(written: Written, next: (Written | Cascaded)[]): Task<void> {
+    const { draft: parent, from, to: end, isAssigned } = written
+    const { table } = parent
+    const isDelete = parent.own.versions[from]?.partition === TOMBSTONE
     // No write changes a key, so only a delete can take one from its children.
     const referrers = table.referrers.filter(
       ({ to }) => isDelete || (to.some(isAssigned) && !isSameSet(to, keyFieldsOf(table))),
     )
     if (referrers.length === 0) return
-    const before = yield* previousRows(written, [...new Set(referrers.flatMap(({ to }) => to))])
-    for (const referrer of referrers) {
-      const links = linksOf(table, before, referrer.to)
-      if (!isDelete || referrer.onDelete === 'restrict') this.#lost.push({ parent, referrer, links })
-      else yield* this.#applyAction({ parent, referrer, links }, writes)
+    for (let first = from; first < end; first += STEP_ROWS) {
+      if (first > from) yield
+      const part = { ...written, from: first, to: Math.min(end, first + STEP_ROWS) }
+      const before = yield* previousRows(part, referencedFields(table))
+      if (isDelete) yield* this.#followDeleted(parent, before, next)
+      else
+        for (const referrer of referrers)
+          this.#lost.push({ parent, referrer, links: linksOf(table, before, referrer.to) })
     }
-    if (written.to - from === STEP_ROWS) yield
   }
 
-  *#applyAction({ parent, referrer, links }: Lost, writes: Written[]): Task<void> {
+  *#followCascaded({ draft, rows }: Cascaded, next: (Written | Cascaded)[]): Task<void> {
+    for (let first = 0; first < rows.count; first += STEP_ROWS) {
+      if (first > 0) yield
+      const length = Math.min(STEP_ROWS, rows.count - first)
+      const part = Array.from({ length }, (_, at) => new RowVersion(rows, first + at, 0))
+      yield* this.#followDeleted(draft, part, next)
+    }
+  }
+
+  *#followDeleted(parent: Draft, rows: readonly RowVersion[], next: (Written | Cascaded)[]): Task<void> {
+    for (const referrer of parent.table.referrers) {
+      const lost = { parent, referrer, links: linksOf(parent.table, rows, referrer.to) }
+      if (referrer.onDelete === 'restrict') this.#lost.push(lost)
+      else yield* this.#applyAction(lost, next)
+    }
+  }
+
+  *#applyAction({ parent, referrer, links }: Lost, next: (Written | Cascaded)[]): Task<void> {
     const child = this.#draftOf(referrer.child, parent)
     if (child === undefined) return
     const isKey = isSameSet(referrer.to, keyFieldsOf(parent.table))
@@ -104,18 +129,17 @@ export class ReferenceKeeper {
       // Until its commit, a transaction may have two rows with one unique value. The other one remains the parent.
       const lost = isKey ? batch : yield* withoutParent(parent, referrer.to, batch)
       if (lost.length === 0) continue
-      const from = child.own.versions.length
       const selection = childrenOf(child, referrer.from, lost)
-      const action = actionOf(child.table, referrer, selection, ACTION_ROWS_MAX - this.#actionRows + 1)
       try {
-        this.#actionRows += (yield* runOperation(child, action)).result
+        this.#actionRows += yield* referrer.onDelete === 'cascade'
+          ? cascade(child, selection, next)
+          : setNull(child, referrer, selection, next)
       } catch (error) {
         const isTooLarge = error instanceof RequestError && error.kind === 'parameterTooLarge'
         throw isTooLarge ? tooManyChildren(parent.table, child.table, referrer, 'a commit can hold') : error
       }
       if (this.#actionRows > ACTION_ROWS_MAX)
         throw tooManyChildren(parent.table, child.table, referrer, `the limit of ${ACTION_ROWS_MAX}`)
-      if (child.own.versions.length > from) writes.push(writtenSince(child, from))
     }
   }
 
@@ -179,7 +203,7 @@ function writtenSince(draft: Draft, from: number): Written {
   return { draft, from, to: draft.own.versions.length, isAssigned: draft.lastAssigned }
 }
 
-/** The visible rows that the written versions have replaced, with at least these fields. */
+/** The visible rows that the written versions have replaced, with at least these fields, which include the key. */
 function* previousRows({ draft, from, to }: Written, fields: readonly number[]): Task<RowVersion[]> {
   const { table, store, own } = draft
   const rows: RowVersion[] = []
@@ -190,29 +214,49 @@ function* previousRows({ draft, from, to }: Written, fields: readonly number[]):
     else if (draft.isVisible(previous)) rows.push(previous)
   }
   // These reads need no watch, because the shard checks every key that the draft writes.
-  return rows.concat(yield* store.get(keys, [...new Set([table.key.id, ...fields])], false))
+  return rows.concat(yield* store.get(keys, fields, false))
 }
 
-function actionOf(
-  child: Table,
-  { from, onDelete }: Referrer,
+/** The key, and the fields to which other rows refer. */
+function referencedFields({ key, referrers }: Table): number[] {
+  return [...new Set([key.id, ...referrers.flatMap(({ to }) => to)])]
+}
+
+/** Deletes the selected rows, and returns their number. It deletes none if they exceed `ACTION_ROWS_MAX`. */
+function* cascade(child: Draft, filter: RowFilter, next: (Written | Cascaded)[]): Task<number> {
+  const limit = ACTION_ROWS_MAX + 1
+  const rows = yield* child.deleteMatches({ filter, fields: referencedFields(child.table), limit })
+  if (rows === null) return limit
+  if (rows.count > 0 && child.table.referrers.length > 0) next.push({ draft: child, rows })
+  return rows.count
+}
+
+/** Clears the reference of the selected rows, and returns their number. A null refers to nothing, so they need no check. */
+function* setNull(
+  child: Draft,
+  { from }: Referrer,
   selection: RowFilter,
-  limit: number,
-): RowOperation {
-  const selected = { draft: 0, selection, limit, returned: undefined }
-  if (onDelete === 'cascade') return { kind: 'delete', ...selected }
+  next: (Written | Cascaded)[],
+): Task<number> {
+  const { table } = child
   const changes: Cell[] = []
-  for (const id of from) if (isCleared(fieldIn(child, id))) changes[slotOfField(id)] = null
+  for (const id of from) if (isCleared(fieldIn(table, id))) changes[slotOfField(id)] = null
   assert(changes.length > 0, 'the catalog keeps an optional field for setNull')
-  const hasPartitionKey = child.schema.fields.some(({ isPartitionKey }) => isPartitionKey)
-  return {
+  const hasPartitionKey = table.schema.fields.some(({ isPartitionKey }) => isPartitionKey)
+  const { length } = child.own.versions
+  const { result } = yield* runOperation(child, {
     kind: 'update',
+    draft: 0,
+    selection,
+    limit: ACTION_ROWS_MAX + 1,
+    returned: undefined,
     changes,
     increments: [],
-    partition: hasPartitionKey ? 0 : (child.partitions[0] as number),
-    keepsPartitions: !hasPartitionKey && child.partitions.length > 1,
-    ...selected,
-  }
+    partition: hasPartitionKey ? 0 : (table.partitions[0] as number),
+    keepsPartitions: !hasPartitionKey && table.partitions.length > 1,
+  })
+  if (result > 0) next.push(writtenSince(child, length))
+  return result
 }
 
 function tooManyChildren(

@@ -329,3 +329,24 @@ test('the rows of a cascade do not count toward the limits of a transaction', as
   })
   assert.deepEqual([left, await users.count(), await posts.count()], [1, 1, 1])
 })
+
+test('a cascade deletes a row once although several rules and a cycle reach it', async () => {
+  const { users } = await createBlog('reached')
+  const nodes = await db.tables.create('reached_nodes', {
+    id: 'string',
+    schema: { userId: 'integer?', next: 'string' },
+    references: [
+      { from: 'userId', table: 'reached_users', onDelete: 'cascade' },
+      { from: 'next', table: 'reached_nodes', onDelete: 'cascade' },
+    ],
+  })
+  // The user has two of every three rows of a ring, which are more than one lookup takes.
+  const ring = range(3_000).map((at) => ({
+    id: `n${at}`,
+    userId: at % 3 ? 1 : null,
+    next: `n${(at + 1) % 3_000}`,
+  }))
+  await nodes.insert([...ring, { id: 'kept', userId: 2, next: 'kept' }])
+  await users.delete([1])
+  assert.deepEqual(await nodes.query({ limit: 9 }), [{ id: 'kept', userId: 2, next: 'kept' }])
+})
