@@ -165,6 +165,8 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
       `filled=$(mktemp -d); trap 'rm -r "$filled"' EXIT; ${MEMORY}/calls.ts --filled "$filled/node"; ${MEMORY}/embedded.ts --filled "$filled/node"`,
       `${MEMORY}/calls.ts --nodes 3 --rows-only`,
       `${MEMORY}/documents.ts`,
+      'node --max-old-space-size=128 test/faults/memory-limit/cascade.ts',
+      "node --max-old-space-size=128 test/faults/memory-limit/cascade.ts --embedded --only '^cascade'",
       "node --test 'test/faults/memory-limit/*.test.ts'",
       `${MEMORY}/fill.ts --shrink`,
       `${MEMORY}/drill.ts`,

@@ -7,7 +7,6 @@
  *   SEED=7 SEEDS=20 STEPS=500 node --test test/integration/tables/integrity-model.test.ts
  */
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
 import { type Collection, type Database, open, type Reference, type Row } from '../../../src/index.ts'
@@ -429,7 +428,7 @@ class Model {
 async function runSeed(t: TestContext, seed: number): Promise<void> {
   const directory = await temporaryDirectory(t)
   const listen = { redis: 0, milvus: 0, http: 0 }
-  await using db = await open({ dataDir: join(directory, 'node'), listen, onLog: () => {} })
+  await using db = await open({ dataDir: ':memory:', listen, onLog: () => {} })
   const milvus = await connectMilvus(t, { address: addressOf(db, 'milvus') })
   const model = new Model({ db, milvus, directory }, seed)
   t.after(() => model.close())
