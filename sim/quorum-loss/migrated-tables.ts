@@ -1,6 +1,6 @@
 /** Tables that each undergo one kind of catalog change before a quorum loss, and the checks of their values and rules. */
 import assert from 'node:assert/strict'
-import type { Database } from '../../src/api/api.ts'
+import type { Database, Reference } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import type { MigrationStep } from '../../src/api/migration-types.ts'
 
@@ -75,7 +75,7 @@ async function addUnique({ db, step, table, scope }: Changing): Promise<void> {
   await db.tables.get(table).createIndex(['tenant', 'email'], UNIQUE)
 }
 
-export const TABLE_CHANGES: Readonly<Record<string, TableChange>> = {
+const OWN_CHANGES: Readonly<Record<string, TableChange>> = {
   untouched: { run: async () => {} },
   backfilled: { run: addSlugs, whenAhead: LOST_CHANGE },
   renamed: {
@@ -181,6 +181,98 @@ export const TABLE_CHANGES: Readonly<Record<string, TableChange>> = {
     },
     whenAhead: /was dropped or rebuilt after/,
   },
+}
+
+export const CHILD_SUFFIX = '_child'
+const childOf = (table: string): string => table + CHILD_SUFFIX
+const LATE_PARENT = { id: 50, tenant: TENANT, email: 'late@example.com', name: 'Late' }
+
+function keyRuleOf({ table, options }: Changing): Reference {
+  return { from: 'shardBy' in options ? ['tenant', 'id'] : 'id', table }
+}
+
+async function createChild(
+  { db, step, table, options, scope }: Changing,
+  rows: readonly Row[],
+): Promise<void> {
+  await db.tables.create(childOf(table), options)
+  await step.transaction((tx) => tx.table(childOf(table)).insert(rows), { name: 'children', ...scope })
+}
+
+async function addChild(changing: Changing): Promise<void> {
+  await createChild(changing, initialRows().slice(DUPLICATE))
+  await changing.db.tables.addReference(childOf(changing.table), keyRuleOf(changing))
+}
+
+const dropRule = (changing: Changing): Promise<void> =>
+  changing.db.tables.dropReference(childOf(changing.table), keyRuleOf(changing))
+
+/** Each of these tables is the parent of a child. They need cluster version 12. */
+export const REFERENCE_CHANGES: Readonly<Record<string, TableChange>> = {
+  referred_earlier: { prepare: addChild, run: (changing) => touch(changing, { endsAt: null }) },
+  // Only the parent is written, so the child's own writes do not show what a survivor lacks.
+  referred: {
+    prepare: (changing) => createChild(changing, [LATE_PARENT]),
+    async run(changing) {
+      const { db, step, table, scope } = changing
+      await step.transaction((tx) => tx.table(table).insert([LATE_PARENT]), { name: 'parent', ...scope })
+      await db.tables.addReference(childOf(table), keyRuleOf(changing))
+    },
+    whenBehind: /got the reference from \((tenant, )?id\)/,
+    whenAhead: LOST_CHANGE,
+  },
+  referred_unique: {
+    prepare: ({ db, table, options }) => db.tables.create(childOf(table), options),
+    async run(changing) {
+      const { db, table } = changing
+      await addUnique(changing)
+      await db.tables.addReference(childOf(table), {
+        from: ['tenant', 'email'],
+        table,
+        to: ['tenant', 'email'],
+      })
+    },
+    whenBehind: /got the unique constraint/,
+    whenAhead: LOST_CHANGE,
+  },
+  // The only later write is a tombstone, which has no schema revision.
+  unreferred: {
+    prepare: addChild,
+    async run(changing) {
+      const { step, table, scope } = changing
+      await dropRule(changing)
+      const condition = { where: { tenant: TENANT, id: DUPLICATE } }
+      await step.transaction((tx) => tx.table(table).deleteMany(condition), { name: 'parent', ...scope })
+    },
+    whenAhead: LOST_CHANGE,
+  },
+  referred_recreated: {
+    prepare: addChild,
+    run: (changing) => dropRule(changing).then(() => OWN_CHANGES['recreated']?.run(changing)),
+    whenAhead: /was dropped or rebuilt after/,
+  },
+}
+
+export const TABLE_CHANGES: Readonly<Record<string, TableChange>> = { ...OWN_CHANGES, ...REFERENCE_CHANGES }
+
+/** The child accepts a new orphan, or else has none. Returns whether it still has its reference. */
+export async function checkReference(db: Database, table: string): Promise<boolean> {
+  const child = db.tables.get<Row>(childOf(table))
+  const rows = await child.query({ limit: 100 })
+  const isEnforced = await child.insert([{ ...LATE_PARENT, id: 200, email: 'orphan@example.com' }]).then(
+    () => false,
+    (error: unknown) => {
+      if (error instanceof HoldfastError && error.code === 'foreignKeyViolation') return true
+      throw error
+    },
+  )
+  const parents = isEnforced ? await db.tables.get<Row>(table).query({ limit: 100 }) : rows
+  for (const { id } of rows)
+    assert(
+      parents.some((one) => one.id === id),
+      `table ${childOf(table)} has a reference, and the orphan ${id}`,
+    )
+  return isEnforced
 }
 
 /** The table or its copy has the name of every row, in some field. Only the duplicate may be deleted. */

@@ -14,7 +14,17 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import { createSimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { LossWorld } from './loss-world.ts'
-import { checkRules, checkValues, initialRows, optionsOf, TABLE_CHANGES, TENANT } from './migrated-tables.ts'
+import {
+  CHILD_SUFFIX,
+  checkReference,
+  checkRules,
+  checkValues,
+  initialRows,
+  optionsOf,
+  REFERENCE_CHANGES,
+  TABLE_CHANGES,
+  TENANT,
+} from './migrated-tables.ts'
 
 export type SchemaLoss = {
   readonly seed: number | string
@@ -45,7 +55,7 @@ export function drawSchemaLoss(seed: number): SchemaLoss {
   const isUnmarked = random.chance(0.35)
   // Below cluster version 12, the end of a constraint leaves no trace in a shard.
   const kinds = Object.keys(TABLE_CHANGES).filter(
-    (kind) => kind !== 'loosened' || lagging !== 'catalog' || !isUnmarked,
+    (kind) => !isUnmarked || !(kind in REFERENCE_CHANGES || (kind === 'loosened' && lagging === 'catalog')),
   )
   const tables = random.shuffle(kinds).slice(0, random.between(1, 5))
   return {
@@ -170,11 +180,15 @@ async function recoverAndCheck(world: LossWorld, loss: SchemaLoss): Promise<Sche
   const db = await connectTo(world, coordinator)
   const listed = await world.settle('the tables', db.tables.list())
   for (const table of loss.tables) {
+    if (table in REFERENCE_CHANGES) {
+      const isEnforced = await world.settle(`the reference to ${table}`, checkReference(db, table))
+      assert(isEnforced || table !== 'referred_earlier', 'the recovery has removed a sound reference')
+    }
     const hasLoss = isAccepted && refused.has(table)
     if (hasLoss && loss.lagging === 'catalog' && !listed.includes(table)) continue
     const losesValues =
       hasLoss && /dropped the field|rebuilt|changed after/.test(refused.get(table) as string)
-    if (!losesValues && table !== 'recreated')
+    if (!losesValues && !table.endsWith('recreated'))
       await world.settle(`the values of ${table}`, checkValues(db, table))
     await world.settle(`the rules of ${table}`, checkRules(db, table))
   }
@@ -191,9 +205,14 @@ function checkRefusal({ lagging, isUnmarked, tables }: SchemaLoss, name: string,
   // An expiry rule without a mark leaves no trace in a shard, so an idle group looks the same as one that has missed writes.
   const isUndecidable = isUnmarked && name === 'expiring'
   assert(lagging !== 'nothing' || isUndecidable, `a survivor with all entries is refused: ${reason}`)
-  const { whenBehind, whenUnmarked = whenBehind, whenAhead } = TABLE_CHANGES[name] ?? {}
+  const {
+    whenBehind,
+    whenUnmarked = whenBehind,
+    whenAhead,
+  } = TABLE_CHANGES[name.replace(CHILD_SUFFIX, '')] ?? {}
   // A rebuild or a step may have created the table, and a rebuild or a drop may have removed it.
-  const isUnlisted = /^\d+$/.test(name) && (lagging === 'catalog' || tables.includes('recreated'))
+  const isUnlisted =
+    /^\d+$/.test(name) && (lagging === 'catalog' || tables.some((table) => table.endsWith('recreated')))
   const expected = lagging === 'catalog' ? whenAhead : isUnmarked ? whenUnmarked : whenBehind
   assert(isUnlisted || expected?.test(reason) === true, `a harmless change is refused: ${reason}`)
 }

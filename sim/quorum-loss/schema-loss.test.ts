@@ -2,12 +2,16 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { renderPlan } from '../../src/cli/cluster/render-quorum-recovery.ts'
-import { TABLE_CHANGES } from './migrated-tables.ts'
+import { REFERENCE_CHANGES, TABLE_CHANGES } from './migrated-tables.ts'
 import { runSchemaLoss, type SchemaLoss } from './run-schema-loss.ts'
 
 const ALL: SchemaLoss = {
   ...{ seed: 'all', nodes: 4, lagging: 'survivor', isUnmarked: false, group: 1 },
-  ...{ tables: Object.keys(TABLE_CHANGES), shardedTables: [], alternative: 'accept the loss' },
+  ...{
+    tables: Object.keys(TABLE_CHANGES).filter((kind) => !(kind in REFERENCE_CHANGES)),
+    shardedTables: [],
+    alternative: 'accept the loss',
+  },
 }
 
 /** The refused tables. One that the catalog does not list appears as `unlisted`. */
@@ -58,6 +62,23 @@ test('a catalog that has missed changes which a shard shows is refused for those
     'required',
     'unique',
     'unlisted',
+  ])
+})
+
+test('a survivor that lacks the rows or the constraint of a reference is refused, and then leaves no orphan', async () => {
+  const tables = Object.keys(REFERENCE_CHANGES)
+  assert.deepEqual(await refusedIn({ tables }), ['referred_child', 'referred_unique', 'unlisted'])
+})
+
+test('a catalog that has missed the start or the end of a reference is refused, and then leaves no orphan', async () => {
+  assert.deepEqual(await refusedIn({ tables: Object.keys(REFERENCE_CHANGES), lagging: 'catalog' }), [
+    'referred',
+    'referred_child',
+    'referred_recreated',
+    'referred_unique',
+    'referred_unique_child',
+    'unlisted',
+    'unreferred',
   ])
 })
 

@@ -5,12 +5,18 @@
  */
 import type { CollectionsChange } from '../../collections/catalog/change.ts'
 import { isFixed } from '../../collections/catalog/change-fields.ts'
-import { aliasesOf, type Collection, type SchemaChange } from '../../collections/catalog/collections.ts'
+import {
+  aliasesOf,
+  type Collection,
+  collectionWithId,
+  type SchemaChange,
+} from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { referencesFrom } from '../../collections/catalog/references.ts'
 import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
 import { isInEffect, type MarkSubject } from '../../collections/catalog/row-marks.ts'
 import type { TableConflict } from './check-tables.ts'
-import { dropsTable } from './table-refusals.ts'
+import { dropsTable, endedReferrers } from './table-refusals.ts'
 import type { Tables } from './table-work.ts'
 
 /** Needs only the control group, so that a lost group never serves under the former definitions. */
@@ -24,6 +30,10 @@ export async function relaxTables(
       'table' in one && dropsTable(one, clusterVersion) ? [[one.table.id, one.table]] : [],
     ),
   )
+  for (const { child: childId, id } of conflicts.flatMap((one) => endedReferrers(one, clusterVersion))) {
+    const child = collectionWithId(catalog.known, childId)
+    if (child !== null) await catalog.change(dropReference(child, id), childId)
+  }
   for (const conflict of conflicts)
     if ('table' in conflict && !dropped.has(conflict.table.id))
       for (const change of changesFor(conflict)) await catalog.change(change, conflict.table.id)
@@ -41,6 +51,7 @@ function changesFor(conflict: TableConflict): readonly CollectionsChange[] {
   const { table, rows } = conflict
   const { revision, constraintRevision, nextFieldId, hasUnknownPartition, mayBreakRules } = rows
   return [
+    ...(rows.mayBreakReferences ? referencesFrom(table).map(({ id }) => dropReference(table, id)) : []),
     ...(mayBreakRules ? rulesOf(table).flatMap((rule) => endRule(table, rule)) : []),
     changeSchema(table, { kind: 'skip', revision, constraintRevision, nextFieldId, hasUnknownPartition }),
   ]
@@ -59,6 +70,7 @@ function rulesOf(table: Collection): readonly MarkSubject[] {
 function endRule(table: Collection, { kind, id }: MarkSubject): readonly CollectionsChange[] {
   const named = { database: table.database, collection: table.name }
   if (kind === 'unique') return [{ kind: 'constrain', ...named, id: table.id, change: { kind: 'drop', id } }]
+  if (kind === 'reference') return [dropReference(table, id)]
   if (kind === 'required') return [changeSchema(table, { kind: 'optional', field: id })]
   if (kind !== 'expiry') return []
   return [
@@ -70,6 +82,10 @@ function endRule(table: Collection, { kind, id }: MarkSubject): readonly Collect
       description: null,
     },
   ]
+}
+
+function dropReference({ id, database, name }: Collection, rule: number): CollectionsChange {
+  return { kind: 'refer', database, collection: name, id, change: { kind: 'dropReference', id: rule } }
 }
 
 function changeSchema({ id, database, name }: Collection, change: SchemaChange): CollectionsChange {

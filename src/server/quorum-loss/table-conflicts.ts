@@ -9,6 +9,7 @@ import {
   type RowMark,
 } from '../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { isLinked, namesIn, referencesFrom } from '../../collections/catalog/references.ts'
 import { isInEffect, type MarkSubject, rowMarksOf } from '../../collections/catalog/row-marks.ts'
 import { nameOfRule } from '../../collections/catalog/unique-declarations.ts'
 import { fieldNamed } from '../../collections/schema.ts'
@@ -34,6 +35,8 @@ export type NewerRows = {
   readonly isDropped: boolean
   /** A rule may have ended, so the rows may break the rules that the catalog lists. */
   readonly mayBreakRules: boolean
+  /** A reference from or to the table may have ended or been bound. Only a fence shows that, if the later writes are deletes. */
+  readonly mayBreakReferences: boolean
   readonly hasUnknownPartition: boolean
   /** The values that the table's counters must reach. */
   readonly revision: number
@@ -165,7 +168,8 @@ export async function findNewerRows(
     mayBreakRules ||
     newer.hasUnknownPartition ||
     newer.nextFieldId > table.nextFieldId
-  return isNewer ? { ...newer, mayBreakRules } : null
+  const mayBreakReferences = isLinked(table) && (mayBreakRules || isFenced)
+  return isNewer ? { ...newer, mayBreakRules, mayBreakReferences } : null
 }
 
 /** Reads backwards until it has met rows, because tombstones and the gaps that compaction leaves show no schema. */
@@ -208,6 +212,10 @@ export function describeChange(table: Collection, { kind, id }: MarkSubject): st
   if (kind === 'required') return `made the field ${fieldWithId(table, id)?.name} required`
   if (kind === 'droppedField')
     return `dropped the field ${schema.dropped?.find((field) => field.id === id)?.name}`
+  if (kind === 'reference') {
+    const from = referencesFrom(table).find((one) => one.id === id)?.from ?? []
+    return `got the reference from (${namesIn(table, from).join(', ')})`
+  }
   const rule = constraintsOf(table).unique.find((one) => one.id === id)
   return `got the unique constraint ${rule && nameOfRule(schema, rule)}`
 }

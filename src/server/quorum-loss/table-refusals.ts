@@ -1,6 +1,9 @@
 /** Words the conflicts between tables and their catalog for the operator. Pure. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { isFenced } from '../../base/node-fence.ts'
+import type { Referrer } from '../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { referrersOf, uniqueOfFields } from '../../collections/catalog/references.ts'
 import type { TableConflict } from './check-tables.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
 import type { RecoveryPlan } from './plan-recovery.ts'
@@ -19,6 +22,18 @@ export function dropsTable(conflict: TableConflict, clusterVersion: number): boo
   )
 }
 
+/** The references to the conflict's table that end if the operator accepts it. Each must end before the table or constraint that it needs. */
+export function endedReferrers(conflict: TableConflict, clusterVersion: number): readonly Referrer[] {
+  if (conflict.kind === 'newerRows')
+    return dropsTable(conflict, clusterVersion) || conflict.rows.mayBreakReferences
+      ? referrersOf(conflict.table)
+      : []
+  if (conflict.kind !== 'unsupportedChange' || conflict.change.kind !== 'unique') return []
+  const { table, change } = conflict
+  const ended = constraintsOf(table).unique.filter(({ id }) => id === change.id)
+  return referrersOf(table).filter(({ to }) => uniqueOfFields(ended, to) !== undefined)
+}
+
 /** Returns one item for each table. */
 export function summarizeConflicts(
   conflicts: readonly TableConflict[],
@@ -31,7 +46,7 @@ export function summarizeConflicts(
     return {
       table,
       reason: `table ${table} ${distinct(describeProblem).join('; it ')}`,
-      effects: distinct((conflict) => describeEffect(conflict, control.clusterVersion)).join(', and '),
+      effects: distinct((conflict) => describeEffects(conflict, control.clusterVersion)).join(', and '),
     }
   })
 }
@@ -71,6 +86,13 @@ function describeProblem(conflict: TableConflict): string {
     case 'unlisted':
       return `is not in the catalog, but ${holder} has rows of it: the table was dropped, or its creation is lost`
   }
+}
+
+function describeEffects(conflict: TableConflict, clusterVersion: number): string {
+  const effect = describeEffect(conflict, clusterVersion)
+  if (conflict.kind === 'newerRows' && conflict.rows.mayBreakReferences)
+    return `${effect}, and removes the references from and to the table`
+  return endedReferrers(conflict, clusterVersion).length > 0 ? `${effect} and the references to it` : effect
 }
 
 function describeEffect(conflict: TableConflict, clusterVersion: number): string {
