@@ -102,6 +102,9 @@ test('restricted users', async (t) => {
     await t.test('a reader keeps its access through the documented schema change', (inner) =>
       checkSchemaChange(inner, fixture, node),
     )
+    await t.test('a reference needs grants on both tables, and its cascade only on the parent', () =>
+      checkReferences(fixture),
+    )
     await t.test('a migration runs once with the grants that its guide lists', () => checkMigration(fixture))
   } finally {
     admin.disconnect()
@@ -317,6 +320,49 @@ async function checkMigration({ root, user }: Fixture): Promise<void> {
   assert.deepEqual(await prices.get([1]), [{ id: 1, price: 500 }])
   assert(await isDenied(db.atomic().deleteRows(prices, [1]).set('key', 1).commit()))
   assert(await isDenied(db.atomic().deleteRows('theirs', [1]).commit()))
+}
+
+async function checkReferences({ root, user }: Fixture): Promise<void> {
+  let users = 0
+  const as = async (
+    grants: readonly GrantSpec[],
+    work: (db: Database) => Promise<unknown>,
+  ): Promise<void> => {
+    await using db = await connect(await user(`relating${users++}`, '-@all', grants))
+    await work(db)
+  }
+  const on = (table: string, ...privileges: GrantSpec[0][]): GrantSpec[] =>
+    privileges.map((privilege) => [privilege, 'default', table])
+  const rule = { from: 'postId', table: 'posts', onDelete: 'cascade' } as const
+  const options = { schema: { postId: 'integer?' } } as const
+  const comments = await root.tables.create('comments', options)
+  const declarer = [
+    ...on('posts', 'CreateIndex', 'Query'),
+    ...on('comments', 'CreateIndex', 'Query', 'Delete'),
+  ]
+  for (const at of declarer.keys())
+    await as(declarer.toSpliced(at, 1), async ({ tables }) =>
+      assert(await isDenied(tables.addReference('comments', rule)), String(declarer[at])),
+    )
+  await as([...declarer, ['CreateCollection', 'default', '*']], async ({ tables }) => {
+    assert(await isDenied(tables.addReference('comments', { ...rule, onDelete: 'setNull' })))
+    assert(await isDenied(tables.create('likes', { ...options, references: [rule] })))
+    await tables.addReference('comments', rule)
+    assert(await isDenied(tables.dropReference('comments', rule)))
+  })
+  assert(!(await root.tables.list()).includes('likes'))
+
+  // A rename does not bind the waiting rule. The next call on the child does, without any further grant.
+  await (await root.tables.create('drafts', { schema: {} })).insert([{ id: 1 }])
+  await root.tables.rename('drafts', 'posts')
+  await as(on('comments', 'CollectionReadOnly'), ({ tables }) =>
+    tables.create('comments', { ...options, references: [rule] }),
+  )
+  await as(on('comments', 'Insert'), ({ tables }) => tables.get('comments').insert([{ id: 1, postId: 1 }]))
+  await as(on('posts', 'Delete'), ({ tables }) => tables.get('posts').delete([1]))
+  assert.equal(await comments.count(), 0)
+  await as(on('comments', 'DropIndex'), ({ tables }) => tables.dropReference('comments', rule))
+  await comments.insert([{ id: 1, postId: 1 }])
 }
 
 async function checkChanges(t: TestContext, { admin, user }: Fixture): Promise<void> {
