@@ -13,7 +13,6 @@ cat > package.json <<JSON
   "private": true,
   "dependencies": {
     "bullmq": "6.9.0",
-    "drizzle-orm": "0.45.4",
     "graphile-worker": "0.18.0",
     "ioredis": "6.0.0",
     "pg": "8.23.1",

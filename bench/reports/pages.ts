@@ -45,14 +45,19 @@ function block(name: string, tables: (loads: Loads) => readonly string[]): strin
 }
 
 function tableBlocks(): Record<string, string> {
+  const handles = [
+    ['open()', POSTGRES],
+    ['connect()', POSTGRES],
+  ] as const
   return {
     request: block('request', (loads) => [
-      renderFigure(loads, 'perSecond', [
-        ['open()', POSTGRES],
-        ['connect()', POSTGRES],
-      ]),
+      renderFigure(loads, 'perSecond', handles),
       renderFigure(loads, 'cpuUs'),
     ]),
+    relations:
+      readRuns(RESULTS, 'relations').length === 0
+        ? 'No run is saved.\n'
+        : block('relations', (loads) => [renderFigure(loads, 'cpuUs', handles)]),
     application: block('application', (loads) => [renderFigure(loads, 'serverUs')]),
     tenants: block('tenants', (loads) => [renderFigure(loads, 'serverUs'), renderFigure(loads, 'memoryMib')]),
   }
