@@ -59,7 +59,7 @@ const CHANGED_OPTIONS: Readonly<Record<keyof typeof CREATE_OPTIONS, unknown>> = 
   schema: { ...OPTIONS.schema, added: 'string?' },
   indexes: ['role'],
   unique: ['role'],
-  references: [{ from: 'role', table: 'roles' }],
+  references: [{ from: 'id', table: 'mine', onDelete: 'cascade' }],
   defaults: { role: 'admin' },
   expiryField: 'since',
   vectorIndex: { M: 8 },
@@ -83,6 +83,8 @@ function attemptsOn(name: string): Attempt[] {
     ['renameField', name, 'role', 'rank'],
     ['dropField', name, 'role'],
     ['setExpiry', name, 'since'],
+    ['addReference', name, { from: 'id', table: 'mine', onDelete: 'cascade' }],
+    ['addReference', 'mine', { from: 'id', table: name }],
     ['rename', name, 'unused'],
     ['setAlias', 'unused', name],
     [

@@ -40,8 +40,7 @@ export type ReferenceOperations = {
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {
-    addReference: async (name, given) =>
-      void (await ensureReferences(caller, name, [parseReference(given)], true)),
+    addReference: async (name, given) => declare(caller, name, parseReference(given)),
     async dropReference(name, given, isPermanent) {
       const declared = parseReference(given)
       await caller.run('DropIndex', name, async (call, target) => {
@@ -119,13 +118,16 @@ export async function ensureReferences(
       warnings.push(
         `the reference from (${declared.from.join(', ')}) of '${name}' to '${declared.table}' was dropped; remove it from references, or call addReference()`,
       )
-    if (state !== 'missing') continue
-    await runAsDeclarer(caller, name, declared, async (call, target) => {
-      const child = await describedCollection(call, target)
-      await addReference(call, child, changeOf(child.schema, declared))
-    })
+    if (state === 'missing') await declare(caller, name, declared)
   }
   return warnings
+}
+
+function declare(caller: ServiceClient, name: string, declared: DeclaredReference): Promise<void> {
+  return runAsDeclarer(caller, name, declared, async (call, target) => {
+    const child = await describedCollection(call, target)
+    await addReference(call, child, changeOf(child.schema, declared))
+  })
 }
 
 /** Runs `action` on the child, if the caller and the cluster version allow the rule. Loads either table if it was just restored. */
