@@ -26,7 +26,7 @@ import {
 
 const FIRST_SEED = Number(process.env['SEED'] ?? 1)
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
-const STEPS = Number(process.env['STEPS'] ?? 240)
+const STEPS = Number(process.env['STEPS'] ?? 300)
 const SCHEMA = {
   tenant: 'string',
   email: 'string?',
