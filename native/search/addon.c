@@ -1,5 +1,5 @@
 /*
- * The Node-API binding of the search kernels. native-kernels.ts documents its functions. On x64 without AVX2, it omits `estimate`.
+ * The Node-API binding of the search kernels. native-kernels.ts documents its functions. On x64 without AVX2, it omits `estimate` and `score`.
  *
  * Failure model: a function checks its arguments against the lengths of their arrays. If one is invalid, or a Node-API call fails
  * because the thread is being terminated, the function does nothing and returns undefined.
@@ -170,6 +170,35 @@ static Value call_estimate(Env env, void *call) {
   return number_value(env, OK);
 }
 
+static Value call_score(Env env, void *call) {
+  Arguments arguments = arguments_of(env, call);
+  ExactScan scan;
+  size_t end;
+  uint8_t *memory = next_array(&arguments, UINT8_ARRAY, &end);
+  scan.metric = next_size(&arguments, SCORE_COSINE);
+  /* Only the kind 0 has 32-bit floats. */
+  next_size(&arguments, 0);
+  size_t rows = next_size(&arguments, end), stride = next_size(&arguments, end);
+  size_t inverses = next_size(&arguments, end), picks = next_size(&arguments, end);
+  scan.count = next_size(&arguments, UINT32_MAX);
+  size_t query = next_size(&arguments, end);
+  scan.row_bytes = next_size(&arguments, end);
+  scan.query_inverse = next_number(&arguments);
+  /* Floats need no scratch area for widening. */
+  next_number(&arguments);
+  size_t scores = next_size(&arguments, end);
+  bool is_inside = picks + scan.count * sizeof(uint32_t) <= end && scores + scan.count * sizeof(float) <= end && query + stride <= end;
+  if (!arguments.is_valid || !is_inside || stride != scan.row_bytes || stride == 0 || stride % 16 != 0) return NULL;
+  size_t row_count = (end - rows) / stride, inverse_count = (end - inverses) / sizeof(float);
+  scan.row_count = row_count < inverse_count ? row_count : inverse_count;
+  scan.rows = memory + rows;
+  scan.inverses = memory + inverses;
+  scan.picks = picks == 0 ? NULL : memory + picks;
+  scan.query = memory + query;
+  scan.scores = memory + scores;
+  return score_rows(scan) ? number_value(env, OK) : NULL;
+}
+
 static void export_function(Env env, Value exports, const char *name, Function *function) {
   Value value;
   if (napi_create_function(env, name, SIZE_MAX, function, NULL, &value) == 0) napi_set_named_property(env, exports, name, value);
@@ -179,6 +208,8 @@ __attribute__((visibility("default"))) Value napi_register_module_v1(Env env, Va
   export_function(env, exports, "open", call_open);
   export_function(env, exports, "close", call_close);
   export_function(env, exports, "search", call_search);
-  if (has_avx2_or_neon()) export_function(env, exports, "estimate", call_estimate);
+  if (!has_avx2_or_neon()) return exports;
+  export_function(env, exports, "estimate", call_estimate);
+  export_function(env, exports, "score", call_score);
   return exports;
 }

@@ -1,4 +1,4 @@
-/* The distance functions and the one-bit pass. Only this file uses AVX2, and addon.c checks the CPU before any of it runs. */
+/* The distance functions, the one-bit pass and the exact scan. Only this file uses AVX2, and addon.c checks the CPU before any of it runs. */
 #include <math.h>
 #include <string.h>
 
@@ -6,6 +6,9 @@
 
 /* How far the one-bit pass prefetches. The CPU's own prefetcher stops at each page. */
 #define PASS_PREFETCH_BYTES 2048
+/* How far the exact scan prefetches whole rows, and how many rows ahead it starts the TLB miss of each. */
+#define SCAN_PREFETCH_BYTES 4096
+#define SCAN_TLB_ROWS 8
 
 #ifdef USES_SSE2
 #include "sse2.h"
@@ -111,7 +114,7 @@ Distance *distance_for(uint8_t scalar, uint8_t metric) {
   return scalar == SCALAR_BIT && metric == METRIC_HAMMING ? hamming : NULL;
 }
 
-/* The one-bit pass needs a byte shuffle, which SSE2 lacks. */
+/* The one-bit pass needs a byte shuffle, which SSE2 lacks. Such a CPU also leaves the exact scan to WebAssembly. */
 #ifndef USES_SSE2
 static inline Floats select_lanes(Words mask, Floats chosen, Floats other) { return (Floats)((mask & (Words)chosen) | (~mask & (Words)other)); }
 
@@ -145,5 +148,64 @@ void estimate_bounds(OneBitPass pass) {
     }
     memcpy(pass.minima + group * sizeof minimum, &minimum, sizeof minimum);
   }
+}
+
+/* A vector of WebAssembly. */
+typedef float Quad __attribute__((vector_size(16)));
+
+/* The squared distance or the inner product. It adds in the order of kernel.wat, which keeps 16 sums, so the result has the same bits. */
+SPECIALISED float exact_sum(bool is_l2, const uint8_t *query, const uint8_t *row, const uint8_t *ahead, size_t bytes) {
+  Floats sums[CACHE_LINE_BYTES / CHUNK_BYTES] = {0};
+  size_t at = 0;
+  for (; at + CACHE_LINE_BYTES <= bytes; at += CACHE_LINE_BYTES) {
+    __builtin_prefetch(ahead + at);
+#pragma GCC unroll 4
+    for (size_t part = 0; part < CACHE_LINE_BYTES / CHUNK_BYTES; part++) {
+      Floats left = (Floats)load(row + at + part * CHUNK_BYTES), right = (Floats)load(query + at + part * CHUNK_BYTES);
+      sums[part] += is_l2 ? (left - right) * (left - right) : left * right;
+    }
+  }
+  __builtin_prefetch(ahead + bytes - 1);
+  Quad quads[4], left, right;
+  memcpy(quads, sums, sizeof quads);
+  for (; at < bytes; at += sizeof(Quad)) {
+    memcpy(&left, row + at, sizeof left);
+    memcpy(&right, query + at, sizeof right);
+    quads[0] += is_l2 ? (left - right) * (left - right) : left * right;
+  }
+  Quad total = (quads[0] + quads[1]) + (quads[2] + quads[3]);
+  return (total[0] + total[1]) + (total[2] + total[3]);
+}
+
+/* The number of the row that the scan scores at this position, or that of its last row if the position is past the end. */
+static inline size_t row_at(const ExactScan *scan, size_t position) {
+  uint32_t row = position < scan->count ? position : scan->count - 1;
+  if (scan->picks != NULL) memcpy(&row, scan->picks + sizeof row * row, sizeof row);
+  return row;
+}
+
+bool score_rows(ExactScan scan) {
+  size_t bytes = scan.row_bytes, lead = 1 + SCAN_PREFETCH_BYTES / (bytes + CACHE_LINE_BYTES), started = 0;
+  for (size_t at = 0; at < scan.count; at++) {
+    /* A prefetch cannot fault, so only the scored row needs a check of its number. */
+    for (; started < scan.count && started <= at + lead + SCAN_TLB_ROWS; started++) {
+      __builtin_prefetch(scan.rows + row_at(&scan, started) * bytes);
+      if (scan.metric == SCORE_COSINE) __builtin_prefetch(scan.inverses + row_at(&scan, started) * sizeof(float));
+    }
+    size_t number = row_at(&scan, at);
+    if (number >= scan.row_count) return false;
+    const uint8_t *row = scan.rows + number * bytes, *ahead = scan.rows + row_at(&scan, at + lead) * bytes;
+    float score = scan.metric == SCORE_L2 ? exact_sum(true, scan.query, row, ahead, bytes) : exact_sum(false, scan.query, row, ahead, bytes);
+    if (scan.metric == SCORE_COSINE) {
+      float inverse;
+      memcpy(&inverse, scan.inverses + number * sizeof inverse, sizeof inverse);
+      if (inverse > 0x1p+110f || (inverse < 0x1p-126f && inverse > 0)) return false;
+      score = score * scan.query_inverse * inverse;
+      /* These comparisons keep a NaN. */
+      score = score > 1 ? 1 : score < -1 ? -1 : score;
+    }
+    memcpy(scan.scores + at * sizeof score, &score, sizeof score);
+  }
+  return true;
 }
 #endif

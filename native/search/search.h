@@ -30,6 +30,24 @@ typedef struct {
 /* Writes the same bounds as `estimate` in kernel.wat. */
 void estimate_bounds(OneBitPass pass);
 
+/* The metrics of `score` in kernel.wat that apply to floats. */
+typedef enum { SCORE_L2, SCORE_IP, SCORE_COSINE } ScoreMetric;
+
+/* The arguments of `score` in kernel.wat, for rows of 32-bit floats. `row_bytes` is a multiple of 16. */
+typedef struct {
+  ScoreMetric metric;
+  /* `picks` is null for a scan of consecutive rows. */
+  const uint8_t *rows, *inverses, *picks, *query;
+  uint8_t *scores;
+  size_t count, row_bytes;
+  /* The number of rows that lie inside the memory, together with their inverse norms. */
+  size_t row_count;
+  float query_inverse;
+} ExactScan;
+
+/* Writes the same scores as `score` in kernel.wat. Returns false if a row lies outside the memory, or its cosine needs doubles. */
+bool score_rows(ExactScan scan);
+
 /* A range of memory that maps a file. mapping.c explains how it is guarded against SIGBUS. */
 typedef struct Mapping {
   const uint8_t *start;

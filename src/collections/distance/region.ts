@@ -85,10 +85,17 @@ export type Kernel = {
   ): void
 }
 
-/** A faster `Kernel.estimate` with the same results. It returns undefined and does nothing if an address lies outside `memory`. */
+/**
+ * Faster versions of two `Kernel` functions, with the same results. They return undefined if an address lies outside `memory`, or
+ * if they do not support the arguments.
+ */
 type NativePass = {
+  score(memory: Uint8Array, ...args: Parameters<Kernel['score']>): number | undefined
   estimate(memory: Uint8Array, ...args: Parameters<Kernel['estimate']>): number | undefined
 }
+
+/** For fewer bytes of vectors, a native call costs more than its prefetching saves. */
+const NATIVE_SCORE_BYTES_MIN = 2_048
 
 let kernelModule: WebAssembly.Module | null = null
 let nativePass: NativePass | null = null
@@ -110,6 +117,14 @@ export function createKernel(memory: WebAssembly.Memory): Kernel {
   let bytes = new Uint8Array(memory.buffer)
   return {
     ...portable,
+    score: (...args) => {
+      const [stride, count] = [args[3], args[6]]
+      if (stride * count < NATIVE_SCORE_BYTES_MIN) return portable.score(...args)
+      if (native.score(bytes, ...args) !== undefined) return
+      // The native kernel does not support these rows, or the memory has grown beyond the view.
+      if (bytes.buffer !== memory.buffer) bytes = new Uint8Array(memory.buffer)
+      portable.score(...args)
+    },
     estimate: (...args) => {
       if (native.estimate(bytes, ...args) !== undefined) return
       // The memory has grown beyond the view. On a scan thread even `memory.buffer` can lag, so WebAssembly runs this call.

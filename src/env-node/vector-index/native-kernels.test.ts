@@ -6,6 +6,9 @@ import { join } from 'node:path'
 import { after, describe, it, type TestContext } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createKernel, type Kernel, Region, setNativePass } from '../../collections/distance/region.ts'
+import { VectorArena } from '../../collections/distance/vector-arena.ts'
+import { VectorTable } from '../../collections/distance/vector-table.ts'
+import { DataType } from '../../collections/schema.ts'
 import { INDEX_METRICS, type IndexMetric, type IndexShape } from '../../env/nearest-index.ts'
 import { searchesOf } from './graph-search.ts'
 import { openNativeGraph } from './native-graph.ts'
@@ -17,8 +20,8 @@ import { createUsearchIndexes } from './usearch-index.ts'
 
 const SEED = Number(process.env['SEED'] ?? 1)
 const COUNT = 150
-/** The first test fails if the pass is missing on a host that should have it. */
-const ONE_BIT_PASS = { skip: nativeKernels() === null && 'not applicable: needs Linux with AVX2 or NEON' }
+/** The first test fails if a kernel is missing on a host that should have it. */
+const ALL_KERNELS = { skip: nativeKernels() === null && 'not applicable: needs Linux with AVX2 or NEON' }
 /** Around the widths of a register and of a cache line. */
 const DIMENSIONS = [1, 3, 7, 15, 16, 17, 31, 33, 63, 64, 65, 100, 257]
 const KINDS = [
@@ -252,7 +255,7 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
     assert.equal(search(16, 2, 4, 4), undefined)
   })
 
-  it('refuse a one-bit pass outside its memory', ONE_BIT_PASS, () => {
+  it('refuse a one-bit pass outside its memory', ALL_KERNELS, () => {
     const [memory, valid] = [new Uint8Array(1_024), [0, 1, 32, 0, 0, 0, 0, 1, 1, 1, 1, 1]]
     assert.equal(kernels.estimate(memory, ...valid), Status.ok)
     for (let at = 0; at < 7; at++)
@@ -261,7 +264,7 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
   })
 })
 
-describe(`the one-bit pass (seed ${SEED})`, ONE_BIT_PASS, () => {
+describe(`the one-bit pass (seed ${SEED})`, ALL_KERNELS, () => {
   it('writes the same bytes as WebAssembly', () => {
     const { bytes, kernel } = new Region(Number.POSITIVE_INFINITY)
     const [groups, masks, minima, bounds, tables, first] = [6, 0, 64, 128, 1_024, 32_768]
@@ -304,6 +307,7 @@ describe(`the one-bit pass (seed ${SEED})`, ONE_BIT_PASS, () => {
     const statuses: unknown[] = []
     t.after(() => setNativePass(null))
     setNativePass({
+      ...kernels,
       estimate: (...args) => {
         const status = kernels.estimate(...args)
         statuses.push(status)
@@ -319,5 +323,79 @@ describe(`the one-bit pass (seed ${SEED})`, ONE_BIT_PASS, () => {
       [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY],
     )
     assert.deepEqual(statuses, [undefined, Status.ok])
+  })
+})
+
+describe(`the exact scan (seed ${SEED})`, ALL_KERNELS, () => {
+  /** Enough for a native call even with one dimension. */
+  const ROWS = 300
+
+  /** Returns a table of the rows for each kernel, and the statuses of the native calls. */
+  function tablesOf(t: TestContext, type: DataType, dimension: number, values: Uint8Array) {
+    const statuses = new Set<unknown>()
+    const create = (): VectorTable => {
+      const table = new VectorTable(new VectorArena(), type, dimension)
+      table.append(values, ROWS)
+      return table
+    }
+    const portable = create()
+    setNativePass({
+      ...kernels,
+      score: (...args) => {
+        const status = kernels.score(...args)
+        statuses.add(status)
+        return status
+      },
+    })
+    t.after(() => setNativePass(null))
+    const native = create()
+    setNativePass(null)
+    return { portable, native, statuses }
+  }
+
+  function assertEqualScores({ portable, native }: ReturnType<typeof tablesOf>, query: Uint8Array): void {
+    const picked = Uint32Array.from({ length: ROWS }, () => random.below(ROWS))
+    for (const metric of ['L2', 'IP', 'COSINE'] as const) {
+      for (const rows of [picked, picked.subarray(0, 1), range(ROWS)])
+        assert.deepEqual([...native.scores(metric, query, rows)], [...portable.scores(metric, query, rows)])
+      assert.deepEqual(native.nearest(metric, query, ROWS, null), portable.nearest(metric, query, ROWS, null))
+    }
+  }
+
+  it('gives the same scores as WebAssembly', (t) => {
+    for (const dimension of [...DIMENSIONS, 384, 1_536]) {
+      const values = new Uint8Array(floats(ROWS * dimension).buffer)
+      const tables = tablesOf(t, DataType.floatVector, dimension, values)
+      // The cosine of a row with itself can round to more than 1.
+      for (let row = 0; row < 5; row++) assertEqualScores(tables, tables.portable.read(row))
+      assert.deepEqual([...tables.statuses], [Status.ok])
+    }
+  })
+
+  it('agrees on zero, huge, tiny and invalid vectors', (t) => {
+    for (const factor of [0, 3e38, 1e-36, 1e-42, Number.POSITIVE_INFINITY, Number.NaN]) {
+      const values = floats(ROWS * 20).map((value, at) => (at % 60 < 20 ? value * factor : value))
+      const tables = tablesOf(t, DataType.floatVector, 20, new Uint8Array(values.buffer))
+      for (const row of [0, 1]) assertEqualScores(tables, tables.portable.read(row))
+    }
+  })
+
+  it('leaves other component types to WebAssembly', (t) => {
+    const tables = tablesOf(t, DataType.int8Vector, 32, new Uint8Array(codes(ROWS * 32).buffer))
+    assertEqualScores(tables, tables.portable.read(0))
+    assert.deepEqual([...tables.statuses], [undefined])
+  })
+
+  it('refuses an address or a row outside its memory', () => {
+    const [memory, valid] = [new Uint8Array(1_024), [2, 0, 512, 16, 256, 64, 2, 0, 16, 1, 0, 128]]
+    assert.equal(kernels.score(memory, ...valid), Status.ok)
+    for (const at of [0, 1, 2, 3, 4, 5, 6, 7, 8, 11])
+      for (const value of [-1, 1_023, 2 ** 32, Number.NaN])
+        assert.equal(kernels.score(memory, ...valid.with(at, value)), undefined)
+    for (const [row, status] of [[31, Status.ok], [32], [2 ** 32 - 1]] as const) {
+      new Uint32Array(memory.buffer, 64)[1] = row
+      assert.equal(kernels.score(memory, ...valid), status)
+    }
+    assert.equal(kernels.score(memory, ...valid.with(5, 0).with(6, 33)), undefined)
   })
 })

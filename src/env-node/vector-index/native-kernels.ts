@@ -1,7 +1,7 @@
 /**
  * Loads the search kernels of native/search: AVX2 on x64 and NEON on arm64, both for Linux. An x64 CPU without AVX2 gets only the
- * graph kernels, with SSE2. Other hosts search graphs with usearch. Without AVX2 or NEON, the one-bit pass runs in WebAssembly.
- * Every call passes the exit gate (exit-gate.ts).
+ * graph kernels, with SSE2. Other hosts search graphs with usearch. Without AVX2 or NEON, the one-bit pass and the exact scan
+ * run in WebAssembly. Every call passes the exit gate (exit-gate.ts).
  *
  * Failure model: the addon returns undefined for invalid arguments, and accesses no memory outside them and its mapped file.
  * If that file becomes unreadable, a call returns `Status.unreadable`, and its results are invalid (native/search/mapping.c).
@@ -41,6 +41,8 @@ export type GraphKernels = {
 export type NativeKernels = GraphKernels & {
   /** Takes the arguments of `estimate` in kernel.wat, whose addresses are offsets in `memory`. */
   estimate(memory: Uint8Array, ...args: number[]): number | undefined
+  /** The same for `score`. It also returns undefined unless the rows are 32-bit floats, and for a cosine that needs doubles. */
+  score(memory: Uint8Array, ...args: number[]): number | undefined
 }
 
 let loaded: GraphKernels | NativeKernels | null | undefined
@@ -53,7 +55,10 @@ export function graphKernels(): GraphKernels | null {
     open: (...args) => nativeCall(() => addon.open(...args)),
     close: (handle) => nativeCall(() => addon.close(handle)),
     search: (...args) => nativeCall(() => addon.search(...args)),
-    ...('estimate' in addon && { estimate: (...args) => nativeCall(() => addon.estimate(...args)) }),
+    ...('estimate' in addon && {
+      estimate: (...args) => nativeCall(() => addon.estimate(...args)),
+      score: (...args) => nativeCall(() => addon.score(...args)),
+    }),
   }
   return loaded
 }

@@ -290,6 +290,6 @@ test('the native kernels move no search with a low ef from a scan to the graph',
   const costs = Array.from({ length: 50 }, (_, step) => 60_000 + 2_000 * step)
   const scanned = costs.filter((lookupCost) => pathsOf(140, count, 10, { lookupCost }).includes('codes'))
   assert(scanned.length > 0 && scanned.length < costs.length)
-  setNativePass({ estimate: () => undefined })
+  setNativePass({ estimate: () => undefined, score: () => undefined })
   for (const lookupCost of scanned) assert.deepEqual(pathsOf(140, count, 10, { lookupCost }), ['codes'])
 })
