@@ -49,7 +49,11 @@ export function countBits(bits: Uint8Array, count: number): number {
 export function rowsOfBits(bits: Uint8Array, count: number): Uint32Array {
   const rows = new Uint32Array(countBits(bits, count))
   let next = 0
-  for (let at = 0; at < Math.ceil(count / 8); at++) {
+  const words = wordsOf(bits, count)
+  for (let at = 0; at < words.length; at++)
+    for (let word = words[at] as number; word !== 0; word &= word - 1)
+      rows[next++] = (at << 5) + 31 - Math.clz32(word & -word)
+  for (let at = words.length * 4; at < Math.ceil(count / 8); at++) {
     for (let byte = bits[at] as number; byte !== 0; byte &= byte - 1) {
       const row = (at << 3) + 31 - Math.clz32(byte & -byte)
       if (row < count) rows[next++] = row

@@ -64,10 +64,11 @@ export function* evaluateInSteps(
     )
   }
   const load = loadOf(filter.condition)
+  const condition = joinRanges(filter.condition)
   for (let start = first, count = 0; start < rows.count; start += count) {
     if (start > first) yield
     count = blockRowsAt(filter, load, rows, start)
-    const truths = evaluate(filter.condition, { rows, start, count, isSettled: null })
+    const truths = evaluate(condition, { rows, start, count, isSettled: null })
     packTruths(truths, count, bitmap, start / 8)
   }
   return bitmap
@@ -76,6 +77,33 @@ export function* evaluateInSteps(
 /** The IDs of the columns that the filter reads, ascending. */
 export function fieldsOf(filter: Filter): readonly number[] {
   return filter.fields
+}
+
+/** Turns `low <= x and x < high` into one condition, so that the column is read once. The result has the same truth value for every row. */
+function joinRanges(condition: Condition): Condition {
+  if (condition.kind !== 'and') return condition
+  const operands: Condition[] = []
+  for (const operand of condition.operands) {
+    const next = joinRanges(operand)
+    const last = operands.at(-1)
+    const both = last === undefined ? null : intersectRanges(last, next)
+    if (both === null) operands.push(next)
+    else operands[operands.length - 1] = both
+  }
+  return operands.length === 1 ? (operands[0] as Condition) : { kind: 'and', operands }
+}
+
+/** Null unless both conditions admit a range of the same column. */
+function intersectRanges(left: Condition, right: Condition): Condition | null {
+  if (!('low' in left && 'low' in right && left.kind === right.kind && left.isInside && right.isInside))
+    return null
+  const [source, other] = [left.source, right.source]
+  if (source.kind !== 'column' || other.kind !== 'column' || source.field !== other.field) return null
+  // A bound of NaN admits no row, but the comparisons below would discard it.
+  if (Number.isNaN(right.low) || Number.isNaN(right.high)) return null
+  const low = right.low > left.low ? right.low : left.low
+  const high = right.high < left.high ? right.high : left.high
+  return { kind: left.kind, source, low, high, isInside: true } as Condition
 }
 
 function evaluate(condition: Condition, block: Block): Truths {

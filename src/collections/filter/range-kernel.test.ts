@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { makeColumn, makeField } from '../../../test/support/collections/arbitrary-rows.ts'
+import { DataType } from '../schema.ts'
 import { BLOCK_ROWS } from './blocks.ts'
+import { evaluateFilter } from './evaluate-filter.ts'
+import { compileFilter } from './parse-filter.ts'
 import { testBlockRange } from './range-kernel.ts'
 import { FALSE, TRUE } from './truth.ts'
 
@@ -41,4 +45,43 @@ test('the range kernel agrees with the comparison operators on extreme values an
               (value >= low && value <= high) === isInside ? TRUE : FALSE,
             ),
           )
+})
+
+test('two bounds on one column admit the rows that both of them admit', () => {
+  const long = makeField(100, 'long', DataType.int64, { isNullable: true })
+  const double = makeField(101, 'double', DataType.double, { isNullable: true })
+  const other = makeField(102, 'other', DataType.double)
+  const values = Array.from({ length: BLOCK_ROWS + 33 }, (_, row) => (row % 11 === 0 ? null : row % 10))
+  const columns = new Map([
+    [
+      long.id,
+      makeColumn(
+        long,
+        values.map((value) => (value === null ? null : BigInt(value))),
+      ),
+    ],
+    [double.id, makeColumn(double, values)],
+    [
+      other.id,
+      makeColumn(
+        other,
+        values.map((_, row) => row % 9),
+      ),
+    ],
+  ])
+  const passing = (text: string): Uint8Array =>
+    evaluateFilter(compileFilter(text, { fields: [long, double, other] }), { count: values.length, columns })
+  const bounds = ['>= 3', '> 6', '< 8', '<= 2', '== 7', '!= 7']
+  for (const [left, right] of [
+    ['long', 'long'],
+    ['double', 'double'],
+    ['double', 'other'],
+  ])
+    for (const first of bounds.map((bound) => `${left} ${bound}`))
+      for (const second of bounds.map((bound) => `${right} ${bound}`)) {
+        // A disjunction is evaluated one operand at a time.
+        const opposite = `not (${first}) or not (${second})`
+        assert.deepEqual(passing(`${first} and ${second}`), passing(`not (${opposite})`), opposite)
+        assert.deepEqual(passing(`not (${first} and ${second})`), passing(opposite), opposite)
+      }
 })

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict'
 import { pooledArray } from '../../base/pooled-array.ts'
-import { hasBit, rowsOfBits, setBits } from '../bitmap.ts'
+import { hasBit, rowsOfBits } from '../bitmap.ts'
 import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'
 import type { SegmentIndex } from '../scalar-index/segment-index.ts'
@@ -160,6 +160,9 @@ export function liveRowsOf(lookup: IndexLookup, snapshot: SegmentSnapshot): Uint
 
 export function bitsOfRows(rows: Uint32Array, count: number): Uint8Array {
   const bits = new Uint8Array(Math.ceil(count / 8))
-  for (const row of rows) setBits(bits, row, row + 1)
+  for (let at = 0; at < rows.length; at++) {
+    const row = rows[at] as number
+    bits[row >>> 3] = (bits[row >>> 3] as number) | (1 << (row & 7))
+  }
   return bits
 }
