@@ -116,13 +116,19 @@ scenario('a rule that is dropped during its validation stays dropped', async ({ 
   assert.equal(await posts.delete([1]), 1)
 })
 
+/** Restores the snapshot `saved` under the table's own name. Unlike `snapshots.restore()`, it does not load the table. */
+async function restore({ snapshots }: Database, table: string, replace = false): Promise<void> {
+  const job = await snapshots.startRestore({ table, snapshot: 'saved' }, table, { replace })
+  for (let state = ''; state !== 'Completed'; { state } = await snapshots.job(job))
+    assert.notEqual(state, 'Failed')
+}
+
 type Change = (scenario: Scenario) => Promise<unknown>
 const replace =
   (table: string): Change =>
   async ({ db }) => {
     if ((await db.snapshots.list(table)).length === 0) await db.snapshots.create(table, 'saved')
-    const job = await db.snapshots.startRestore({ table, snapshot: 'saved' }, table, { replace: true })
-    while ((await db.snapshots.job(job)).state !== 'Completed') await db.snapshots.jobs()
+    await restore(db, table, true)
   }
 const BY_SLUG = { from: 'slug', table: 'posts', to: 'slug' } as const
 const REFUSED: Readonly<Record<string, readonly [Change, Reference?]>> = {
@@ -265,7 +271,6 @@ scenario(
           `db.tables.addReference('${name}', { from: 'postId', table: 'posts', to: 'id', onDelete: 'restrict' })`,
       ),
     )
-    // No call has loaded either table yet.
     await db.tables.addReference('comments', { ...RULE, to: 'id', onDelete: 'restrict' })
     await assertEnforced({ posts: db.tables.get('posts'), comments: db.tables.get('comments') })
   },
@@ -285,12 +290,23 @@ scenario(
   },
 )
 
+scenario('a new rule loads its restored tables', async ({ db, blog }) => {
+  await blog(null)
+  for (const table of ['posts', 'comments']) {
+    await db.snapshots.create(table, 'saved')
+    await db.tables.drop(table)
+    await restore(db, table)
+  }
+  await db.tables.addReference('comments', RULE)
+  await assertEnforced({ posts: db.tables.get('posts'), comments: db.tables.get('comments') })
+})
+
 scenario('a waiting rule binds to a parent that is restored', async ({ db, blog }) => {
   await blog(null)
   await db.snapshots.create('posts', 'saved')
   for (const table of ['posts', 'comments']) await db.tables.drop(table)
   await db.tables.create('comments', { ...COMMENTS, references: [RULE] })
-  await db.snapshots.restore({ table: 'posts', snapshot: 'saved' }, 'posts')
+  await restore(db, 'posts')
   const comments = db.tables.get('comments')
   await comments.insert([{ id: 10, postId: 1 }])
   await assertEnforced({ posts: db.tables.get('posts'), comments })
