@@ -21,6 +21,9 @@ const BATCH_ROWS = 1_000
 const TEXT_ROWS = 100_000
 const TEXT_SAMPLE_STRIDE = 4
 const CLUSTERED_ROWS = 1_000_000
+const WIDE_ROWS = 500_000
+/** The number of values of `rankOf`. */
+export const RANKS = 1_000_000
 /** Knuth's multiplicative hash. */
 const SCATTER = 2_654_435_761
 
@@ -36,6 +39,8 @@ const SOURCES = {
     stored: clusteredVectors('rows', CLUSTERED_ROWS),
     queries: clusteredVectors('queries', QUERIES),
   }),
+  'wide-tenth': (): Vectors => wideVectors(WIDE_ROWS / 10),
+  wide: (): Vectors => wideVectors(WIDE_ROWS),
 } as const
 
 export type DataSet = {
@@ -48,6 +53,8 @@ export type DataSet = {
   readonly hasFilter: boolean
   /** The page omits its unfiltered searches, which repeat those of another data set. */
   readonly isFilterOnly?: boolean
+  /** The table has the columns of tenant-filters.ts instead of `share`. */
+  readonly hasTenants?: boolean
 }
 
 const clustered = { source: 'clustered', dimension: CLUSTERED_DIMENSION, hasFilter: false } as const
@@ -88,6 +95,14 @@ export const TEXT_SAMPLE: DataSet = {
   source: 'wordnet-sample',
   rows: TEXT_ROWS / TEXT_SAMPLE_STRIDE,
 }
+
+const wide = { dimension: TEXT_DIMENSION, hasFilter: true } as const
+
+/** Clustered vectors with the dimension of Text, which has too few rows for tenants.ts. */
+export const WIDE_SETS = {
+  'wide-50k': { ...wide, title: 'Wide 50k', source: 'wide-tenth', rows: WIDE_ROWS / 10 },
+  'wide-500k': { ...wide, title: 'Wide 500k', source: 'wide', rows: WIDE_ROWS },
+} as const satisfies Readonly<Record<string, DataSet>>
 
 export type DataSetName = keyof typeof DATA_SETS
 export const DATA_SET_NAMES = Object.keys(DATA_SETS) as readonly DataSetName[]
@@ -146,6 +161,11 @@ export function shareOf(row: number): number {
   return Math.floor(((Math.imul(row, SCATTER) >>> 0) / 2 ** 32) * 100)
 }
 
+/** As `shareOf`, with `RANKS` values. */
+export function rankOf(row: number): number {
+  return Math.floor(((Math.imul(row, SCATTER) >>> 0) / 2 ** 32) * RANKS)
+}
+
 export function scopesOf({ hasFilter, isFilterOnly }: DataSet): readonly Scope[] {
   if (isFilterOnly === true) return ['all', 'filtered']
   return hasFilter ? (Object.keys(PERCENTS) as Scope[]) : ['all']
@@ -161,6 +181,13 @@ export function uncachedFilters(): typeof filterOf {
   return (scope) => {
     count = (count % FILTER_CONSTANTS) + 1
     return `share < ${PERCENTS[scope] - 1 + count / (FILTER_CONSTANTS + 1)}`
+  }
+}
+
+function wideVectors(rows: number): Vectors {
+  return {
+    stored: clusteredVectors('rows', rows, TEXT_DIMENSION),
+    queries: clusteredVectors('queries', QUERIES, TEXT_DIMENSION),
   }
 }
 

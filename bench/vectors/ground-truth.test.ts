@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type Batch, shareOf } from './data-set.ts'
+import { type Batch, shareOf, WIDE_SETS } from './data-set.ts'
 import { findTruth, recallOf } from './ground-truth.ts'
+import {
+  columnsOf,
+  conditionOf,
+  FORMS,
+  INDEXINGS,
+  isTenantRow,
+  TENANT_PERCENTS,
+  valuesOf,
+} from './tenant-filters.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at)
 
@@ -34,5 +43,26 @@ describe('ground truth', () => {
         .slice(0, 10),
     ])
     assert.throws(() => recallOf(truth, [range(0, 10)], 'filtered'), /filter/)
+  })
+
+  it("admits the rows that a store's columns and condition select, for each filter of a tenant", () => {
+    const columns = columnsOf({ ...WIDE_SETS['wide-50k'], hasTenants: true })
+    const rows = range(0, 5_000)
+    const stored = rows.map((row) => valuesOf(columns, row))
+    for (const percent of TENANT_PERCENTS)
+      for (const search of [0, 1, 1_999]) {
+        const admitted = rows.filter((row) => isTenantRow(percent, row, search))
+        assert(Math.abs(admitted.length - (rows.length * Number(percent)) / 100) <= 3)
+        for (const form of FORMS)
+          for (const indexing of INDEXINGS) {
+            const { field, from, to } = conditionOf({ percent, form, indexing }, search)
+            const values = stored.map((one) => one[field] as number)
+            const selected = rows.filter(
+              (row) => (values[row] as number) >= from && (values[row] as number) < (to ?? from + 1),
+            )
+            assert.deepEqual(selected, admitted)
+            assert.equal(columns.find(({ name }) => name === field)?.isIndexed, indexing === 'indexed')
+          }
+      }
   })
 })

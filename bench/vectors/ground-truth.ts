@@ -13,31 +13,47 @@ import {
   shareOf,
   writeCache,
 } from './data-set.ts'
+import { isTenantRow, type TenantFilter } from './tenant-filters.ts'
 
 /** For each query, the `LIMIT` nearest rows and any that tie with the last. */
 export type Truth = readonly (readonly number[])[]
 
 type Neighbour = { readonly row: number; readonly distance: number }
 
-export function readTruth(data: DataSet, scope: Scope): Truth {
-  const path = cachePath(`${data.source}-${data.rows}${scope === 'all' ? '' : `-${scope}`}.json`)
+export function readTruth(data: DataSet, scope: Scope | TenantFilter): Truth {
+  const name = typeof scope === 'string' ? scope : `tenants-${scope.percent}`
+  const path = cachePath(`${data.source}-${data.rows}${scope === 'all' ? '' : `-${name}`}.json`)
   if (!existsSync(path))
     writeCache(path, JSON.stringify(findTruth(readBatches(data), readQueries(data), scope)))
   return JSON.parse(readFileSync(path, 'utf8')) as Truth
 }
 
-export function findTruth(batches: Iterable<Batch>, queries: readonly Float32Array[], scope: Scope): Truth {
+export function findTruth(
+  batches: Iterable<Batch>,
+  queries: readonly Float32Array[],
+  scope: Scope | TenantFilter,
+): Truth {
   const nearest = queries.map((): Neighbour[] => [])
   for (const batch of batches)
-    for (const [at, query] of queries.entries()) addNearest(nearest[at] as Neighbour[], query, batch, scope)
+    for (const [at, query] of queries.entries())
+      addNearest(nearest[at] as Neighbour[], query, batch, (row) => admits(scope, row, at))
   return nearest.map((neighbours) => neighbours.map(({ row }) => row))
 }
 
-function addNearest(nearest: Neighbour[], query: Float32Array, { from, vectors }: Batch, scope: Scope): void {
+function admits(scope: Scope | TenantFilter, row: number, query: number): boolean {
+  return typeof scope === 'string' ? shareOf(row) < PERCENTS[scope] : isTenantRow(scope.percent, row, query)
+}
+
+function addNearest(
+  nearest: Neighbour[],
+  query: Float32Array,
+  { from, vectors }: Batch,
+  isAdmitted: (row: number) => boolean,
+): void {
   const cutoff = (): number => nearest[LIMIT - 1]?.distance ?? Number.POSITIVE_INFINITY
   let bound = cutoff()
   for (let at = 0; at < vectors.length; at++) {
-    if (shareOf(from + at) >= PERCENTS[scope]) continue
+    if (!isAdmitted(from + at)) continue
     const distance = boundedDistance(query, vectors[at] as Float32Array, bound)
     if (distance > bound) continue
     nearest.push({ row: from + at, distance })
@@ -58,7 +74,7 @@ function boundedDistance(left: Float32Array, right: Float32Array, bound: number)
 }
 
 /** Throws if an answer has too many rows, a duplicate, or a row that the filter excludes. */
-export function recallOf(truth: Truth, answers: Truth, scope: Scope): number {
+export function recallOf(truth: Truth, answers: Truth, scope: Scope | TenantFilter): number {
   assert.equal(answers.length, truth.length)
   let found = 0
   for (const [at, rows] of answers.entries()) {
@@ -67,7 +83,7 @@ export function recallOf(truth: Truth, answers: Truth, scope: Scope): number {
       `expected up to ${LIMIT} distinct rows`,
     )
     assert(
-      rows.every((row) => shareOf(row) < PERCENTS[scope]),
+      rows.every((row) => admits(scope, row, at)),
       'a row does not match the filter',
     )
     found += rows.filter((row) => truth[at]?.includes(row)).length

@@ -34,13 +34,11 @@ import {
 } from './figures.ts'
 import { readTruth, recallOf } from './ground-truth.ts'
 import { RunningStore } from './running-store.ts'
-import { CLIENTS_MAX } from './store.ts'
+import { CLIENTS_MAX, EFFORTS } from './store.ts'
 import { BuildTimeout } from './store-client.ts'
 import type { SearchCost } from './store-task.ts'
 import { isLibrary, STORE_NAMES, STORES, type Store, type StoreName } from './stores.ts'
 
-/** Steps of √2, up to pgvector's maximum. */
-const EFFORTS = [10, 14, 20, 28, 40, 56, 80, 112, 160, 224, 320, 448, 640, 1_000] as const
 const SWEEP_RECALL_MAX = 0.997
 /** A store this slow at the lowest effort is dominated by fixed costs, so its sweep skips every other step. */
 const SLOW_PER_SECOND = 50

@@ -57,8 +57,9 @@ export class RunningStore {
         await store.destroy()
       }
     }
-    const { source, rows } = this.#data
-    const cached = cachePath(`${source}-${rows}-${STORES[this.name].title.match(/[\w.]+/g)?.join('-')}`)
+    const { source, rows, hasTenants = false } = this.#data
+    const title = STORES[this.name].title.match(/[\w.]+/g)?.join('-')
+    const cached = cachePath(`${source}-${rows}-${hasTenants ? 'tenants-' : ''}${title}`)
     if (existsSync(cached)) return cached
     console.error(`building ${cached}`)
     const builder = await this.#start()

@@ -60,9 +60,10 @@ async function search(
   let started = 0
   const loop = async (client: number): Promise<void> => {
     for (let nowMs = beganMs; nowMs < beganMs + measureMs || started < searchesMin; ) {
-      const at = started++ % queries.length
-      const rows = await searchOne(queries[at] as Float32Array, client)
-      answers[at] ??= Array.from(rows)
+      const number = started++
+      const at = number % queries.length
+      const rows = await searchOne(queries[at] as Float32Array, client, number)
+      if (number === at) answers[at] = Array.from(rows)
       const endMs = performance.now()
       latenciesMs.push(endMs - nowMs)
       nowMs = endMs

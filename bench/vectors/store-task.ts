@@ -8,13 +8,14 @@ import {
 import type { Scope } from './data-set.ts'
 import type { Place } from './store.ts'
 import { STORES, type StoreName } from './stores.ts'
+import type { TenantFilter } from './tenant-filters.ts'
 
 /** `pid` is the process that holds the data: the server, or for a library the store's process itself. */
 export type Subject = { readonly store: StoreName; readonly pid: number }
 
 export type Searches = {
   readonly effort: number | null
-  readonly scope: Scope
+  readonly scope: Scope | TenantFilter
   readonly clients: number
   /** Searches continue until this time has passed and `searchesMin` of them have started. */
   readonly measureMs: number

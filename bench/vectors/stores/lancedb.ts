@@ -64,6 +64,7 @@ export const lancedb: StoreDriver = {
   open: async ({ directory }) => {
     const table = await (await connect(directory)).openTable('items')
     return (ef, scope) => async (vector) => {
+      assert(typeof scope === 'string', 'this driver has no filter by tenant')
       const query = table.vectorSearch(vector).column('vector').distanceType('l2')
       // Rescoring more than `LIMIT` candidates recovers the recall that quantisation loses; `ef` must cover them.
       if (ef !== null) query.ef(ef).refineFactor(ef < 2 * LIMIT ? 1 : 2)

@@ -1,9 +1,10 @@
-/** Holdfast's own API, embedded and remote. The embedded collection is one that `create` makes without a schema. */
+/** Holdfast's own API, embedded and remote. The embedded table has no schema, unless the data set has tenants. */
 import assert from 'node:assert/strict'
 import type * as Holdfast from '../../../src/index.ts'
 import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
-import { type DataSet, LIMIT, readBatches, shareOf, uncachedFilters } from '../data-set.ts'
+import { type DataSet, LIMIT, readBatches, type Scope, uncachedFilters } from '../data-set.ts'
 import { type Configure, type StoreDriver, writeConcurrently } from '../store.ts'
+import { columnsOf, conditionOf, type TenantFilter, valuesOf } from '../tenant-filters.ts'
 
 export async function driversOf(
   version: 'current' | 'released',
@@ -21,10 +22,20 @@ const library = ({ open }: typeof Holdfast): StoreDriver => ({
     const { untilIndexed } = await import('./milvus.ts')
     const db = await open({ dataDir: directory, listen: { milvus: 0 } })
     const { host, port } = db.endpoints.milvus ?? assert.fail('the Milvus port is not open')
-    const items = await db.tables.create('items', { dimension: data.dimension, metric: 'L2' })
+    const columns = columnsOf(data)
+    const declared = {
+      schema: Object.fromEntries(columns.map(({ name }) => [name, 'integer' as const])),
+      indexes: columns.filter(({ isIndexed }) => isIndexed).map(({ name }) => name),
+    }
+    const options = { dimension: data.dimension, metric: 'L2' } as const
+    if (data.hasTenants === true) await db.tables.create('items', { ...options, ...declared })
+    else await db.tables.create('items', options)
+    const items = db.tables.get('items')
     await timed(async () => {
       await writeConcurrently(readBatches(data), ({ from, vectors }) =>
-        items.insert(vectors.map((vector, at) => ({ id: from + at, vector, share: shareOf(from + at) }))),
+        items.insert(
+          vectors.map((vector, at) => ({ id: from + at, vector, ...valuesOf(columns, from + at) })),
+        ),
       )
       await untilIndexed(`${host}:${port}`, data.rows)
     })
@@ -43,12 +54,17 @@ async function searchesOf(db: Holdfast.Database, { rows }: DataSet): Promise<Con
   const items = db.tables.get('items')
   assert.equal(await items.count(), rows)
   const nextFilter = uncachedFilters()
-  return (ef, scope) => async (vector) => {
+  const choiceOf = (scope: Scope | TenantFilter, number: number): object => {
+    if (typeof scope === 'string') return scope === 'all' ? {} : { filter: nextFilter(scope) }
+    const { field, from, to } = conditionOf(scope, number)
+    return { where: { [field]: to === null ? from : { gte: from, lt: to } } }
+  }
+  return (ef, scope) => async (vector, _client, number) => {
     const options = {
       limit: LIMIT,
       fields: [],
       ...(ef === null ? {} : { ef }),
-      ...(scope !== 'all' ? { filter: nextFilter(scope) } : {}),
+      ...choiceOf(scope, number),
     }
     return (await items.search(vector, options)).map(({ id }) => Number(id))
   }

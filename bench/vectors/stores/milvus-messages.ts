@@ -4,6 +4,7 @@ import { type Client, credentials, makeGenericClientConstructor, type ServiceDef
 import { loadSync } from '@grpc/proto-loader'
 import { packLongs } from '../../../src/milvus/packed.ts'
 import { type Batch, shareOf } from '../data-set.ts'
+import type { Column } from '../tenant-filters.ts'
 
 const PROTOCOL = fileURLToPath(new URL('../../../protocols/milvus.proto', import.meta.url))
 const SERVICE = 'milvus.proto.milvus.MilvusService'
@@ -55,7 +56,11 @@ export function send<Reply>(
   })
 }
 
-export function insertRequest(collection: string, { from, vectors, matrix }: Batch): object {
+export function insertRequest(
+  collection: string,
+  { from, vectors, matrix }: Batch,
+  columns: readonly Pick<Column, 'name' | 'of'>[] = [{ name: 'share', of: shareOf }],
+): object {
   const column = (value: (row: number) => number): object => ({
     data: packLongs(BigInt64Array.from(vectors, (_, at) => BigInt(value(from + at)))),
   })
@@ -64,7 +69,11 @@ export function insertRequest(collection: string, { from, vectors, matrix }: Bat
     num_rows: vectors.length,
     fields_data: [
       { type: INT64, field_name: 'id', scalars: { long_data: column((row) => row) } },
-      { type: INT32, field_name: 'share', scalars: { int_data: column(shareOf) } },
+      ...columns.map(({ name, of }) => ({
+        type: INT32,
+        field_name: name,
+        scalars: { int_data: column(of) },
+      })),
       {
         type: FLOAT_VECTOR,
         field_name: 'vector',

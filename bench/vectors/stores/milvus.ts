@@ -8,6 +8,7 @@ import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { succeeded } from '../../../test/integration/milvus-client.ts'
 import { type DataSet, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
 import { type Configure, type Place, type StoreDriver, writeConcurrently } from '../store.ts'
+import { columnsOf } from '../tenant-filters.ts'
 import { connectPlainly, encode, insertRequest, send } from './milvus-messages.ts'
 
 const collection_name = 'items'
@@ -49,8 +50,11 @@ export async function untilIndexed(
 ): Promise<void> {
   const client = await connect(address)
   for (;;) {
-    const [index] = (await succeeded(client.describeIndex({ collection_name: name }))).index_descriptions
-    if (Number(index?.total_rows) === rows && Number(index?.pending_index_rows) === 0) break
+    const indexes = (await succeeded(client.describeIndex({ collection_name: name }))).index_descriptions
+    const isComplete = indexes.every(
+      (index) => Number(index.total_rows) === rows && Number(index.pending_index_rows) === 0,
+    )
+    if (indexes.length > 0 && isComplete) break
     await sleep(POLL_MS)
   }
   await client.closeConnection()
@@ -61,6 +65,7 @@ async function open({ address }: Place): Promise<Configure> {
   const client = await connect(address)
   await succeeded(client.loadCollectionSync({ collection_name }))
   return (ef, scope) => {
+    assert(typeof scope === 'string', 'this driver has no filter by tenant')
     const options = {
       collection_name,
       limit: LIMIT,
@@ -82,19 +87,22 @@ async function connect(address: string): Promise<MilvusClient> {
   return client
 }
 
-async function create(client: MilvusClient, { dimension }: DataSet): Promise<void> {
+async function create(client: MilvusClient, data: DataSet): Promise<void> {
   const fields = [
     { name: 'id', data_type: DataType.Int64, is_primary_key: true },
-    { name: 'vector', data_type: DataType.FloatVector, dim: dimension },
-    { name: 'share', data_type: DataType.Int32 },
+    { name: 'vector', data_type: DataType.FloatVector, dim: data.dimension },
+    ...columnsOf(data).map(({ name }) => ({ name, data_type: DataType.Int32 })),
   ]
   await succeeded(client.createCollection({ collection_name, fields, consistency_level: 'Strong' }))
+  for (const { name, isIndexed } of data.hasTenants === true ? columnsOf(data) : [])
+    if (isIndexed)
+      await succeeded(client.createIndex({ collection_name, field_name: name, index_type: 'INVERTED' }))
 }
 
 async function insert({ address, data }: Place): Promise<void> {
   const sender = connectPlainly(address)
   await writeConcurrently(readBatches(data), async (batch) => {
-    const request = encode('Insert', insertRequest(collection_name, batch))
+    const request = encode('Insert', insertRequest(collection_name, batch, columnsOf(data)))
     const { status } = await send<{ readonly status: { readonly code: number; readonly reason: string } }>(
       sender,
       'Insert',

@@ -7,8 +7,9 @@ import assert from 'node:assert/strict'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
 import { encodeVector, Postgres } from '../../stores/postgres.ts'
 import { postgresUrl } from '../../stores/postgres-server.ts'
-import { type DataSet, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { type DataSet, filterOf, LIMIT, readBatches, type Scope } from '../data-set.ts'
 import { CLIENTS_MAX, type StoreDriver } from '../store.ts'
+import { columnsOf, conditionOf, type TenantFilter } from '../tenant-filters.ts'
 
 /** The signature, then empty flags and an empty extension. */
 const COPY_HEADER = Buffer.from('PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0', 'latin1')
@@ -22,14 +23,16 @@ export const pgvector: StoreDriver = {
     client.on('notice', ({ message }) => console.error(`pgvector: ${message}`))
     await client.query('SET min_parallel_table_scan_size = 0')
     await client.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
+    const columns = columnsOf(data)
     await client.query(
-      `CREATE TABLE items (id int, share int, vector vector(${data.dimension}) STORAGE PLAIN)`,
+      `CREATE TABLE items (id int, ${columns.map(({ name }) => `${name} int`).join()}, vector vector(${data.dimension}) STORAGE PLAIN)`,
     )
     const { connectivity, expansionAdd } = settingsFor(data.dimension)
     await timed(async () => {
       await postgres.first.copy('COPY items FROM STDIN (FORMAT BINARY)', copyData(data))
       await client.query('ALTER TABLE items ADD PRIMARY KEY (id)')
-      if (data.hasFilter) await client.query('CREATE INDEX ON items (share)')
+      for (const { name, isIndexed } of columns)
+        if (isIndexed) await client.query(`CREATE INDEX ON items (${name})`)
       await client.query(
         `CREATE INDEX items_hnsw ON items USING hnsw (vector vector_l2_ops) WITH (m = ${connectivity}, ef_construction = ${expansionAdd})`,
       )
@@ -45,26 +48,35 @@ export const pgvector: StoreDriver = {
       // A cached plan would not reflect the cost of the new ef_search.
       const settings = `SET hnsw.ef_search = ${ef ?? 'DEFAULT'}; SET hnsw.iterative_scan = ${scope !== 'all' ? 'relaxed_order' : 'off'}; DISCARD PLANS`
       for (const connection of connections) await connection.execute(settings)
-      const text = `SELECT id FROM items ${scope !== 'all' ? `WHERE ${filterOf(scope)}` : ''} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
-      return async (vector, at) => {
+      return async (vector, at, number) => {
+        const [where, ...values] = whereOf(scope, number)
+        const text = `SELECT id FROM items ${where} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
         const connection = connections[at] ?? assert.fail(`no client ${at}`)
-        const { rows } = await connection.query<{ id: number }>(text, [encodeVector(vector)])
+        const { rows } = await connection.query<{ id: number }>(text, [encodeVector(vector), ...values])
         return rows.map(({ id }) => id)
       }
     }
   },
 }
 
+/** The clause, and the values of its parameters. */
+function whereOf(scope: Scope | TenantFilter, number: number): [string, ...number[]] {
+  if (typeof scope === 'string') return [scope === 'all' ? '' : `WHERE ${filterOf(scope)}`]
+  const { field, from, to } = conditionOf(scope, number)
+  return to === null ? [`WHERE ${field} = $2`, from] : [`WHERE ${field} >= $2 AND ${field} < $3`, from, to]
+}
+
 /** A tuple is a 16-bit field count, then a 32-bit length and the bytes of each field, all big-endian. */
 function* copyData(data: DataSet): Generator<Buffer> {
+  const columns = columnsOf(data)
   yield COPY_HEADER
   for (const { from, vectors } of readBatches(data)) {
     const parts = vectors.flatMap((vector, at) => {
       const encoded = encodeVector(vector)
-      const head = Buffer.allocUnsafe(22)
-      let offset = head.writeInt16BE(3)
-      for (const word of [4, from + at, 4, shareOf(from + at), encoded.length])
-        offset = head.writeInt32BE(word, offset)
+      const words = [4, from + at, ...columns.flatMap(({ of }) => [4, of(from + at)]), encoded.length]
+      const head = Buffer.allocUnsafe(2 + 4 * words.length)
+      let offset = head.writeInt16BE(2 + columns.length)
+      for (const word of words) offset = head.writeInt32BE(word, offset)
       return [head, encoded]
     })
     yield Buffer.concat(parts)

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { settingsFor } from '../../../src/env/nearest-index.ts'
-import { type DataSet, filterOf, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { type DataSet, filterOf, LIMIT, readBatches } from '../data-set.ts'
 import { requirePeer, type StoreDriver } from '../store.ts'
+import { columnsOf, conditionOf, sqlOf, valuesOf } from '../tenant-filters.ts'
 
 type Collection = {
   insertSync(rows: readonly object[]): readonly { readonly ok: boolean; readonly message: string }[]
@@ -28,12 +29,13 @@ library.ZVecInitialize({ logLevel: library.ZVecLogLevel['ERROR'] })
 export const zvec: StoreDriver = {
   build: async ({ data, directory }, timed) => {
     const collection = library.ZVecCreateAndOpen(join(directory, 'items'), schemaOf(data))
+    const columns = columnsOf(data)
     await timed(async () => {
       for (const { from, vectors } of readBatches(data)) {
         const rows = vectors.map((vector, at) => ({
           id: String(from + at),
           vectors: { vector },
-          fields: { share: shareOf(from + at) },
+          fields: valuesOf(columns, from + at),
         }))
         const failed = collection.insertSync(rows).find(({ ok }) => !ok)
         assert(failed === undefined, `zvec rejected a row: ${failed?.message}`)
@@ -50,17 +52,21 @@ export const zvec: StoreDriver = {
         topk: LIMIT,
         outputFields: [],
         ...(ef === null ? {} : { params: { indexType: library.ZVecIndexType['HNSW'], ef } }),
-        ...(scope !== 'all' ? { filter: filterOf(scope) } : {}),
+        ...(typeof scope === 'string' && scope !== 'all' && { filter: filterOf(scope) }),
       }
-      return async (vector) => (await collection.query({ ...options, vector })).map(({ id }) => Number(id))
+      return async (vector, _client, number) => {
+        const tenant = typeof scope !== 'string' && { filter: sqlOf(conditionOf(scope, number)) }
+        return (await collection.query({ ...options, ...tenant, vector })).map(({ id }) => Number(id))
+      }
     }
   },
 }
 
-function schemaOf({ dimension, hasFilter }: DataSet): object {
+function schemaOf(data: DataSet): object {
+  const { dimension } = data
   const { ZVecCollectionSchema, ZVecDataType, ZVecIndexType, ZVecMetricType } = library
   const { connectivity: m, expansionAdd: efConstruction } = settingsFor(dimension)
-  const index = hasFilter ? { indexParams: { indexType: ZVecIndexType['INVERT'] } } : {}
+  const index = { indexParams: { indexType: ZVecIndexType['INVERT'] } }
   return new ZVecCollectionSchema({
     name: 'items',
     vectors: {
@@ -69,6 +75,10 @@ function schemaOf({ dimension, hasFilter }: DataSet): object {
       dimension,
       indexParams: { indexType: ZVecIndexType['HNSW'], metricType: ZVecMetricType['L2'], m, efConstruction },
     },
-    fields: [{ name: 'share', dataType: ZVecDataType['INT32'], ...index }],
+    fields: columnsOf(data).map(({ name, isIndexed }) => ({
+      name,
+      dataType: ZVecDataType['INT32'],
+      ...(isIndexed && index),
+    })),
   })
 }
