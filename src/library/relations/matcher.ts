@@ -6,14 +6,15 @@
  *   many rows match.
  * - Rewriting reads the keys of all related rows that match, and replaces the test by a list of them. It works if few do.
  *
- * A read probes one small batch. If that is not enough, it rewrites the tests that it can, and probes for the others.
+ * A read with a limit probes for as long as the matches are frequent. If that is not enough, or if a read without a limit has
+ * many candidates, it rewrites the tests that it can, and probes for the others.
  */
 
 import type { Collection, Row } from '../../api/api.ts'
 import { isPlainObject } from '../../api/arguments.ts'
 import type { OrderBy, PageOptions } from '../../api/schema-types.ts'
 import type { Matching, Where } from '../../api/where-types.ts'
-import { type Batch, readInTransaction, readPages } from './candidates.ts'
+import { type Batch, type NextBatch, readInTransaction, readPages } from './candidates.ts'
 import { type JoinKey, keysOf, splitByBranches, textIn, textOf, whereKeyIn } from './join-keys.ts'
 import { and, type Condition, matching, type Test } from './parse-options.ts'
 import type { Relation, Table } from './relation-graph.ts'
@@ -44,11 +45,16 @@ type Scope = {
   readonly fields: readonly string[]
 }
 
+/** The conjuncts that replace a test, or null if it has `rowsMax` related rows or cannot be rewritten. */
+type Rewrite = { readonly fixed: string; readonly rowsMax: number; readonly where: Promise<Where[] | null> }
+
 /** The most rows in a batch of candidates, and the most keys in one read of a related table. */
 export const BATCH_ROWS_MAX = 4_096
 const BATCH_ROWS_MIN = 64
-/** The first batch of a read without a limit. It spares a read with few candidates the rewrite. */
-const UNLIMITED_PROBE_ROWS = 256
+/** Probing this many candidates costs too little for a rewrite to be worth an attempt. */
+const FEW_CANDIDATES = 256
+/** A further batch is this much larger than the rate of matches suggests, because a batch that falls short costs two more reads. */
+const BATCH_MARGIN = 1.5
 /** A test is rewritten if fewer related rows than this match it. */
 const REWRITTEN_ROWS_MAX = 16_384
 
@@ -57,7 +63,7 @@ export class Matcher {
   readonly #source: Source
   readonly #readers = new Map<Table, Collection>()
   /** The latest rewrite of each test. A nested test would otherwise be rewritten for every batch of the outer table. */
-  readonly #rewrites = new Map<Test, { readonly fixed: string; readonly where: Promise<Where[] | null> }>()
+  readonly #rewrites = new Map<Test, Rewrite>()
 
   constructor(source: Source) {
     this.#source = source
@@ -141,8 +147,13 @@ export class Matcher {
       to,
     )
     if (!('scope' in plan)) {
-      for (const { group, count } of await this.reader(target).aggregate({ ...matching(plan), groupBy: to }))
-        add(group, count)
+      const [reader, options] = [this.reader(target), matching(plan)]
+      // A group of countBy() costs less than one of aggregate(), but it has one field, and a transaction that can write lacks it.
+      if (to.length === 1 && this.#source.kind !== 'transaction')
+        for (const { value, count } of await reader.countBy(to[0] as string, options))
+          counts.set(textOf([value]), count)
+      else
+        for (const { group, count } of await reader.aggregate({ ...options, groupBy: to })) add(group, count)
       return counts
     }
     for await (const { rows, isLast } of plan.batches) {
@@ -165,22 +176,23 @@ export class Matcher {
   ): Promise<Condition | { readonly scope: Scope; readonly batches: AsyncIterable<Batch> | Batch[] }> {
     if (given.tests.length === 0) return given
     const scope = await this.#scopeOf(table, given, fields)
-    const size = Number.isFinite(wanted)
-      ? Math.min(BATCH_ROWS_MAX, BATCH_ROWS_MIN + 2 * wanted)
-      : UNLIMITED_PROBE_ROWS
-    const first = (await this.#probe(scope, range, size).next()).value as Batch
-    if (first.isLast || first.rows.length >= wanted) return { scope, batches: [first] }
-    // At the rate of the first batch, one more may be enough. That costs less than a rewrite that finds too many rows.
-    const isDense = wanted * size <= first.rows.length * BATCH_ROWS_MAX
-    if (isDense) {
-      const next = (
-        await this.#probe(scope, range, Math.ceil((2 * wanted * size) / first.rows.length)).next()
-      ).value as Batch
-      if (next.isLast || next.rows.length >= wanted) return { scope, batches: [next] }
+    const next = this.#candidates(scope, range)
+    // Set if a read without a limit has all its candidates in one batch.
+    let only: Batch | undefined
+    if (Number.isFinite(wanted)) {
+      const found = await this.#probeWhileDense(scope, next, wanted)
+      if (found !== null) return { scope, batches: [found] }
+    } else {
+      const first = await next(BATCH_ROWS_MAX)
+      if (first.isLast) only = first
     }
-    const condition = await this.#rewrite(given, given.where)
+    // Listing a related row costs about as much as probing a candidate, so a rewrite pays only if it lists fewer.
+    const rowsMax = only?.rows.length ?? REWRITTEN_ROWS_MAX
+    const condition = rowsMax <= FEW_CANDIDATES ? given : await this.#rewrite(given, given.where, rowsMax)
     if (condition.tests.length === 0) return condition
-    return { scope, batches: this.#probe({ ...scope, condition }, range, BATCH_ROWS_MAX) }
+    if (only !== undefined && condition.tests.length === given.tests.length)
+      return { scope, batches: [await this.#probe(scope, only)] }
+    return { scope, batches: this.#probeAll({ ...scope, condition }, range) }
   }
 
   async #scopeOf(table: Table, condition: Condition, fields: readonly string[]): Promise<Scope> {
@@ -189,17 +201,37 @@ export class Matcher {
     return { table, condition, key, fields: [...new Set([...key, ...fields, ...fieldsOf(condition)])] }
   }
 
-  /** Yields the rows that pass the tests, from each `limit` candidates. */
-  async *#probe(scope: Scope, { orderBy, after }: Range, limit: number): AsyncGenerator<Batch> {
-    const { table, condition, fields } = scope
+  #candidates({ table, condition, fields }: Scope, { orderBy, after }: Range): NextBatch {
     const read = this.#source.kind === 'transaction' ? readInTransaction : readPages
-    for await (const { rows, isLast } of read(
-      this.reader(table),
-      condition,
-      { ...(orderBy && { orderBy }), fields, limit },
-      after,
-    ))
-      yield { rows: await this.#filter(scope, rows, { where: [], tests: condition.tests }), isLast }
+    return read(this.reader(table), condition, { ...(orderBy && { orderBy }), fields }, after)
+  }
+
+  /** Keeps the candidates that pass the tests. */
+  async #probe(scope: Scope, { rows, isLast }: Batch): Promise<Batch> {
+    return { rows: await this.#filter(scope, rows, { where: [], tests: scope.condition.tests }), isLast }
+  }
+
+  /** Returns at least the first `wanted` matches. Null if they are so rare that it would take more than `BATCH_ROWS_MAX` candidates. */
+  async #probeWhileDense(scope: Scope, next: NextBatch, wanted: number): Promise<Batch | null> {
+    const found: Row[] = []
+    let size = Math.min(BATCH_ROWS_MAX, BATCH_ROWS_MIN + 2 * wanted)
+    for (let probed = size; ; probed += size) {
+      const { rows, isLast } = await this.#probe(scope, await next(size))
+      found.push(...rows)
+      if (isLast || found.length >= wanted) return { rows: found, isLast }
+      const expected = (wanted * probed) / found.length
+      if (expected > BATCH_ROWS_MAX) return null
+      size = Math.min(BATCH_ROWS_MAX, Math.max(BATCH_ROWS_MIN, Math.ceil(BATCH_MARGIN * (expected - probed))))
+    }
+  }
+
+  async *#probeAll(scope: Scope, range: Range): AsyncGenerator<Batch> {
+    const next = this.#candidates(scope, range)
+    for (;;) {
+      const batch = await this.#probe(scope, await next(BATCH_ROWS_MAX))
+      yield batch
+      if (batch.isLast) return
+    }
   }
 
   async #filter(scope: Scope, candidates: Row[], { where, tests }: Condition): Promise<Row[]> {
@@ -231,19 +263,19 @@ export class Matcher {
     return rows.filter((row) => matched.has(textIn(row, relation.from)))
   }
 
-  /** Moves the tests that can be rewritten into `where`. Every candidate satisfies `known`. */
-  async #rewrite(condition: Condition, known: readonly Where[]): Promise<Condition> {
+  /** Moves the tests that fewer than `rowsMax` related rows match into `where`. Every candidate satisfies `known`. */
+  async #rewrite(condition: Condition, known: readonly Where[], rowsMax: number): Promise<Condition> {
     const where = [...condition.where]
     const tests: Test[] = []
     for (const test of condition.tests) {
       if (test.kind === 'exists') {
-        const rewritten = await this.#rewriteExists(test, await this.confine(test.relation), known)
+        const rewritten = await this.#rewriteExists(test, await this.confine(test.relation), known, rowsMax)
         if (rewritten === null) tests.push(test)
         else where.push(...rewritten)
         continue
       }
       const parts: Condition[] = []
-      for (const part of partsOf(test)) parts.push(await this.#rewrite(part, known))
+      for (const part of partsOf(test)) parts.push(await this.#rewrite(part, known, rowsMax))
       const or = parts.map((part) => ({ and: part.where }))
       if (parts.some((part) => part.tests.length > 0)) tests.push(test)
       else where.push(test.kind === 'or' ? { or } : { not: { or } })
@@ -252,38 +284,40 @@ export class Matcher {
   }
 
   /** If all candidates have one value in a field of the key, such as their tenant, only related rows with that value matter. */
-  #rewriteExists(
+  async #rewriteExists(
     test: Test & { readonly kind: 'exists' },
     relation: Relation,
     known: readonly Where[],
+    rowsMax: number,
   ): Promise<Where[] | null> {
     const { condition } = test
     const values = relation.from.map((field) => fixedValue(known, field))
     const fixed = JSON.stringify(values.map((value) => textOf([value])))
     const earlier = this.#rewrites.get(test)
-    if (earlier?.fixed === fixed) return earlier.where
+    if (earlier?.fixed === fixed && (earlier.rowsMax >= rowsMax || (await earlier.where) !== null))
+      return earlier.where
     const equalities = relation.to.flatMap<Where>((field, at) =>
       values[at] === null ? [] : ({ [field]: values[at] } as Where),
     )
-    const where = this.#listKeys(relation, and(condition, equalities)).catch((error: unknown) => {
+    const where = this.#listKeys(relation, and(condition, equalities), rowsMax).catch((error: unknown) => {
       // The call names its tenant in a form that `fixedValue` does not recognize. Probing takes the tenant from the candidates.
       if ((error as Row | null)?.['code'] === 'crossShard') return null
       throw error
     })
-    this.#rewrites.set(test, { fixed, where })
+    this.#rewrites.set(test, { fixed, rowsMax, where })
     return where
   }
 
-  async #listKeys(relation: Relation, given: Condition): Promise<Where[] | null> {
+  async #listKeys(relation: Relation, given: Condition, rowsMax: number): Promise<Where[] | null> {
     const { target, from, to } = relation
-    const scope = await this.#scopeOf(target, await this.#rewrite(given, given.where), to)
+    const scope = await this.#scopeOf(target, await this.#rewrite(given, given.where, rowsMax), to)
     const { condition, fields } = scope
     const rows = await this.reader(target).query({
       ...matching(condition),
       fields,
-      limit: REWRITTEN_ROWS_MAX,
+      limit: rowsMax,
     })
-    if (rows.length === REWRITTEN_ROWS_MAX) return null
+    if (rows.length === rowsMax) return null
     const keys = keysOf(await this.#filter(scope, rows, { where: [], tests: condition.tests }), to)
     // Probing refuses an ambiguous key only if a candidate has it.
     return splitByBranches(keys).length > 1 || (await isAmbiguous(relation, keys))

@@ -45,10 +45,53 @@ test('relations through connect()', async (t) => {
   await using _db = fixture.db
   t.afterEach(() => void (fixture.calls.before = null))
   await testSizes(t, fixture)
+  await testConditionCosts(t, fixture)
   await testCompositeKeys(t, fixture)
   await testFailures(t, fixture)
   await testSchemaChanges(t, fixture)
 })
+
+async function testConditionCosts(t: TestContext, { calls, posts, comments }: Fixture): Promise<void> {
+  type Options = { readonly limit?: number; readonly where: { readonly postId?: { readonly in: number[] } } }
+  /** Collects the options of the later reads of `comments`. */
+  const recordReads = (): Options[] => {
+    const reads: Options[] = []
+    calls.before = ([, , operation, name, args]) =>
+      name === comments.name && reads.push((args as Options[])[operation === 'countBy' ? 1 : 0] as Options)
+    return reads
+  }
+  const probedPosts = (reads: Options[]): number[] => reads.flatMap(({ where }) => where.postId?.in ?? [])
+
+  await t.test(
+    'a count lists no more related rows than it has candidates, and probes each once',
+    async () => {
+      const reads = recordReads()
+      assert.equal(
+        await posts.count({ where: { comments: { some: { id: { gte: 400, lt: 16_000 } } } } }),
+        701,
+      )
+      assert.deepEqual([reads.flatMap(({ limit }) => limit ?? []), probedPosts(reads)], [[801], range(801)])
+    },
+  )
+
+  await t.test('a count probes no candidate if fewer related rows match', async () => {
+    const reads = recordReads()
+    assert.equal(await posts.count({ where: { comments: { some: { id: { lt: 40 } } } } }), 10)
+    assert.deepEqual(probedPosts(reads), [])
+  })
+
+  await t.test('a query whose first batch has too few matches continues after that batch', async () => {
+    const reads = recordReads()
+    const ids = range(20).map((at) => 30 * at)
+    const where = { comments: { some: { id: { in: ids.map((id) => 4 * id) } } } }
+    assert.deepEqual(
+      await posts.query({ where, limit: 10 }),
+      ids.slice(0, 10).map((id) => ({ id })),
+    )
+    assert(reads.length > 1)
+    assert.deepEqual(probedPosts(reads), range(probedPosts(reads).length))
+  })
+}
 
 async function testCompositeKeys(t: TestContext, { db, calls }: Fixture): Promise<void> {
   await t.test('no read lists more than 128 combinations of a composite key', async () => {
@@ -142,7 +185,7 @@ async function testFailures(t: TestContext, { db, calls, posts, sharded, comment
 
   await t.test('without a snapshot, a concurrent delete does not end the paging', async () => {
     beforeFirst(
-      (call) => call[0] === 'aggregate',
+      (call) => call[0] === 'countBy',
       () => sharded.delete([2]),
     )
     const { rows, next } = await sharded.page({ where: { comments: { some: {} } }, limit: 2 })
