@@ -8,6 +8,18 @@ import { connectMilvus, milvusAddress, succeeded } from '../milvus-client.ts'
 
 const [COPIES, QUERIES, LIMIT] = [20, 100, 10]
 const BATCH_ROWS = 2_000
+const RANKS = 1_000
+/** The filters admit 0.1%, 1%, 10% and 50% of the ranks. */
+const RANGE_WIDTHS = [1, 10, 100, 500]
+/** A range of a row's rank splits the sets, and a range of a set's rank admits all copies or none. */
+const SCHEMA = {
+  rowRank: 'integer',
+  setRank: 'integer',
+  indexedRowRank: 'integer',
+  indexedSetRank: 'integer',
+} as const
+
+type RankField = keyof typeof SCHEMA
 
 function distance(left: Float32Array, right: Float32Array): number {
   let sum = 0
@@ -26,18 +38,29 @@ type Table = {
   readonly indexType: 'AUTOINDEX' | 'HNSW'
 }
 
-/** Creates an indexed table. Its queries belong to no set. */
-async function loadSets(t: TestContext, { sets, components, repeats, indexType }: Table) {
+/** The queries belong to no set. */
+function drawSets({ sets, components }: Table) {
   const random = createSimRandom(1)
   const displace = (vector: Float32Array, spread: number) =>
     vector.map((value) => value + spread * (random.next() - 0.5))
   const unrelated = (length: number) =>
     Array.from({ length }, () => displace(new Float32Array(components), 1))
   const [centres, queries] = [unrelated(sets), unrelated(QUERIES)]
-  const rows = Array.from({ length: sets * COPIES }, (_, id) => ({
-    id,
-    vector: displace(centres[id % sets] as Float32Array, 0.14),
-  }))
+  const ranks = createSimRandom(2)
+  const setRanks = centres.map(() => ranks.below(RANKS))
+  const rows = Array.from({ length: sets * COPIES }, (_, id) => {
+    const [rowRank, setRank] = [ranks.below(RANKS), setRanks[id % sets] as number]
+    const vector = displace(centres[id % sets] as Float32Array, 0.14)
+    return { id, vector, rowRank, setRank, indexedRowRank: rowRank, indexedSetRank: setRank }
+  })
+  return { rows, queries }
+}
+
+/** Creates an indexed table. */
+async function loadSets(t: TestContext, table: Table) {
+  const { components, repeats, indexType } = table
+  const { rows, queries } = drawSets(table)
+  const random = createSimRandom(3)
   const { db, dataDir } = await startCliNode(t)
   const dimension = components * repeats
   const repeat = (vector: Float32Array) => {
@@ -45,7 +68,12 @@ async function loadSets(t: TestContext, { sets, components, repeats, indexType }
     for (let at = 0; at < dimension; at += components) repeated.set(vector, at)
     return repeated
   }
-  const items = await db.tables.create('items', { dimension, metric: 'L2', schema: {} })
+  const items = await db.tables.create('items', {
+    dimension,
+    metric: 'L2',
+    schema: SCHEMA,
+    indexes: ['indexedRowRank', 'indexedSetRank'],
+  })
   const milvus = await connectMilvus(t, { address: await milvusAddress(dataDir) })
   const target = { collection_name: 'items', field_name: 'vector' }
   const params = { M: 16, efConstruction: 64 }
@@ -55,29 +83,48 @@ async function loadSets(t: TestContext, { sets, components, repeats, indexType }
   await succeeded(milvus.loadCollectionSync(target))
   for (let from = 0; from < rows.length; from += BATCH_ROWS)
     await items.insert(
-      rows.slice(from, from + BATCH_ROWS).map(({ id, vector }) => ({ id, vector: repeat(vector) })),
+      rows.slice(from, from + BATCH_ROWS).map((row) => ({ ...row, vector: repeat(row.vector) })),
     )
   await waitFor('the graph', async () => {
-    const [index] = (await succeeded(milvus.describeIndex({ collection_name: 'items' }))).index_descriptions
+    const { index_descriptions } = await succeeded(milvus.describeIndex({ collection_name: 'items' }))
+    const index = index_descriptions.find(({ field_name }) => field_name === 'vector')
     return Number(index?.total_rows) === rows.length && Number(index?.pending_index_rows) === 0
   })
   const explain = () => items.explain({ search: repeat(random.pick(queries)), limit: LIMIT })
   const truths = queries.map((query) => {
-    const distances = rows.map(({ vector }) => distance(query, vector))
-    return { query, distances, farthest: new Float64Array(distances).sort()[LIMIT - 1] as number }
+    const distances = Float64Array.from(rows, ({ vector }) => distance(query, vector))
+    return {
+      query,
+      nearestFirst: rows.toSorted((a, b) => (distances[a.id] as number) - (distances[b.id] as number)),
+    }
   })
-  const assertRecall = async (options: { readonly ef?: number } = {}): Promise<void> => {
-    let found = 0
-    for (const { query, distances, farthest } of truths) {
-      const hits = await items.search(repeat(query), { limit: LIMIT, fields: [], ...options })
-      found += hits.filter(({ id }) => (distances[Number(id)] as number) <= farthest).length
+  /** With `field`, each search admits another range of `width` ranks. */
+  const assertRecall = async (options: { readonly ef?: number } = {}, field?: RankField, width = RANKS) => {
+    let [found, expected] = [0, 0]
+    for (const [at, { query, nearestFirst }] of truths.entries()) {
+      const [gte, lt] = [(at * width) % RANKS, ((at * width) % RANKS) + width]
+      const where = field === undefined ? {} : { where: { [field]: { gte, lt } } }
+      const hits = await items.search(repeat(query), { limit: LIMIT, fields: [], ...where, ...options })
+      const admitted = nearestFirst.filter(
+        (row) => field === undefined || (row[field] >= gte && row[field] < lt),
+      )
+      const nearest = new Set(admitted.slice(0, LIMIT).map(({ id }) => id))
+      found += hits.filter(({ id }) => nearest.has(Number(id))).length
+      expected += nearest.size
     }
     assert(
-      found >= 0.99 * QUERIES * LIMIT,
-      `the recall is ${found / QUERIES / LIMIT} with ${JSON.stringify(options)}`,
+      found / expected >= 0.99,
+      `the recall is ${found / expected} with ${JSON.stringify({ ...options, field, width })}`,
     )
   }
   return { explain, assertRecall }
+}
+
+async function assertFilteredRecall(
+  assertRecall: Awaited<ReturnType<typeof loadSets>>['assertRecall'],
+): Promise<void> {
+  for (const field of Object.keys(SCHEMA) as RankField[])
+    for (const width of RANGE_WIDTHS) await assertRecall({}, field, width)
 }
 
 test('a default search of the graph finds the nearest of many sets of near-duplicates', async (t) => {
@@ -90,6 +137,7 @@ test('a default search of the graph finds the nearest of many sets of near-dupli
   })
   await waitFor('a search of the graph', async () => (await explain()).access === 'index')
   await assertRecall()
+  await assertFilteredRecall(assertRecall)
 })
 
 test('a search among near-duplicates scans the one-bit codes, also with a low ef', async (t) => {
@@ -101,5 +149,6 @@ test('a search among near-duplicates scans the one-bit codes, also with a low ef
   })
   await waitFor('a one-bit scan', async () => 'rowsRescored' in (await explain()))
   await assertRecall()
+  await assertFilteredRecall(assertRecall)
   await assertRecall({ ef: 10 })
 })
