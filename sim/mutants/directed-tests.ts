@@ -7,6 +7,7 @@
 import { BACKUP_TESTS } from './backups.ts'
 import { FILTER_TESTS } from './filters.ts'
 import { INTEGRITY_TESTS } from './integrity.ts'
+import type { DirectedTest } from './mutant.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
 import { PEER_ACCESS_TESTS } from './peer-access.ts'
@@ -14,9 +15,6 @@ import { QUORUM_LOSS_TESTS } from './quorum-loss.ts'
 import { REBUILD_TESTS } from './rebuilds.ts'
 import { RECOVERY_TESTS } from './recoveries.ts'
 import { REPLACEMENT_TESTS } from './replacements.ts'
-
-/** Selects the tests of `file` whose title contains `title`. */
-export type DirectedTest = { readonly file: string; readonly title: string }
 
 const BATCHES = 'sim/regressions/library/read-batches.test.ts'
 const PROGRAMS = 'src/server/collections/view-host/run-program.test.ts'

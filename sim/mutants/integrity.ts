@@ -1,6 +1,5 @@
 /** Bugs in unique constraints with options and in references. The `integrity` simulation or a directed test must find each. */
-import type { DirectedTest } from './directed-tests.ts'
-import { edit, type Mutant } from './mutant.ts'
+import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 
 const KEEPER = 'src/collections/executor/reference-keeper.ts'
 const RELATED = 'src/collections/executor/related-rows.ts'

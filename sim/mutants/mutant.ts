@@ -47,3 +47,6 @@ export async function plant(mutant: Mutant, folder: string): Promise<void> {
     await writeFile(file, edited(await readFile(file, 'utf8'), one))
   }
 }
+
+/** Selects the tests of `file` whose title contains `title`. */
+export type DirectedTest = { readonly file: string; readonly title: string }

@@ -1,7 +1,5 @@
 /** Bugs in the outbox, and in the grouping of tenants' commits. */
-import { edit, type Mutant } from './mutant.ts'
-
-type DirectedTest = { readonly file: string; readonly title: string }
+import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 
 const BUCKET = 'src/kv/outbox/bucket-steps.ts'
 const QUEUE = 'src/kv/outbox/queue-steps.ts'

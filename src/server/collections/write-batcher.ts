@@ -112,7 +112,7 @@ export class WriteBatcher {
             guards: joinGuards(members.map(({ write }) => write.guards)),
             linked: members[0]?.write.linked?.map((first, at) => ({
               ...first,
-              guards: joinGuards(members.map(({ write }) => (write.linked?.[at] as ShardWrite).guards)),
+              guards: joinGuards(members.flatMap(({ write }) => write.linked?.[at]?.guards ?? [])),
             })),
           })
     for (const { write, resolve } of members)
@@ -158,7 +158,7 @@ function joinGuards(all: readonly WriteGuards[]): WriteGuards {
 }
 
 function joinWatches(watches: readonly Watch[]): Watch[] {
-  return [...Map.groupBy(watches, ({ fields, isDeletion }) => `${fields} ${isDeletion}`).values()].map(
+  return [...Map.groupBy(watches, ({ fields, isDeletion }) => `${fields.join()} ${isDeletion}`).values()].map(
     (same) => ({
       ...(same[0] as Watch),
       hashes: same.flatMap(({ hashes }) => hashes),

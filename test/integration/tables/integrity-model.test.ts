@@ -450,7 +450,11 @@ async function runSeed(t: TestContext, seed: number): Promise<void> {
     await rare.get(step % 240)?.()
   }
   await model.compareRows()
-  t.diagnostic(JSON.stringify(Object.fromEntries([...model.outcomes].sort())))
+  t.diagnostic(
+    JSON.stringify(
+      Object.fromEntries([...model.outcomes].sort(([left], [right]) => left.localeCompare(right))),
+    ),
+  )
   for (const outcome of ['accepted', 'action', 'uniqueViolation', 'foreignKeyViolation'])
     assert((model.outcomes.get(outcome) ?? 0) > STEPS / 50, `too few commits had the outcome ${outcome}`)
   for (const name of [...FAST_WRITERS, 'import', 'migration'])

@@ -22,7 +22,6 @@ import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
 import { randomHex } from '../../../env/random.ts'
 import { checkAutoIdMin } from '../statements/auto-ids.ts'
 import { type Call, callerRights, databaseOf, nameOf, type OfCollection, requireDatabase } from './call.ts'
-import { createOrRepeat } from './repeated-creation.ts'
 
 const PARTITIONS_BY_KEY = 16
 
@@ -37,14 +36,6 @@ export type NewCollection = {
   readonly consistencyLevel?: number
   /** The control group deduplicates retries by this ID. */
   readonly requestId?: string
-}
-
-export async function defineCollection(
-  call: Call,
-  target: OfCollection,
-  wanted: NewCollection,
-): Promise<void> {
-  await createOrRepeat(call, await creationOf(call, target, wanted))
 }
 
 export async function creationOf(call: Call, target: OfCollection, wanted: NewCollection): Promise<Creation> {
