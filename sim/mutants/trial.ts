@@ -8,7 +8,7 @@
 import { V8_FLAGS } from '../seeds/v8-flags.ts'
 import type { SimulationOutcome } from '../simulation-main.ts'
 import type { SimulationName } from '../simulations.ts'
-import type { DirectedTest } from './directed-tests.ts'
+import type { DirectedTest } from './mutant.ts'
 import { EditMismatchError, type Mutant } from './mutant.ts'
 import { verdictOf } from './verdict.ts'
 import { runNode, withMutant } from './workspace.ts'
