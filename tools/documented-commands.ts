@@ -7,8 +7,9 @@ import type { SourceFile } from './source-files.ts'
 
 /** A command line ends with its code span, shell statement, sentence or line, or at the next command. */
 const COMMAND_LINE = /(?<![\w@.:=-])holdfast +((?:(?! holdfast |[.,:] | [#|&>])[^`;\n])+)/g
-/** Programs whose arguments include a user, service or release with the name `holdfast`. */
-const OTHER_PROGRAM = /\b(helm|kubectl|systemctl|journalctl|useradd|install -D|docker)\b(?!.* -- )[^`]*$/
+/** Programs whose arguments include a user, service, release or package with the name `holdfast`. */
+const OTHER_PROGRAM =
+  /\b(helm|kubectl|systemctl|journalctl|useradd|install -D|docker|npm trust)\b(?!.* -- )[^`]*$/
 /** Words that follow the package's name in a sentence. */
 const PROSE = /^(as|command|has|in|is)\b/
 /** The manual names these flags of Node.js, npm, Helm, kubectl and the example application without their program. */
