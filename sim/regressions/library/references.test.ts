@@ -273,3 +273,29 @@ scenario('each tenant of sharded tables has its own parents', async ({ db }) => 
   await posts.delete([{ tenant: 'a', id: 1 }])
   assert.deepEqual(await valuesIn(db.tables.get('comments'), 'tenant'), ['b'])
 })
+
+scenario(
+  'a delete by filter does not cascade to children that its commit has moved',
+  async ({ db, blog }) => {
+    const { posts, comments } = await blog('cascade')
+    const first = { where: { id: { lt: 2 } } }
+    for (const moved of [
+      db.atomic().updateRows(comments, [10], { postId: 2 }),
+      db.atomic().upsertRows(comments, [{ id: 10, postId: 2 }]),
+    ])
+      await assert.rejects(moved.deleteManyRows(posts, first).commit(), {
+        code: 'parameterInvalid',
+        message: /would run before the earlier change of 'comments'/,
+      })
+    assert.deepEqual(await valuesIn(comments, 'postId'), [1, 2])
+
+    await db
+      .atomic()
+      .updateRows(posts, [2], { likes: 1 })
+      .insertRows(comments, [{ id: 21, postId: 2 }])
+      .deleteManyRows(posts, first)
+      .updateRows(comments, [20], { postId: null })
+      .commit()
+    assert.deepEqual(await valuesIn(comments, 'postId'), [null, 2])
+  },
+)

@@ -5,6 +5,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { changedByDelete } from '../../../collections/catalog/references.ts'
 import type {
   Conclusion,
   Program,
@@ -73,6 +74,8 @@ export class CommitPlan {
     // are joined by table name, which keeps their order only if no table appears under two names.
     if (mode.kind === 'commitGroup' && (early.length > 0 || hasSynonyms(this.#statements)))
       return { isStale: true }
+    const rejection = overtakenUpdate(this.#statements, early)
+    if (rejection !== null) return { rejection }
     const ordered = early
       .concat(this.#statements.filter((one) => !isEarly(one)))
       .filter(({ shards }) => shards.length > 0)
@@ -160,6 +163,37 @@ function guardIn({ request: { expectation }, shards }: PlannedStatement): unknow
  */
 function isEarly({ request, plan }: PlannedStatement): boolean {
   return request.method === 'Delete' && request.expectation === undefined && plan.selects === 'filter'
+}
+
+/**
+ * An early delete applies `cascade` and `setNull` early too, so it would delete the children that an earlier update of the
+ * commit moves to another parent. Returns the rejection of such a commit, or null.
+ */
+function overtakenUpdate(
+  all: readonly PlannedStatement[],
+  early: readonly PlannedStatement[],
+): RejectionFields | null {
+  for (const deletion of early) {
+    const changed = changedByDelete(deletion.call.catalog.known, deletion.collection)
+    if (changed.length === 0) continue
+    const update = all
+      .slice(0, all.indexOf(deletion))
+      .find(
+        ({ request: { method }, collection, shards }) =>
+          (method === 'UpdateRows' || method === 'Upsert') &&
+          shards.length > 0 &&
+          changed.includes(collection.id),
+      )
+    if (update === undefined) continue
+    return {
+      kind: 'parameterInvalid',
+      message:
+        `a delete by filter runs first in a commit, so the delete from '${deletion.collection.name}' and its onDelete would run before the earlier change of '${update.collection.name}'; ` +
+        'to keep the order of the calls, delete by ID or use db.transaction(), or else call deleteManyRows() first',
+      fields: undefined,
+    }
+  }
+  return null
 }
 
 /** Whether two names refer to one collection. */
