@@ -60,7 +60,7 @@ function joinDeletes(earlier: Statements): Statements {
       joined.push(one)
       continue
     }
-    if (run?.name !== name) {
+    if (run === undefined || run.name !== name) {
       run = { name, ids: [] }
       joined.push([['Delete', name, run.ids as RowKey[]], { digest: '' }])
     }
