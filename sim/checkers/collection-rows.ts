@@ -18,6 +18,7 @@ import { parseShardId, sequenceOfBatch } from '../../src/collections/shard/shard
 import { shardPrefix } from '../../src/kv/record-keys.ts'
 import { shardOfIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
 import type { ViewRequest } from '../../src/server/collections/view-messages.ts'
+import { INTEGRITY_TAG } from '../../test/support/integrity-workload.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Held } from './engine-records.ts'
 
@@ -43,7 +44,7 @@ export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows
   const found = new Map<ByteString, string>()
   for (const { host, views } of nodes) {
     for (const { shard } of await views.status()) {
-      if (!hasSerials(shard)) continue
+      if (isSharded(shard)) continue
       const reply = await views.ask(shard, ALL_ROWS, 0)
       assert(reply.kind === 'rows')
       const rows = describeRows(reply.rows)
@@ -64,6 +65,9 @@ export function compareRecords(
 ): void {
   const stored = new Map<ByteString, string>()
   const existing = existingCollections([...groups.values()])
+  // The workloads of sharded tables and of integrity rules have other schemas, and check their rows themselves.
+  const hasSerials = (shard: ByteString): boolean =>
+    !isSharded(shard) && !existing.get(parseShardId(shard).collection)?.startsWith(`${INTEGRITY_TAG}_`)
   for (const { host, indexes } of nodes) {
     for (const name of indexes) {
       const shard = shardOfIndexFile(name)
@@ -82,16 +86,17 @@ export function compareRecords(
   }
   for (const [shard, rows] of views) {
     const known = stored.get(shard) ?? ''
-    if (known !== rows) throw new Error(`${nameOf(shard)} has ${rows} in memory, but ${known} on disk`)
+    if (hasSerials(shard) && known !== rows)
+      throw new Error(`${nameOf(shard)} has ${rows} in memory, but ${known} on disk`)
   }
 }
 
-/** Returns the IDs of the existing collections. Throws if a dropped collection has not been cleaned up yet. */
-function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
+/** Returns the names of the existing collections by ID. Throws if a dropped collection has not been cleaned up yet. */
+function existingCollections(groups: readonly Held[]): ReadonlyMap<number, string> {
   const control = groups.find(({ records }) => records.has(COLLECTIONS_KEY))?.records ?? []
   const { collections, dropped } = decodeCollections([...control].map(([key, value]) => ({ key, value })))
   if (dropped.length > 0) throw new Error(`dropped collections were not removed: ${JSON.stringify(dropped)}`)
-  return new Set(collections.map(({ id }) => id))
+  return new Map(collections.map(({ id, name }) => [id, name]))
 }
 
 function batchesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString, readonly PlainBatch[]> {
@@ -141,12 +146,13 @@ function foldBatches(shard: ByteString, batches: readonly PlainBatch[]): string 
     .join(' ')
 }
 
-/** The workload of sharded tables has another schema, and checks its rows itself. */
-function hasSerials(shard: ByteString): boolean {
-  return !isBucketed(parseShardId(shard).collection)
+function isSharded(shard: ByteString): boolean {
+  return isBucketed(parseShardId(shard).collection)
 }
 
+/** Lists each row's key and serial number, or only the keys if the table's first field is not an integer. */
 function describeRows(rows: Rows): string {
+  if (rows.columns.get(SERIAL_FIELD)?.kind !== 'longs') return longsOf(rows, KEY_FIELD).join(' ')
   const serials = longsOf(rows, SERIAL_FIELD)
   return longsOf(rows, KEY_FIELD)
     .map((key, at) => `${key}:${serials[at]}`)
