@@ -134,7 +134,7 @@ export interface AtomicOperation {
   ): this
   /**
    * Deletes the rows that match a condition. It sees the rows as they were before the commit, so it never deletes a row that the
-   * commit writes.
+   * commit writes. Its `onDelete` actions also run first, so it may not follow an update or upsert of a table that they change.
    *
    * @example
    * await db.atomic().deleteManyRows(books, { where: { year: 2010 } }).delete('year:2010').commit()
