@@ -125,7 +125,10 @@ export async function writeBatches(
   return checkpoint
 }
 
-/** Of two rows with one unique value, the later must be the bad row. In a table that refers to itself, a row may need an earlier batch. */
+/**
+ * Whether the importer must write its batches in order. If two rows violate a unique constraint, it must report the later one.
+ * If the table has a foreign key to itself, a row's parent may be in an earlier batch.
+ */
 function needsOrder({ unique, refersToItself }: Destination): boolean {
   return unique.length > 0 || refersToItself
 }
