@@ -41,6 +41,7 @@ export function copyKindsOf(name: ScenarioName): readonly CopyKind[] {
 /** Three data nodes and the gateway start at once. The other hosts are spares. */
 const FIRST_NODES = 4
 const HOSTS = 6
+const QUIET_MS_MAX = 5_000
 const VALUE_BYTES = [1_024, 2_048, 4_096]
 
 /** Returns the steps and measurements of the run. Throws a report if a check fails. `onLine` receives the nodes' logs. */
@@ -123,13 +124,24 @@ async function verify({ cluster, settle }: Scenario, world: RecoveryWorld): Prom
   setBandwidth(cluster, Number.POSITIVE_INFINITY)
   await settle('every key is read', writes.verify())
   await world.expectRedundancy()
-  // Engines can be compared only at the same index. The partition keeps the stopping nodes from committing anything more.
+  // Engines can be compared only at the same index. The control group may still be removing a replica, so wait for it.
+  for (let waitedMs = 0; waitedMs < QUIET_MS_MAX && !isQuiet(members); waitedMs += 100) await cluster.run(100)
+  // The partition keeps the stopping nodes from committing anything more.
   cluster.network.partition(cluster.nodes.map(({ host }) => [host]))
-  const positions = members.map(({ replicas }) =>
-    replicas.map(({ group, raft }) => `${group}:${raft.appliedIndex}`).sort(),
-  )
-  for (const position of positions) assert.deepEqual(position, positions[0])
+  for (const member of members) assert.deepEqual(positionsOf(member), positionsOf(members[0] as SimNode))
   await settle('the members stop', Promise.all(members.map(async ({ running }) => running?.stop())))
   await compareEngines({ nodes: members })
   await checkDirectories({ ...cluster, nodes: members })
+}
+
+function positionsOf({ replicas }: SimNode): string[] {
+  return replicas.map(({ group, raft }) => `${group}:${raft.appliedIndex}`).sort()
+}
+
+/** Whether all members have applied the same entries, and none has a further entry in its log. */
+function isQuiet(members: readonly SimNode[]): boolean {
+  return (
+    new Set(members.map((member) => positionsOf(member).join())).size === 1 &&
+    members.every(({ replicas }) => replicas.every(({ raft }) => raft.appliedIndex === raft.lastIndex))
+  )
 }
