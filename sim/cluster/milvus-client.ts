@@ -9,9 +9,10 @@ import { Buffer } from 'node:buffer'
 import { StorageError } from '../../src/base/errors/errors.ts'
 import { PermissionDenied } from '../../src/collections/request/request-error.ts'
 import type { Clock } from '../../src/env/clock.ts'
+import type { DedupTag } from '../../src/kv/command.ts'
 import type { Status } from '../../src/milvus/status.ts'
-import type { CommitResult } from '../../src/server/collections/commits/atomic-commit.ts'
-import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
+import type { MemberRequest } from '../../src/server/collections/commits/commit-request.ts'
+import type { MemberResult } from '../../src/server/collections/commits/member-results.ts'
 import { REQUEST_ID_HEADER } from '../../src/server/collections/commits/request-tags.ts'
 import type { RunningNode } from '../../src/server/node-options.ts'
 import { ORPHAN_MESSAGE } from '../../test/support/integrity-workload.ts'
@@ -26,6 +27,9 @@ const LAGGING: ReadonlySet<number> = new Set([100, 101, 200, 201])
 const INTERNAL = 5
 /** The share of answered requests with an id that are sent again, as if the reply had been lost. */
 const RESEND_SHARE = 0.3
+
+/** An atomic commit, and the request ID under which it is sent. */
+export type AtomicCommit = MemberRequest & { readonly tag: DedupTag | null }
 
 export type MilvusAnswer<Reply> =
   | { readonly kind: 'done'; readonly reply: Reply }
@@ -80,9 +84,11 @@ export class MilvusClient {
   }
 
   /** Sends an atomic commit as the root user. */
-  commit(node: SimNode, request: CommitRequest): Promise<MilvusAnswer<CommitResult>> {
-    return this.#send<CommitResult>(node, ({ collections }) =>
-      collections.commit(request).then((reply) => ({ kind: 'done', reply }), readCommitError),
+  commit(node: SimNode, { tag, ...member }: AtomicCommit): Promise<MilvusAnswer<MemberResult>> {
+    return this.#send<MemberResult>(node, ({ collections }) =>
+      collections
+        .commit({ members: [member], tag })
+        .then(({ results }) => ({ kind: 'done', reply: results[0] as MemberResult }), readCommitError),
     )
   }
 

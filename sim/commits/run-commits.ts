@@ -72,7 +72,9 @@ async function checkGrants({ cluster, settle }: Scenario, random: SimRandom): Pr
   await settle('the user is created', granted)
   const login = await settle('the user logs in', Promise.resolve(access.authenticate('writer', '', origin)))
   assert(login.kind === 'accepted')
-  const commit = collections.commit({ ...commandsOnly(), rows }, { principal: login.principal })
+  const commit = collections
+    .commit({ members: [{ ...commandsOnly(), rows }], tag: null }, { principal: login.principal })
+    .then(({ results }) => results[0] ?? assert.fail())
   const outcome = await settle('the user commits', commit).catch((error: unknown) => {
     if (!(error instanceof PermissionDenied)) throw error
     return { kind: 'denied' }

@@ -11,8 +11,7 @@ import { randomHex } from '../../src/env/random.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { ABSENT_REVISION } from '../../src/kv/transactions/atomic-outcome.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitResult } from '../../src/server/collections/commits/atomic-commit.ts'
-import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
+import type { MemberResult } from '../../src/server/collections/commits/member-results.ts'
 import {
   DOCUMENTS,
   DocumentOracle,
@@ -20,6 +19,7 @@ import {
   type KeyState,
   NO_VERSION,
 } from '../checkers/document-oracle.ts'
+import type { AtomicCommit } from '../cluster/milvus-client.ts'
 import { type MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
@@ -124,7 +124,7 @@ export class DocumentClients {
     } else this.#record(job, await this.#send(request))
   }
 
-  #record(job: Job, answer: MilvusAnswer<CommitResult>): void {
+  #record(job: Job, answer: MilvusAnswer<MemberResult>): void {
     if (answer.kind === 'unknown') return
     const kind = answer.kind === 'done' ? answer.reply.kind : 'refused'
     assert(kind !== 'commandFailed' && kind !== 'error', `a commit failed: ${JSON.stringify(answer)}`)
@@ -136,11 +136,11 @@ export class DocumentClients {
    * Sends a commit, sometimes with a request ID and retries. All replies to one request ID must agree. Only a commit result
    * resolves an unknown outcome; a refused retry does not.
    */
-  async #send(request: CommitRequest): Promise<MilvusAnswer<CommitResult>> {
+  async #send(request: AtomicCommit): Promise<MilvusAnswer<MemberResult>> {
     if (!this.#random.chance(REQUEST_ID_SHARE)) return this.#milvus.commit(this.#anyNode(), request)
     const id = randomHex(this.#random, 8)
     const tag = { id, startedMs: Math.floor(this.#clock.wallMs()), sequence: 1, lowestUnacknowledged: 1 }
-    const send = (): Promise<MilvusAnswer<CommitResult>> =>
+    const send = (): Promise<MilvusAnswer<MemberResult>> =>
       this.#milvus.commit(this.#anyNode(), { ...request, tag })
     let answer = await send()
     for (let sends = 1; answer.kind === 'unknown' && sends < SENDS_MAX && !this.#isStopping; sends++) {
@@ -184,7 +184,7 @@ export class DocumentClients {
     return answer.kind === 'done' ? this.oracle.checkRows(answer.reply.rows, required) : null
   }
 
-  async #read(node: SimNode, request: CommitRequest): Promise<readonly Reply[] | null> {
+  async #read(node: SimNode, request: AtomicCommit): Promise<readonly Reply[] | null> {
     const answer = await this.#milvus.commit(node, request)
     if (answer.kind !== 'done') return null
     assert(answer.reply.kind === 'committed', `a read failed: ${JSON.stringify(answer)}`)

@@ -3,7 +3,6 @@
 import type { Reply } from '../../src/kv/reply.ts'
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { CommitRequest } from '../../src/server/collections/commits/commit-request.ts'
 import type { RowRequest } from '../../src/server/collections/commits/resolve-statements.ts'
 import { deleteRows } from '../../src/server/collections/statements/delete-rows.ts'
 import { upsertRows } from '../../src/server/collections/statements/write-rows.ts'
@@ -15,6 +14,7 @@ import {
   NO_VERSION,
   rowsOfVersion,
 } from '../checkers/document-oracle.ts'
+import type { AtomicCommit } from '../cluster/milvus-client.ts'
 import { type CollectionShape, createRequest, writeRequest } from './rows/row-messages.ts'
 import type { Row } from './rows/row-model.ts'
 
@@ -36,9 +36,9 @@ export function createTaggedRequest(
   return { ...createRequest(name, shape), properties: [{ key: 'hash_tag', value: tag }] }
 }
 
-export function commandsOnly(...commands: readonly (readonly string[])[]): CommitRequest {
+export function commandsOnly(...commands: readonly (readonly string[])[]): AtomicCommit {
   return {
-    mode: { kind: 'commit' },
+    kind: 'commit',
     checks: [],
     rows: [],
     commands: commands.map((args) => internalCommand(args)),
@@ -66,7 +66,7 @@ export function upsertChange(name: string, rows: readonly Row[]): RowRequest {
   }
 }
 
-export function replaceRequest(name: string, job: Job, revision: number): CommitRequest {
+export function replaceRequest(name: string, job: Job, revision: number): AtomicCommit {
   const { document, serial, previous } = job
   const filter = `id >= ${document * IDS_PER_DOCUMENT} and id < ${(document + 1) * IDS_PER_DOCUMENT}`
   return {
@@ -79,7 +79,7 @@ export function replaceRequest(name: string, job: Job, revision: number): Commit
   }
 }
 
-export const READ_KEYS: CommitRequest = commandsOnly(
+export const READ_KEYS: AtomicCommit = commandsOnly(
   ['mget', ...DOCUMENT_KEYS],
   ['lrange', JOBS_KEY, '0', '-1'],
 )

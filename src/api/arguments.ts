@@ -1,4 +1,5 @@
 /** Run-time argument checks for JavaScript callers, who get no compiler error for a misspelled option. */
+import { isPlainObject } from '../base/json/json-shape.ts'
 import { HoldfastError } from './holdfast-error.ts'
 import type { RuleOptions } from './rule-types.ts'
 import type { TypedOptions } from './schema-types.ts'
@@ -7,9 +8,7 @@ export function invalidArgument(message: string): HoldfastError {
   return new HoldfastError({ code: 'parameterInvalid', message })
 }
 
-export function isPlainObject(value: unknown): value is Record<string, unknown> {
-  return Object.prototype.toString.call(value) === '[object Object]'
-}
+export { isPlainObject }
 
 /** A handle removes `signal` before the node checks the options. */
 type Unlisted<Options, Name> = string extends keyof Options ? never : Exclude<keyof Options, Name | 'signal'>

@@ -25,10 +25,12 @@ export function hasCommitResult([method]: Positions): boolean {
   return method === 'Insert' || method === 'Update'
 }
 
-/** The flags of `commit`. */
-export const IN_CALL_ORDER: readonly [isOrdered: true] = [true]
-export const AS_GROUP: readonly [isOrdered: true, isGroup: true] = [true, true]
+export const FRAME_MEMBERS_MAX = 128
 
-export function isOrderedCommit(operation: string, [, , , isOrdered]: readonly unknown[]): boolean {
-  return operation === 'commit' && isOrdered === true
+/** Whether the call is a frame of atomic commits, which takes its place among the handle's key calls. */
+export function isOrderedFrame(operation: string, [members]: readonly unknown[]): boolean {
+  return (
+    operation === 'rowCommits' &&
+    (members as readonly (readonly unknown[])[] | undefined)?.[0]?.[0] === 'commit'
+  )
 }

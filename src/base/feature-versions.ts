@@ -80,4 +80,6 @@ export const FEATURE_VERSIONS = {
   queueGuard: 12,
   /** References between tables, and the guards that keep them. */
   references: 12,
+  /** The write guards `round` and `follows`, and the peer request that forwards a frame to the leader's commit queue. */
+  pipelinedRounds: 12,
 } as const

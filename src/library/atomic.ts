@@ -8,7 +8,7 @@ import { checkOptions, invalidArgument, refuseUnknownOptions } from '../api/argu
 import type { AtomicOperation, CommitResult, Revision } from '../api/atomic-types.ts'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import { toJsonText } from '../api/json-text.ts'
-import type { Check } from '../api/operations/atomic-operations.ts'
+import type { Check } from '../api/operations/key-changes.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { RowChange } from '../api/operations/write-operations.ts'
 import type { BatchOptions, Job, JobOptions } from '../api/queue-types.ts'
@@ -206,8 +206,9 @@ export class AtomicBuilder implements AtomicOperation {
   async #commit(send: Send): Promise<CommitResult> {
     if (this.#refusal !== null) throw this.#refusal
     const result = await send([...this.#checks], [...this.#commands])
-    if (result.isStale) return { ok: false, failedChecks: [] }
     switch (result.kind) {
+      case 'stale':
+        return { ok: false, failedChecks: [] }
       case 'committed':
         return {
           ok: true,

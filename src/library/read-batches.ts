@@ -21,7 +21,7 @@ import { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
 import { unlessAllAborted } from './abortable.ts'
 import { afterTick } from './after-tick.ts'
-import { GroupBackoff } from './commit-groups.ts'
+import { BatchBackoff } from './backoff.ts'
 import { copyIfPlain } from './copy-values.ts'
 import { DeclinableReads, type PendingRead } from './declinable-reads.ts'
 import { CLOSED, type Transport } from './transport.ts'
@@ -37,13 +37,8 @@ const BACKOFFS_MAX = 1_024
  * the batch is too large for the node's free memory.
  */
 const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
-/**
- * The calls that need not follow the handle's earlier reads, because they change no table. The commits of transactions
- * are listed too, because a transaction calls `sendEarlierReads` itself.
- */
-const UNORDERED: ReadonlySet<string> = new Set([
-  'transact',
-  'transactGroup',
+/** The frequent calls that need not follow the handle's earlier reads and writes. */
+export const CHANGES_NO_TABLE: ReadonlySet<string> = new Set([
   ...BATCHED_OPERATIONS,
   ...'page scan aggregate countBy searchMany hybridSearch explain readAt previewAfter'.split(' '),
   'command',
@@ -51,19 +46,15 @@ const UNORDERED: ReadonlySet<string> = new Set([
 ])
 
 export class ReadBatches {
-  /** The previews that wait for a batch, or are in one. */
-  previewCount = 0
   /** The number of reads that have waited for a batch so far. */
   readCount = 0
   readonly #declinable = new DeclinableReads()
   readonly #transport: Transport
   readonly #send: (...read: BatchedRead) => Promise<unknown>
   /** The kinds of reads that the node has recently declined, by operation and table. */
-  readonly #backoffs = new Map<string, GroupBackoff>()
+  readonly #backoffs = new Map<string, BatchBackoff>()
   readonly #inFlight = new InFlight<Promise<void>>()
   #waiting: PendingRead[] = []
-  #listeners: (() => void)[] = []
-  readonly #closeListeners: (() => void)[] = []
   #isClosing = false
   /** The reads of the latest call, until its reply arrives. */
   #unanswered: readonly PendingRead[] | null = null
@@ -80,10 +71,10 @@ export class ReadBatches {
     const signal = last instanceof AbortSignal ? last : undefined
     const read = this.#copyIfShort(signal === undefined ? call : (call.slice(0, -1) as typeof call))
     if (read === null) {
-      if (!UNORDERED.has(call[0])) this.#sendReadsBefore(call)
+      // A transaction calls `sendEarlierReads` itself.
+      if (!CHANGES_NO_TABLE.has(call[0]) && call[0] !== 'transact') this.#sendReadsBefore(call)
       return this.#send(...call)
     }
-    if (read[0] === 'preview') this.previewCount += 1
     return new Promise((resolve, reject) => {
       const pending = { read, signal, number: this.readCount++, isFinal: false, resolve, reject }
       if (read[0] !== 'preview') this.#declinable.add(pending)
@@ -104,18 +95,7 @@ export class ReadBatches {
     for (const one of earlier) this.#sendAlone(one).then(one.resolve, one.reject)
   }
 
-  /** Calls `listener` once, after `previewCount` has fallen and the callers of those previews have continued. */
-  onAnswer(listener: () => void): void {
-    this.#listeners.push(listener)
-  }
-
-  /** Calls `listener` when the handle closes, while it still accepts calls. */
-  beforeClose(listener: () => void): void {
-    this.#closeListeners.push(listener)
-  }
-
   readonly close = (): Promise<void> => {
-    for (const listener of this.#closeListeners.splice(0)) listener()
     this.#isClosing = true
     this.#flush()
     return this.#inFlight.size === 0
@@ -227,17 +207,14 @@ export class ReadBatches {
   }
 
   #answered(batch: readonly PendingRead[]): void {
-    for (const one of batch)
-      if (one.read[0] === 'preview') this.previewCount -= 1
-      else this.#declinable.finish(one)
-    for (const listener of this.#listeners.splice(0)) afterTick(listener)
+    for (const one of batch) if (one.read[0] !== 'preview') this.#declinable.finish(one)
   }
 
   #record(read: BatchedRead, isAnswered: boolean): void {
     if (isAnswered && this.#backoffs.size === 0) return
     const kind = kindOfRead(read)
     if (this.#backoffs.size >= BACKOFFS_MAX) this.#backoffs.clear()
-    if (!isAnswered && !this.#backoffs.has(kind)) this.#backoffs.set(kind, new GroupBackoff())
+    if (!isAnswered && !this.#backoffs.has(kind)) this.#backoffs.set(kind, new BatchBackoff())
     this.#backoffs.get(kind)?.record(isAnswered)
   }
 }

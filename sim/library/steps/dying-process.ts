@@ -32,5 +32,5 @@ export function startProcess(
 }
 
 export function countWrites(sent: readonly string[]): number {
-  return sent.filter((one) => OPERATIONS[one as keyof Operations].retry !== 'read').length
+  return sent.filter((one) => OPERATIONS[one as keyof typeof OPERATIONS].retry !== 'read').length
 }

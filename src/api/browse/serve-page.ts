@@ -18,8 +18,7 @@ import type { RunningNode } from '../../server/node-options.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { fieldsOf } from '../operations/error-fields.ts'
-import { createExecutor } from '../operations/executor.ts'
-import type { CallOperation } from '../operations/table.ts'
+import { callsThrough, createExecutor } from '../operations/executor.ts'
 import { PAGE_REQUESTS } from './page-requests.ts'
 
 export function servePage(node: RunningNode, toStoreUrl: (text: string) => string): DataHandler {
@@ -30,7 +29,7 @@ export function servePage(node: RunningNode, toStoreUrl: (text: string) => strin
       const keys = openKeys(node, principal, origin, query.get('db') ?? '0')
       const execute = createExecutor({ node, toStoreUrl, principal, origin, keys })
       const options = { database: query.get('database') ?? 'default', requestId: null, signal: undefined }
-      const call = ((operation, ...args) => execute(operation, args, options)) as CallOperation
+      const call = callsThrough(execute, options)
       const reply = await PAGE_REQUESTS[name as keyof typeof PAGE_REQUESTS]({ call, query, principal })
       return { status: 200, headers: { 'content-type': 'application/json' }, body: JSON.stringify(reply) }
     } catch (error) {

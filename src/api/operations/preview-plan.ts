@@ -18,13 +18,11 @@ import { DataType, type Field } from '../../collections/schema.ts'
 import type { Watches } from '../../collections/shard/watches.ts'
 import { crossShardError } from '../../collections/shard-rule.ts'
 import { hasCompositeKey, type ShardValues, shardKeyOf } from '../../collections/sharding.ts'
-import { guardOf, type ReadGuard } from '../../server/collections/commits/read-guards.ts'
 import { planOrReject } from '../../server/collections/statements/replanning.ts'
 import {
   comparedIn,
   type PlanContext,
   type PurePlan,
-  programOf,
   type ShapedStatement,
   type StatementResult,
 } from '../../server/collections/statements/row-plan.ts'
@@ -46,7 +44,6 @@ export type Observed = {
   digest: string
   firstKey?: number
   seed?: number
-  guard?: ReadGuard | undefined
 }
 
 /** The reply to a preview. That of a write has further fields (previews.ts). */
@@ -65,39 +62,35 @@ export type PreviewReply = {
 export type PreviewPlan = {
   /** Builds the program from the statement's operations, which must follow the order of its shards. */
   programOf(operations: readonly RowOperation[]): Program
-  /** `sequence` is the read index of the first shard. `summary` is absent if the statement has failed. */
-  conclude(execution: Execution, sequence: number | null): { reply: PreviewReply; summary?: StatementResult }
+  /** `summary` is absent if the statement has failed. */
+  conclude(execution: Execution): { reply: PreviewReply; summary?: StatementResult }
 }
 
 type EarlierPlan = Pick<PurePlan, 'shards' | 'operationIn'>
 
-/**
- * A read passes the `catalogVersion` in which its name resolves to its collection. It may then get a guard, which lets
- * the commit skip it (read-guards.ts).
- */
 export function planPreview(
   call: PlanContext,
   statement: ShapedStatement,
   writes: EarlierWrites,
-  catalogVersion: number | null = null,
 ): PreviewPlan {
   const { collection, request, plan } = statement
-  const { shards, shardValues } = plan
+  const { shardValues } = plan
   const isPartial = writes[2]
   const isSharded = shardKeyOf(collection.schema) !== null
   const error = isSharded ? crossShardError([{ collection, shardValues }], { byBucket: true }) : null
   if (error !== null) throw error
   const earlier = earlierOperations(call, statement, writes)
-  // A read that has seen the transaction's own rows gets no guard: they may derive from stored rows that it does not watch.
-  const mayGuard = catalogVersion !== null && earlier.length === 0 && shards.length === 1
   return {
-    programOf: (operations) =>
-      programOf('read', isPartial ? 'all' : mayGuard ? 'ifCostly' : 'constraints', [
-        { operations: earlier },
-        { operations },
-      ]),
-    conclude({ conclusion, shards: outputs }, sequence) {
-      assert(conclusion.kind !== 'keyTaken', 'the caller must generate another key')
+    programOf: (operations) => ({
+      goal: 'read',
+      isWatching: isPartial,
+      statements: [{ operations: earlier }, { operations }],
+    }),
+    conclude({ conclusion, watches }) {
+      assert(
+        conclusion.kind === 'done' || conclusion.kind === 'rejected',
+        'the caller must generate another key',
+      )
       const outcome =
         conclusion.kind === 'done'
           ? (conclusion.effects[1] as Effect[])
@@ -106,9 +99,7 @@ export function planPreview(
       const digest = digestOf(tableOf(collection), compared, outcome)
       const reply: PreviewReply = { collection: collection.id, observed: { digest } }
       if (isSharded) reply.shardValues = shardValues
-      if (isPartial) reply.watches = outputs.map(({ watches }) => watches)
-      if (mayGuard && outputs[0] !== undefined)
-        reply.observed.guard = guardOf({ collection, sequence }, outputs[0], catalogVersion)
+      if (isPartial) reply.watches = watches
       if (outcome instanceof Rejection) return { reply: { error: fieldsOf(outcome), ...reply } }
       const summary = plan.summarize(outcome)
       reply.result = request.output?.(collection, summary)

@@ -6,7 +6,7 @@
  * keys. It also returns the written rows, which the client sends with its later previews.
  */
 
-import { type Collection, collectionNamed } from '../../collections/catalog/collections.ts'
+import type { Collection } from '../../collections/catalog/collections.ts'
 import { changedByDelete, referrersOf } from '../../collections/catalog/references.ts'
 import type { Conclusion } from '../../collections/executor/program.ts'
 import { versionsOf } from '../../collections/executor/row-version.ts'
@@ -17,7 +17,7 @@ import { declaredSchema, idFieldOf, shardKeyOf } from '../../collections/shardin
 import { cellsIn, hashOfCell, type Key } from '../../collections/values/cells.ts'
 import { type RowBlock, valuesIn } from '../../collections/values/row-block.ts'
 import { type PlannedStatement, statementOf } from '../../server/collections/commits/resolve-statements.ts'
-import { type Action, databaseOf, newestVersion } from '../../server/collections/service/call.ts'
+import { type Action, newestVersion } from '../../server/collections/service/call.ts'
 import { refusalError } from '../../server/collections/service/read-rows.ts'
 import type { StatementResult } from '../../server/collections/statements/row-plan.ts'
 import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
@@ -98,14 +98,8 @@ function previewRead(
   args: ReadArguments,
   earlier: EarlierWrites,
 ): Promise<Preview> {
-  const target = caller.targetOf('Query', name)
-  const read: Action<Collection, Preview> = (call, resolved) => {
-    const collection = newestVersion(call, resolved)
-    const { known } = call.catalog
-    // The name may have moved to another collection since it was resolved. A guard would hide that from the commit.
-    const isNamed = collectionNamed(known, databaseOf(call, target), name) === collection
-    return runRead(call, collection, [...args, earlier, isNamed ? known.version : null], caller.forwardsReads)
-  }
+  const read: Action<Collection, Preview> = (call, resolved) =>
+    runRead(call, newestVersion(call, resolved), [...args, earlier], caller.forwardsReads)
   return caller.read('Query', name, read, [args, earlier], args[1])
 }
 
@@ -138,7 +132,7 @@ async function attemptWrite(
   const execution = await runStatements(attempts.all, program)
   const { conclusion } = execution
   if (conclusion.kind === 'keyTaken') return null
-  const { reply, summary }: { reply: Preview; summary?: StatementResult } = preview.conclude(execution, null)
+  const { reply, summary }: { reply: Preview; summary?: StatementResult } = preview.conclude(execution)
   const needsLayout = (layoutVersion ?? catalogVersion) !== catalogVersion
   if (needsLayout && isReadableByKey(collection))
     reply.layout = {

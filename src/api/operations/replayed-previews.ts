@@ -10,14 +10,19 @@ import {
   resolveStatements,
 } from '../../server/collections/commits/resolve-statements.ts'
 import type { Action, Call, OfCollection } from '../../server/collections/service/call.ts'
-import { programOf } from '../../server/collections/statements/row-plan.ts'
 import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
 import type { RowKey } from '../api.ts'
 import { planPreview } from './preview-plan.ts'
 import { addWriteFacts, type Preview } from './previews.ts'
 import type { ServiceClient } from './service-client.ts'
-import { checkStatements, requestsOf, type Statements } from './transaction-operations.ts'
-import { type Drawn, type Statement, statementRequest } from './transaction-statements.ts'
+import {
+  checkStatements,
+  type Drawn,
+  requestsOf,
+  type Statement,
+  type Statements,
+  statementRequest,
+} from './transaction-statements.ts'
 import type { RowChange } from './write-operations.ts'
 
 export type ReplayOperations = {
@@ -25,16 +30,13 @@ export type ReplayOperations = {
   previewAfter(statement: Statement, earlier: Statements): Promise<Preview>
 }
 
-/** No result equals this count. The commit compares the results of the earlier writes, so the preview need not. */
-const NOT_COMPARED = -1
-
 export function replayOperations(caller: ServiceClient): ReplayOperations {
   return {
     async previewAfter(statement, earlier) {
       checkStatements(earlier)
       const drawn: Drawn = {}
       const last = statementRequest(caller, statement, drawn, { kind: 'transaction' })
-      const requests = [...requestsOf(caller, joinDeletes(earlier), 0, false), last]
+      const requests = [...requestsOf(caller, joinDeletes(earlier), 0), last]
       const run: Action<OfCollection, Preview> = async (call) => {
         for (;;) {
           const resolved = await resolveStatements(call, requests, null)
@@ -82,14 +84,15 @@ async function attemptAfter(
     if (plan.shards.length > 0)
       statements.push({
         operations: await attempts.operationsOf(call, collection, plan),
-        expected: NOT_COMPARED,
+        // The commit compares the results of the earlier writes, so the preview need not.
+        expected: null,
       })
   const preview = planPreview(outer, last, [[], [], false])
-  const { members } = preview.programOf(await attempts.operationsOf(last.call, last.collection, last.plan))
-  const program = programOf('read', 'constraints', statements.concat(members[0]?.statements ?? []))
+  const own = preview.programOf(await attempts.operationsOf(last.call, last.collection, last.plan))
+  const program = { ...own, statements: statements.concat(own.statements) }
   const execution = await runStatements(attempts.all, attempts.link(program))
   if (execution.conclusion.kind === 'keyTaken') return null
-  const { reply } = preview.conclude(execution, null)
+  const { reply } = preview.conclude(execution)
   if (statement[0] !== 'Query') addWriteFacts(reply, statement, last, execution.conclusion)
   return reply
 }

@@ -10,10 +10,10 @@ import { createRequest, deleteWhereRequest, writeRequest } from '../../../sim/wo
 import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
 import { makeDynamicField } from '../../collections/request/schema-rules.ts'
 import { DataType, type Field } from '../../collections/schema.ts'
+import { decodeValue, encodeValue } from '../../collections/values/value-codec.ts'
 import { encodeSchema } from '../../milvus/schema-codec.ts'
 import { CollectionWriter } from '../../server/collections/collection-writer.ts'
 import { type ResultRows, unpackRows } from '../packed-rows.ts'
-import { decodeValue, encodeValue } from '../wire/value-codec.ts'
 import { type Caller, createExecutor } from './executor.ts'
 import type { Operations } from './table.ts'
 

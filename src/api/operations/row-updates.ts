@@ -7,11 +7,11 @@ import { sha256Hex } from '../../base/checksum.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Field, Schema } from '../../collections/schema.ts'
 import { isKeyField } from '../../collections/sharding.ts'
+import { withEncoding } from '../../collections/values/value-codec.ts'
 import { resolveAssignment, type UpdateOptions } from '../../server/collections/statements/update-rows.ts'
 import type { UpsertByOptions } from '../../server/collections/statements/upsert-by.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import { withEncoding } from '../wire/value-codec.ts'
 import { rowSource } from './row-encoding.ts'
 
 export type RowUpdate = Required<Pick<UpdateOptions, 'increments'>> & { readonly changes: Row }

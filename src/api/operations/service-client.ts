@@ -4,8 +4,8 @@ import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
 import type { Collection } from '../../collections/catalog/collections.ts'
 import type { Field } from '../../collections/schema.ts'
-import type { CommitResult } from '../../server/collections/commits/atomic-commit.ts'
 import type { CommitRequest } from '../../server/collections/commits/commit-request.ts'
+import type { FrameResult } from '../../server/collections/commits/member-results.ts'
 import { CRASH_LOOP } from '../../server/collections/feeds/view-crashes.ts'
 import { authorized } from '../../server/collections/service/authorize.ts'
 import type { BriefRead } from '../../server/collections/service/brief-reads.ts'
@@ -138,15 +138,13 @@ export class ServiceClient {
     return this.run('DescribeCollection', name, describedCollection)
   }
 
-  commit(request: CommitRequest, estimateBytes: () => number): Promise<CommitResult> {
-    const { position, hasFilter = false } = request
-    // A closed connection must not cancel the commit: the writes behind it would still execute, and overtake its retry.
-    const context = position === undefined ? this.#context : { ...this.#context, signal: undefined }
-    const execute = (): Promise<CommitResult> => this.#service.commit(request, context)
-    const run = (): Promise<CommitResult> => retryWhileLoading(execute, hasFilter)
-    if (position === undefined) return this.#admit(this.#bytes ?? estimateBytes(), run)
-    // Bypass the window: later commits could fill it while they wait for this one. A filter must see the rows of earlier commits.
-    return hasFilter ? position.earlierEnded.then(run) : run()
+  commit(request: CommitRequest, estimateBytes: () => number): Promise<FrameResult> {
+    // A closed connection must not cancel a commit that has a position: the writes behind it would overtake its retry. It also
+    // bypasses the window, which later calls could fill while they wait for it.
+    if (request.position !== undefined)
+      return this.#service.commit(request, { ...this.#context, signal: undefined })
+    const execute = (): Promise<FrameResult> => this.#service.commit(request, this.#context)
+    return this.#admit(this.#bytes ?? estimateBytes(), () => retryWhileLoading(execute, true))
   }
 
   targetOf(method: string, name: unknown): OfCollection {

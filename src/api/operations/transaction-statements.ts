@@ -1,8 +1,8 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
 import { isCount } from '../../base/json/json-shape.ts'
-import type { Expectation, RowRequest } from '../../server/collections/commits/resolve-statements.ts'
-import { invalidArgument } from '../arguments.ts'
+import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
+import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { MayPack } from '../packed-rows.ts'
 import { STAGED_ROWS_MAX } from '../staged-writes.ts'
 import type { Observed } from './preview-plan.ts'
@@ -22,6 +22,9 @@ export type Statement =
       operation: (typeof READS)[number],
       args: readonly unknown[],
     ]
+
+/** A write that the client has answered without a preview is `'staged'`. */
+export type Statements = readonly (readonly [Statement, Observed | 'staged'])[]
 
 /** The random choices of a preview, which its commit repeats. */
 export type Drawn = { firstKey?: number; seed?: number }
@@ -50,7 +53,7 @@ export function statementRequest(
     planner,
     output,
     compared,
-    expectation: use.expectation,
+    expected: use.expected,
     member: use.member,
   }
 }
@@ -67,19 +70,33 @@ export function readArgumentsOf([, , operation, args]: Exclude<Statement, RowCha
   return read
 }
 
-/** A write that the client has answered without a preview is `'staged'`: each of its rows or IDs must change exactly one row. */
-export function expectationOf(
-  statement: Statement,
-  observed: Observed | 'staged',
-  usesGuard: boolean,
-): Expectation {
-  if (observed === 'staged') {
-    const rows: unknown = statement?.[2]
-    if (!Array.isArray(rows) || rows.length === 0 || rows.length > STAGED_ROWS_MAX)
-      throw invalidArgument(`a staged write is a row change with 1 to ${STAGED_ROWS_MAX} rows or IDs`)
-    return { kind: 'count', count: rows.length }
-  }
-  const digest = typeof observed?.digest === 'string' ? observed.digest : ''
-  const guard = usesGuard && statement?.[0] === 'Query' ? observed?.guard : undefined
-  return { kind: 'digest', guard, digest }
+export function checkStatements(statements: Statements): void {
+  if (
+    !Array.isArray(statements) ||
+    statements.length > STATEMENTS_MAX ||
+    !statements.every((one): boolean => Array.isArray(one))
+  )
+    throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
+}
+
+export function requestsOf(caller: ReadClient, statements: Statements, member: number): RowRequest[] {
+  return statements.map(([statement, observed]) => {
+    const drawn: Drawn = (observed === 'staged' ? null : observed) ?? {}
+    const expected = expectedOf(statement, observed)
+    return statementRequest(caller, statement, drawn, {
+      kind: 'transaction',
+      firstKey: drawn.firstKey,
+      expected,
+      member,
+    })
+  })
+}
+
+/** Each row or ID of a staged write must change exactly one row. */
+function expectedOf(statement: Statement, observed: Observed | 'staged'): string | number {
+  if (observed !== 'staged') return typeof observed?.digest === 'string' ? observed.digest : ''
+  const rows: unknown = statement?.[2]
+  if (!Array.isArray(rows) || rows.length === 0 || rows.length > STAGED_ROWS_MAX)
+    throw invalidArgument(`a staged write is a row change with 1 to ${STAGED_ROWS_MAX} rows or IDs`)
+  return rows.length
 }

@@ -11,6 +11,7 @@ import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
 import { Rejection } from '../../collections/executor/rejection.ts'
 import { shardId } from '../../collections/shard/shard-records.ts'
 import { shardKeyOf } from '../../collections/sharding.ts'
+import { decodeByteString, decodeValue, withEncoding } from '../../collections/values/value-codec.ts'
 import type { CallHandlerFactory } from '../../redis/call-handler.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
 import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
@@ -25,7 +26,7 @@ import { HoldfastError } from '../holdfast-error.ts'
 import { fieldsOf } from '../operations/error-fields.ts'
 import { createExecutor } from '../operations/executor.ts'
 import { isDeduplicated } from '../operations/key-operations.ts'
-import { OPERATIONS, type Operations } from '../operations/table.ts'
+import { type NodeOperations, OPERATIONS } from '../operations/table.ts'
 import {
   CALL_BYTES_MAX,
   type FailureVerdict,
@@ -34,7 +35,6 @@ import {
   type Outcome,
   type TablePlacement,
 } from './protocol.ts'
-import { decodeByteString, decodeValue, withEncoding } from './value-codec.ts'
 
 /**
  * The decoder's memory budget for one call (value-codec.ts). It allows about 400,000 rows of a few fields, and at most a few
@@ -54,7 +54,7 @@ export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => stri
         const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0)
         let result: unknown
         if (Object.hasOwn(OPERATIONS, operation))
-          result = await execute(operation as keyof Operations, decodeArguments(chunks, bytes), {
+          result = await execute(operation as keyof NodeOperations, decodeArguments(chunks, bytes), {
             bytes,
             acceptsEncoded: true,
             database,

@@ -11,10 +11,12 @@ import { invalidArgument } from '../../api/arguments.ts'
 import type { FieldDescription } from '../../api/browse/describe-collection.ts'
 import { parseReference } from '../../api/browse/row-references.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
+import type { RowChange } from '../../api/operations/write-operations.ts'
 import { COMPOSITE_KEY_NAME } from '../../collections/sharding.ts'
 import { parseExactJson } from '../../collections/values/exact-json.ts'
 import { INTEGER_TEXT } from '../../collections/values/scalar-values.ts'
 import { parseTimestamp } from '../../collections/values/timestamps.ts'
+import { sendAlone } from '../../library/commits/frame-sender.ts'
 import type { CommandContext } from '../command-context.ts'
 import { toBase64Value, toIsoDate } from '../import/files/declared-text.ts'
 import { rowsText } from '../progress-bar.ts'
@@ -49,9 +51,9 @@ export async function changeRows(
     if (now !== count) throw invalidArgument(`the selection now has ${rowsText(now)}; nothing was changed`)
   }
   if (changes !== null) await markMicroseconds(call, name, fields, changes, context)
-  const rows =
-    (await (changes === null ? call('delete', name, selection) : call('update', name, selection, changes))) ??
-    count
+  const change: RowChange =
+    changes === null ? ['Delete', name, selection] : ['Update', name, selection, undefined, { changes }]
+  const rows = ((await sendAlone({ call }, ['change', change])) as number | null) ?? count
   return { json: { rows }, text: `${verb}d ${rowsText(rows)}\n` }
 }
 

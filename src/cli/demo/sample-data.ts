@@ -44,7 +44,7 @@ export async function loadSampleData(call: CallOperation): Promise<void> {
   if (checked(await call('command', ['exists', MARKER])) === 1) return
   const schema = { name: 'string', category: 'string', price: 'number', in_stock: 'boolean' }
   await call('create', 'products', { dimension: 8, analyzer: 'english', schema })
-  await call('write', 'products', 'Upsert', products())
+  await call('rowCommits', [['change', ['Upsert', 'products', products()]]])
   for (const [name = '', key = '', ...args] of keyCommands()) {
     if (name !== 'pexpire') checked(await call('command', ['del', key]))
     checked(await call('command', [name, key, ...args]))

@@ -5,7 +5,7 @@
  * Failure model: a table that fails is reported, and the others are still checked.
  */
 import { toHits } from '../../api/flat-hits.ts'
-import { createExecutor } from '../../api/operations/executor.ts'
+import { callsThrough, createExecutor } from '../../api/operations/executor.ts'
 import type { Cursor, Page } from '../../api/operations/reads/row-pages.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
@@ -131,6 +131,6 @@ export class RestoredTables {
     const node = this.#node
     const caller = { node, toStoreUrl, principal: node.access.system, origin: ORIGIN }
     const execute = createExecutor({ ...caller, keys: node.openKeySession() })
-    return (name, ...args) => execute(name, args, { database, requestId: null, signal: undefined }) as never
+    return callsThrough(execute, { database, requestId: null, signal: undefined })
   }
 }

@@ -47,7 +47,7 @@ function* batchesOfVersions({ table, store, own, writeCount }: Draft): Task<Reco
   return runs.flatMap((run) => batchesOfRun(table, run))
 }
 
-/** The rows and tombstones that a replica would see. */
+/** The rows and tombstones that the draft would store. */
 export function writtenRows({ table, own }: Draft): Rows[] {
   return runsOf(table, [...own.latest.values()]).map(({ rows }) => toRows(table.schema, rows))
 }

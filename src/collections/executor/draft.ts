@@ -2,7 +2,7 @@
  * A statement must see the writes of the statements before it, although none of them is stored yet. A draft holds those
  * writes for one shard (its "own" rows), and lays them over the stored rows in every read.
  *
- * The draft also records what it has read. The shard accepts its record batches only if none of that has changed.
+ * A draft that `isWatching` also records what it has read (read-set.ts).
  */
 
 import assert from 'node:assert/strict'
@@ -36,7 +36,7 @@ import {
 } from './row-version.ts'
 import type { Table } from './table.ts'
 
-/** A count of more rows than this conflicts with every write to the shard, because listing its rows would cost too much. */
+/** A count of more rows than this watches every write to the shard, because listing its rows would cost too much. */
 const COUNTED_KEYS_MAX = 1_024
 const OWN_KEYS_TEMPLATE = 'holdfast_staged_keys'
 
@@ -54,7 +54,7 @@ export class Draft {
   readonly #own: OwnRows
   /** The rows that `deleteMatches` has deleted since the last use of `own`. Their tombstones follow all own versions. */
   #deleted: DeletedRows | null = null
-  readonly #isSerializable: boolean
+  readonly isWatching: boolean
   #reads: ReadSet | undefined
   /**
    * The keys and conditions that have been read but not yet added to `#reads`. They are hashed on demand, because most
@@ -63,15 +63,15 @@ export class Draft {
   #keys: (Values | readonly Key[])[] = []
   #conditions: Condition[] = []
 
-  /**
-   * A draft that `isSerializable` guards every read. Any other guards only the rows that it writes, and what its
-   * callers add to `reads`.
-   */
-  constructor(store: RowStore, isSerializable: boolean) {
+  constructor(store: RowStore, isWatching: boolean) {
     this.store = store
     this.table = store.table
     this.#own = new OwnRows(store.table)
-    this.#isSerializable = isSerializable
+    this.isWatching = isWatching
+  }
+
+  get hasWritten(): boolean {
+    return this.#deleted !== null || this.#own.versions.length > 0
   }
 
   get own(): OwnRows {
@@ -124,7 +124,7 @@ export class Draft {
 
   /** Reads rows by key as `RowStore.get` does, with the draft's own rows in place of the stored ones. */
   get(keys: readonly Key[], fields: readonly number[], needsPartitions = false): Task<RowVersion[]> {
-    if (this.#isSerializable) this.#keys.push(keys)
+    if (this.isWatching) this.#keys.push(keys)
     const { latest } = this.own
     const others = latest.size === 0 ? keys : keys.filter((key) => !latest.has(key))
     const stored = this.store.get(others, fields, needsPartitions)
@@ -144,9 +144,10 @@ export class Draft {
     return rows
   }
 
-  query(query: RowQuery): Task<RowBlock> {
+  /** `known` is the compiled filter of the query, if the caller has it. */
+  query(query: RowQuery, known?: Filter): Task<RowBlock> {
     this.#addTombstones()
-    return this.#query(query)
+    return this.#query(query, known)
   }
 
   /**
@@ -162,18 +163,15 @@ export class Draft {
   }
 
   /** The result may include rows of `#deleted`. */
-  *#query(query: RowQuery): Task<RowBlock> {
-    if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.query(query)
+  *#query(query: RowQuery, known?: Filter): Task<RowBlock> {
+    if (!this.isWatching && this.writeCount === 0) return yield* this.store.query(query, known)
     const { table } = this
     const { fields, limit, orderBy = [] } = query
     const order = withKeyOrder(orderBy, table.key.id)
-    const compiled = this.#watchFilter(query.filter, query.after !== undefined)
+    const compiled = known ?? this.#watchFilter(query.filter, query.after !== undefined)
     const stored = yield* this.#queryUnwritten(query, compiled)
-    const own = ownRowsAfter(table, this.#ownMatches(compiled), order, query.after)
+    const own = ownRowsAfter(table, this.#ownMatches(compiled, query.filter), order, query.after)
     if (own.length === 0) return stored
-    // Merge the own and the stored matches. A digest of cluster version 7 covers their encoding, so it must equal that
-    // of release 0.7: stored rows keep their validity bitmaps, and own rows are encoded from their values alone, as in
-    // a preview.
     const parts = [blockOfCells(table, own, fields), stored].filter(({ count }) => count > 0)
     const all = joinRows(parts.map((part) => toRows(table.schema, part)))
     const compare = rowComparator(all, order)
@@ -186,7 +184,7 @@ export class Draft {
     const { table } = this
     const compiled = this.#watchFilter(filter)
     const stored = yield* this.#queryUnwritten({ filter, fields, limit: Number.MAX_SAFE_INTEGER }, compiled)
-    const own = this.#ownMatches(compiled).sort((left, right) =>
+    const own = this.#ownMatches(compiled, filter).sort((left, right) =>
       left.keyIn(table) < right.keyIn(table) ? -1 : 1,
     )
     return [stored, blockOfCells(table, own, fields)]
@@ -194,10 +192,10 @@ export class Draft {
 
   *count(filter: RowFilter): Task<number> {
     this.#addTombstones()
-    if (!this.#isSerializable && this.writeCount === 0) return yield* this.store.count(filter)
+    if (!this.isWatching && this.writeCount === 0) return yield* this.store.count(filter)
     const compiled = this.#watchFilter(filter)
-    const own = this.#ownMatches(compiled).length
-    if (this.#isSerializable && !this.reads.isAll) {
+    const own = this.#ownMatches(compiled, filter).length
+    if (this.isWatching && !this.reads.isAll) {
       // Read the keys of the counted rows, so that they are watched. The filter alone would miss a write that makes a
       // row stop matching.
       const { count } = yield* this.#queryUnwritten(
@@ -211,12 +209,12 @@ export class Draft {
   }
 
   /**
-   * Compiles the filter. A serializable draft also watches it, so that the commit conflicts with a row that starts to
+   * Compiles the filter. A watching draft also records it, so that its reads cover a row that starts to
    * match. A query that `isContinued` has done so with its first batch.
    */
   #watchFilter({ expression, values }: RowFilter, isContinued = false): Filter {
     const compiled = compileFilter(expression, this.table.schema, new Map(values))
-    if (this.#isSerializable && !isContinued) this.#conditions.push(compiled.condition)
+    if (this.isWatching && !isContinued) this.#conditions.push(compiled.condition)
     return compiled
   }
 
@@ -243,8 +241,8 @@ export class Draft {
       const filter = this.#without(query.filter, retries === 0 ? replaced : [...latest.keys()])
       rows = yield* this.store.query({ ...query, filter })
     }
-    if (query.isSkipped) this.reads.isIncomplete = true
-    else if (this.#isSerializable) this.#keys.push(valuesIn(rows, key))
+    if (this.isWatching && query.isSkipped) this.reads.isIncomplete = true
+    else if (this.isWatching) this.#keys.push(valuesIn(rows, key))
     return rows
   }
 
@@ -259,12 +257,14 @@ export class Draft {
     }
   }
 
-  #ownMatches(filter: Filter): RowVersion[] {
+  #ownMatches(filter: Filter, { partitions }: RowFilter): RowVersion[] {
     const [table, own] = [this.table, this.#own]
     if (own.versions.length === 0) return []
     const required = requiredWatches(filter.condition, table.schema)
-    const rows = (required === null ? [...own.latest.values()] : own.candidates(required)).filter((row) =>
-      this.isVisible(row),
+    // A partition key decides a row's partition only when its batch is built.
+    const listed = table.schema.fields.some(({ isPartitionKey }) => isPartitionKey) ? null : partitions
+    const rows = (required === null ? [...own.latest.values()] : own.candidates(required)).filter(
+      (row) => this.isVisible(row) && (listed === null || listed.includes(row.partition)),
     )
     if (rows.length === 0) return rows
     const columns = toRows(table.schema, blockOfVersions(table, rows, [table.key.id, ...filter.fields]))

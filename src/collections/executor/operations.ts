@@ -49,9 +49,15 @@ export function* runOperation(draft: Draft, operation: RowOperation): Task<Effec
       )
       return effectOf(draft, rows, operation.returned)
     }
-    case 'tombstones':
-      draft.write(versionsOf(operation.rows, TOMBSTONE), NONE)
-      return { result: operation.rows.count }
+    case 'tombstones': {
+      const { table } = draft
+      const all = versionsOf(operation.rows, TOMBSTONE)
+      const spared =
+        operation.sparesVisible && (yield* rowsByKey(draft, operation.rows, [table.key.id], false))
+      const rows = spared ? all.filter((row) => !spared.has(row.keyIn(table))) : all
+      draft.write(rows, NONE)
+      return { result: rows.length }
+    }
     case 'reject':
       throw new Rejection('parameterInvalid', operation.message)
   }

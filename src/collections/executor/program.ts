@@ -7,8 +7,6 @@ import assert from 'node:assert/strict'
 import type { UniqueRule } from '../catalog/collections.ts'
 import type { Filter } from '../filter/plan.ts'
 import type { TemplateValue } from '../filter/syntax/parse-syntax.ts'
-import type { EncodedBatch, RecordBatch } from '../record-batch.ts'
-import type { Reads } from '../shard/predicates.ts'
 import type { Watches } from '../shard/watches.ts'
 import type { Task } from '../task.ts'
 import type { Key } from '../values/cells.ts'
@@ -100,8 +98,8 @@ export type RowOperation = { readonly draft: number } & (
       })
   | (SelectedRows & Placement & Assignment & { readonly kind: 'update' })
   | (SelectedRows & { readonly kind: 'delete' })
-  /** Deletes keys without reading their rows. */
-  | { readonly kind: 'tombstones'; readonly rows: RowBlock }
+  /** Deletes keys without reading their rows. With `sparesVisible`, it deletes only those whose rows have expired. */
+  | { readonly kind: 'tombstones'; readonly rows: RowBlock; readonly sparesVisible?: true }
   /** A schema change has made the statement invalid. */
   | { readonly kind: 'reject'; readonly message: string }
 )
@@ -116,38 +114,26 @@ export type Compared = {
 
 export type ProgramStatement = {
   readonly operations: readonly RowOperation[]
-  /** In a transaction: the digest of the result that the callback has seen, or the row count that the client has predicted. */
-  readonly expected?: string | number | undefined
-  readonly compared?: Compared | undefined
   /**
-   * The watches of a read's preview, set if no stored write has matched them since. The executor then skips the read,
-   * unless the program's own rows affect it.
+   * In a transaction: the digest of the result that the callback has seen, or the row count that the client has
+   * predicted. Null accepts any result, and ignores a rejection.
    */
-  readonly unchanged?: Watches | undefined
+  readonly expected?: string | number | null | undefined
+  readonly compared?: Compared | undefined
 }
 
-/**
- * The statements of one commit, transaction or single call. A transaction `isAborted` if its callback threw. The executor
- * then discards its writes, but still checks its reads, because the error may have come from a stale result.
- */
-export type ProgramMember = { readonly statements: readonly ProgramStatement[]; readonly isAborted: boolean }
-
+/** The statements of one read, preview, single write, commit or transaction. */
 export type Program = {
+  readonly statements: readonly ProgramStatement[]
+  /**
+   * - `read`: the writes are discarded, so no unique constraint and no reference is checked.
+   * - `write`: the constraints and references must hold at the end.
+   */
+  readonly goal: 'read' | 'write'
   /** Set if the program has the shards of the parents and children of the tables that it writes. It then keeps their references. */
   readonly isLinked?: boolean
-  /**
-   * - `read`: returns the results of the statements, and writes nothing. It checks no unique constraint.
-   * - `write`: also returns record batches. The constraints must hold at the end.
-   * - `group`: as `write`, but the constraints must hold after each statement.
-   */
-  readonly goal: 'read' | 'write' | 'group'
-  /**
-   * Which reads the output lists as watches: all, or only those that check constraints. A read with `ifCostly` gets its
-   * watches only if repeating it would cost more than checking them.
-   */
-  readonly watches: 'all' | 'ifCostly' | 'constraints'
-  /** The members run in order. Each sees the writes of the earlier ones, except those that were stale or aborted. */
-  readonly members: readonly ProgramMember[]
+  /** Makes the drafts record what they read (read-set.ts). */
+  readonly isWatching?: boolean
 }
 
 /** What a statement has done in one shard. The receipt of the request keeps it for retries. */
@@ -161,43 +147,25 @@ export type Effect = {
 }
 
 export type Conclusion =
-  /**
-   * The program ran to its end. `effects` has an item for each statement without an `expected` result. `staleMembers`
-   * lists the members that were rolled back because a result differed.
-   */
-  | {
-      readonly kind: 'done'
-      readonly effects: readonly (readonly Effect[])[]
-      readonly staleMembers: readonly number[]
-    }
+  /** The program ran to its end. `effects` has an item for each statement without an `expected` result. */
+  | { readonly kind: 'done'; readonly effects: readonly (readonly Effect[])[] }
+  /** A statement's result differs from the `expected` one. */
+  | { readonly kind: 'stale' }
   | { readonly kind: 'rejected'; readonly rejection: RejectionFields }
   /** A generated key is in use, so the gateway must generate others. */
   | { readonly kind: 'keyTaken' }
 
-/**
- * What a program has read and written in one shard; `ReadSet` explains the reads. `claimed` is set only for a stale
- * transaction.
- */
-export type ShardOutput = {
-  readonly watches: Watches
-  readonly narrowed: Reads | null
-  readonly claimed: Reads | null
-  readonly batches: readonly (RecordBatch | EncodedBatch)[]
-}
+/** The output of a program that stores nothing. If the program `isWatching`, `watches` has an item for each store. */
+export type Execution = { readonly conclusion: Conclusion; readonly watches: readonly Watches[] }
 
-/** The output of a program. `shards` has an item for each store, or is empty for a read that has watched nothing. */
-export type Execution = { readonly conclusion: Conclusion; readonly shards: readonly ShardOutput[] }
-
-/** The stored rows of a shard, without expired ones. Writes may arrive between two calls; the guards of the commit detect them. */
+/** The stored rows of a shard, without expired ones. Writes may arrive between two calls; the shard's check of its sequence detects them. */
 export interface RowStore {
   readonly table: Table
   /** The position of the shard in its table. Related rows of sharded tables are in shards with the same number. */
   readonly number: number
   readonly nowMs: number
-  /**
-   * Whether the reads so far were so costly that a commit should check for conflicting writes instead of repeating them.
-   */
-  readonly isCostly: boolean
+  /** The rows that the reads have examined, if the store is beside its view. */
+  readonly rowsExamined?: number
   /** Returns the rows in the order of `keys`, and skips absent keys. `fields` must include the primary key. */
   get(keys: readonly Key[], fields: readonly number[], needsPartitions: boolean): Task<RowVersion[]>
   /** `compiled` is the filter of the query, if the caller has compiled it. */
@@ -214,7 +182,8 @@ export interface RowStore {
  * check unique constraints, which a preview does not do.
  */
 export function readsRows(operation: RowOperation, { unique }: Table, goal: Program['goal']): boolean {
-  if (operation.kind !== 'put') return operation.kind !== 'tombstones' && operation.kind !== 'reject'
+  if (operation.kind === 'tombstones') return operation.sparesVisible === true
+  if (operation.kind !== 'put') return operation.kind !== 'reject'
   return (
     (goal !== 'read' && unique.length > 0) ||
     operation.onConflict !== 'replace' ||

@@ -1,25 +1,24 @@
 /**
- * A shard must refuse a commit if another write has changed what the commit read, but it cannot run the reads again. A
- * read set therefore describes them in forms that replicas can test against each written row.
+ * Describes what a program has read, in forms that can be tested against a written row without running the reads again. A
+ * client uses the description to choose the earlier writes that a preview needs. A commit queue uses it to defer the writes
+ * that would make a starving transaction stale again.
  *
  * A watch lists hashes of field values, such as the keys that were read. A predicate describes a filter that hashes
- * cannot, such as a range. Either may match too many rows, which costs a retry, but never too few.
+ * cannot, such as a range. Either may match too many rows, but never too few.
  */
 
 import type { Rows } from '../column.ts'
 import { listedKeys } from '../filter/listed-keys.ts'
-import { compileFilter } from '../filter/parse-filter.ts'
 import type { Condition } from '../filter/plan.ts'
 import { toPredicate } from '../filter/to-predicate.ts'
 import { DataType, type Schema } from '../schema.ts'
-import { affectsReads, type Predicate, type Reads } from '../shard/predicates.ts'
-import { hashesOf, matchesAny, type Watch, type Watches } from '../shard/watches.ts'
-import type { RowOperation } from './program.ts'
+import { type Predicate, type Reads } from '../shard/predicates.ts'
+import { hashesOf, type Watch, type Watches } from '../shard/watches.ts'
 
-/** A draft that has read more values than this conflicts with every write to the shard. */
+/** A draft that has read more values than this watches every write to the shard. */
 export const WATCHED_HASHES_MAX = 65_536
-const CLAIMED_HASHES_MAX = 2_048
-/** Bounds the CPU time that replicas spend on each written row. Further filters have only their watches. */
+const HELD_HASHES_MAX = 2_048
+/** Bounds the CPU time that a hold costs for each written row. Further filters have only their watches. */
 const PREDICATE_BYTES_MAX = 8 * 1024
 
 /** The watched hashes of each list of fields, keyed by the field IDs. */
@@ -36,7 +35,7 @@ export class ReadSet {
   readonly #predicates: Predicate[] = []
   #predicateBytes = 0
 
-  /** Whether the reads already conflict with every write to the shard, so that recording more changes nothing. */
+  /** Whether the reads already cover every write to the shard, so that recording more changes nothing. */
   get isAll(): boolean {
     return this.isIncomplete || this.#unbounded.has(this.#exact)
   }
@@ -46,33 +45,23 @@ export class ReadSet {
   }
 
   /**
-   * The reads with their predicates, which rule out some of the conflicts that `watches` reports. Null if they would
-   * rule out none.
+   * The reads that a stale transaction holds for its next attempt. A hold need not be complete, so it omits the keys of a
+   * large result and keeps the filters that found them.
    */
-  get narrowed(): Reads | null {
-    return this.isAll || this.#predicates.length === 0
-      ? null
-      : { watches: listOf(this.#exact), predicates: this.#predicates }
-  }
-
-  /**
-   * The reads that a stale transaction reserves for its next attempt. A claim need not be complete, so it omits the
-   * keys of a large result and keeps the filters that found them.
-   */
-  claimed(keyField: number): Reads {
+  held(keyField: number): Reads {
     const all = listOf(this.#exact)
-    const watches = all.filter(({ hashes }) => hashes.length <= CLAIMED_HASHES_MAX)
+    const watches = all.filter(({ hashes }) => hashes.length <= HELD_HASHES_MAX)
     const hasFilter =
       this.#predicates.length > 0 || watches.some(({ fields }) => fields.join() !== String(keyField))
     if (this.#unbounded.has(this.#exact) || (watches.length < all.length && !hasFilter)) return 'all'
     return { watches, predicates: this.#predicates }
   }
 
-  add({ fields, hashes, isDeletion }: Watch, target: Hashes = this.#exact): void {
+  add({ fields, hashes }: Watch, target: Hashes = this.#exact): void {
     if (hashes.length === 0) return
-    const name = isDeletion ? 'deletion' : fields.length === 1 ? (fields[0] as number) : fields.join()
+    const name = fields.length === 1 ? (fields[0] as number) : fields.join()
     const known = target.get(name)?.hashes ?? new Set()
-    target.set(name, { fields, hashes: known, ...(isDeletion && { isDeletion }) })
+    target.set(name, { fields, hashes: known })
     for (const hash of hashes) if (known.size <= WATCHED_HASHES_MAX) known.add(hash)
     this.isIncomplete ||= known.size > WATCHED_HASHES_MAX
   }
@@ -82,22 +71,6 @@ export class ReadSet {
     const target = this.#addPredicate(condition, schema) ? this.#coarse : this.#exact
     if (required === null) this.#unbounded.add(target)
     for (const watch of required ?? []) this.add(watch, target)
-  }
-
-  /** Adds what a read has watched in its preview. Predicates never come from a client, so they are derived from the filter again. */
-  inherit(watches: Watches, operation: RowOperation, schema: Schema): this {
-    if (watches === 'all') this.isIncomplete = true
-    else for (const watch of watches) this.add(watch)
-    if ('filter' in operation) {
-      const { expression, values } = operation.filter
-      this.addFilter(compileFilter(expression, schema, new Map(values)).condition, schema)
-    }
-    return this
-  }
-
-  /** Whether a write of these rows and tombstones conflicts with the reads. Replicas make the same test. */
-  isAffectedBy(written: readonly Rows[]): boolean {
-    return matchesAny(this.watches, written) && affectsReads(this.narrowed ?? 'all', written)
   }
 
   #addPredicate(condition: Condition, schema: Schema): boolean {
@@ -145,7 +118,7 @@ function requiredValues(condition: Condition, schema: Schema): readonly Rows[] |
   const source = 'source' in condition ? condition.source : null
   if (source?.kind !== 'column' || ('isInside' in condition && !condition.isInside)) return null
   const field = schema.fields.find(({ id }) => id === source.field)
-  // A field with a default cannot be watched. A batch may omit its column, and replicas do not know the value to hash.
+  // A field with a default cannot be watched. A batch may omit its column, and the test of a watch does not know the value to hash.
   if (field?.defaultValue !== null || field.backfill !== undefined) return null
   if (field.type !== DataType.int64 && field.type !== DataType.varChar) return null
   const values = listedKeys(condition)

@@ -2,7 +2,7 @@
  * Keeps the references between the tables of a program (docs/internals/design/collections/references.md).
  *
  * As in SQL with deferred keys, a delete applies `cascade` and `setNull` at once, so that later statements see the result. The
- * checks wait until the member ends, so a commit may write a child before its parent, and the rows of a cycle in any order.
+ * checks wait until the program ends, so a commit may write a child before its parent, and the rows of a cycle in any order.
  */
 
 import assert from 'node:assert/strict'
@@ -42,9 +42,9 @@ type Lost = { readonly parent: Draft; readonly referrer: Referrer; readonly link
 export class ReferenceKeeper {
   readonly #drafts: readonly Draft[]
   /** The writes whose rows must end with a parent. */
-  #children: Written[] = []
+  readonly #children: Written[] = []
   /** The values that must end with a parent or without children. */
-  #lost: Lost[] = []
+  readonly #lost: Lost[] = []
   #actionRows = 0
 
   /** `drafts` must include the shards of every parent and child that a write can reach, with the number of the written shard. */
@@ -67,20 +67,12 @@ export class ReferenceKeeper {
     }
   }
 
-  /** Throws a `Rejection` if the member's writes leave a row without its parent. */
+  /** Throws a `Rejection` if the program's writes leave a row without its parent. */
   *check(): Task<void> {
-    const [children, lost] = [this.#children, this.#lost]
-    this.discard()
-    for (const written of children)
+    for (const written of this.#children)
       for (const rule of written.draft.table.references)
         if (rule.from.some(written.isAssigned)) yield* this.#requireParents(written, rule)
-    for (const one of lost) yield* this.#requireNoOrphans(one)
-  }
-
-  /** Forgets the writes of a member that was rolled back. */
-  discard(): void {
-    this.#children = []
-    this.#lost = []
+    for (const one of this.#lost) yield* this.#requireNoOrphans(one)
   }
 
   /** Finds the values that the rows had before the write, and appends the results of their actions to `next`. */
@@ -171,8 +163,6 @@ export class ReferenceKeeper {
       const found = yield* child.query({ filter: childrenOf(child, referrer.from, lost), fields, limit: 1 })
       const [orphan] = versionsOf(found)
       if (orphan === undefined) continue
-      // The refusal holds only while that child exists.
-      child.reads.add({ fields: [table.key.id], hashes: [orphan.hash(table, [table.key.id]) as number] })
       const values = describe(parent.table, referrer.to, linksOf(table, [orphan], referrer.from)[0] as Link)
       throw violation(
         table,
@@ -213,7 +203,6 @@ function* previousRows({ draft, from, to }: Written, fields: readonly number[]):
     if (previous === undefined) keys.push((own.versions[at] as RowVersion).keyIn(table))
     else if (draft.isVisible(previous)) rows.push(previous)
   }
-  // These reads need no watch, because the shard checks every key that the draft writes.
   return rows.concat(yield* store.get(keys, fields, false))
 }
 

@@ -1,11 +1,7 @@
-/**
- * Finds the parents and children of rows in a draft, and watches what it has found or missed. The insert of a child and the
- * delete of its parent therefore conflict, whichever commits first.
- */
+/** Finds the parents and children of rows in a draft. */
 
 import type { UniqueRule } from '../catalog/collections.ts'
 import { isSameSet, keyFieldsOf, uniqueOfFields } from '../catalog/references.ts'
-import type { Field } from '../schema.ts'
 import { compositeKey, hasCompositeKey } from '../sharding.ts'
 import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
@@ -65,26 +61,12 @@ function* withoutKey(parent: Draft, to: readonly number[], links: readonly Link[
     const written = own.latest.get(row.keyIn(table))
     return written === undefined ? found.has(row.keyIn(table)) : parent.isVisible(written)
   }
-  const hashesOf = (rows: readonly RowVersion[]): number[] =>
-    rows.map((row) => row.hash(table, [key.id]) as number)
-  // An update cannot change a key. A parent that is updated often, such as one with a counter, must not delay its children.
-  parent.reads.add({ fields: [key.id], hashes: hashesOf(stored), isDeletion: true })
-  parent.reads.add({ fields: [key.id], hashes: hashesOf(unwritten.filter((row) => !exists(row))) })
   return links.filter((_, at) => !exists(probes[at] as RowVersion))
 }
 
-/** Builds the filter that selects the children of one batch of links, and makes the draft conflict with a write of a new one. */
-export function childrenOf(child: Draft, from: readonly number[], links: readonly Link[]): RowFilter {
-  const { table, reads } = child
-  const probes = probesOf(from, links)
-  // A record batch may omit a field with a default, and replicas do not know the value to hash.
-  if (from.some((id) => hasDefault(fieldIn(table, id)))) reads.isIncomplete = true
-  else reads.add({ fields: from, hashes: probes.map((row) => row.hash(table, from) as number) })
-  return equalToAny(table, probes, { fields: from })
-}
-
-function hasDefault({ defaultValue, backfill }: Field): boolean {
-  return (defaultValue ?? backfill?.value ?? null) !== null
+/** Builds the filter that selects the children of one batch of links. */
+export function childrenOf({ table }: Draft, from: readonly number[], links: readonly Link[]): RowFilter {
+  return equalToAny(table, probesOf(from, links), { fields: from })
 }
 
 /** Rows that have only these values, for the lookups that take rows. */

@@ -1,6 +1,5 @@
 /**
- * Two concurrent writes can each find a unique value free. A check of a unique constraint therefore both looks up the
- * draft's values and watches them, so that the shard refuses the second write.
+ * Checks unique constraints by looking up the values of a draft's rows, among the stored rows and the draft's own.
  *
  * A row conflicts with no other if it has a null in a constraint's fields, or fails the constraint's `where`.
  */
@@ -20,7 +19,7 @@ import { storedValues } from '../values/stored-values.ts'
 import type { Draft } from './draft.ts'
 import type { RowFilter, RowQuery, RowStore } from './program.ts'
 import { Rejection } from './rejection.ts'
-import { type RowVersion, TOMBSTONE, versionsOf } from './row-version.ts'
+import { type RowVersion, versionsOf } from './row-version.ts'
 import { fieldIn, type Table } from './table.ts'
 import { isCovered, Probe, type Tuple, tupleOf, watchedFields } from './unique-values.ts'
 
@@ -35,18 +34,6 @@ export function* requireUnique(draft: Draft): Task<void> {
   for (const rule of affectedConstraints(draft)) {
     const rows = [...draft.own.latest.values()].filter((row) => draft.isVisible(row))
     requireDistinct(draft.table, (yield* storedRivals(draft, rows, rule)).concat(rows), rule)
-  }
-}
-
-/**
- * As `requireUnique`, but also for the state after each statement. It checks that no value passes from one row to another, and so
- * rejects some valid sequences.
- */
-export function* requireUniqueThroughout(draft: Draft): Task<void> {
-  for (const rule of affectedConstraints(draft)) {
-    const versions = draft.own.versions.filter(({ partition }) => partition !== TOMBSTONE)
-    watch(draft, versions, rule)
-    requireDistinct(draft.table, versions.concat(yield* rowsWithValues(draft.store, versions, rule)), rule)
   }
 }
 
@@ -100,7 +87,8 @@ export function* conflictingRows(
 
 /** The stored and own rows that equal one of `rows` under `rule`. It may add own rows that only have the same hash. */
 export function* rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
-  const own = draft.own.candidates([watchOf(draft.table, rows, rule)]).filter((row) => draft.isVisible(row))
+  const candidates = draft.writeCount === 0 ? [] : draft.own.candidates([watchOf(draft.table, rows, rule)])
+  const own = candidates.filter((row) => draft.isVisible(row))
   return own.concat(yield* storedRivals(draft, rows, rule))
 }
 
@@ -108,7 +96,7 @@ export function* rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: Uniqu
 export function ownRivals(draft: Draft, row: RowVersion, rule: UniqueRule): RowVersion[] {
   const { table } = draft
   const values = watchOf(table, [row], rule)
-  draft.reads.add(values)
+  if (draft.isWatching) draft.reads.add(values)
   return draft.own
     .candidates([values])
     .filter((own) => draft.isVisible(own) && tupleOf(table, own, rule) === tupleOf(table, row, rule))
@@ -123,12 +111,9 @@ function* storedRivals(draft: Draft, rows: readonly RowVersion[], rule: UniqueRu
   return found.filter((row) => !own.latest.has(row.keyIn(table)))
 }
 
-/**
- * Makes the draft conflict with any concurrent write of a row that equals one of `rows` in the rule's fields. Replicas do not
- * know the rule's `where`, so a write of an equal row that fails it costs a retry too.
- */
+/** Adds the values of `rows` in the rule's fields to the reads of a watching draft. A watch ignores the rule's `where`. */
 function watch(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): void {
-  draft.reads.add(watchOf(draft.table, rows, rule))
+  if (draft.isWatching) draft.reads.add(watchOf(draft.table, rows, rule))
 }
 
 function watchOf(table: Table, rows: readonly RowVersion[], rule: UniqueRule): Watch {

@@ -6,7 +6,6 @@
 
 import type { UniqueRule } from '../catalog/collections.ts'
 import { fieldsReadBy } from '../catalog/constraints.ts'
-import { compileFilter } from '../filter/parse-filter.ts'
 import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import { narrow } from '../values/exact-json.ts'
@@ -97,11 +96,6 @@ function* withStoredTimes(
     return `${field.name} >= ${probe.bind(value)} and ${field.name} <= ${probe.bind(narrow(BigInt(value) + 999n))}`
   })
   const filter = everyRow(table, probe.covered(terms), probe.values)
-  // The write must conflict with a concurrent insert anywhere in that millisecond.
-  draft.reads.addFilter(
-    compileFilter(filter.expression, table.schema, new Map(filter.values)).condition,
-    table.schema,
-  )
   const fields = fieldsReadBy(rule).map((id) => fieldIn(table, id))
   const found = (yield* draft.matches(filter, withKeyField(table, fields))).flatMap((block) =>
     versionsOf(block),

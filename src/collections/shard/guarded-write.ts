@@ -3,6 +3,8 @@
  * record batches or none, unless the request was applied before, its keys are reserved, or what
  * the gateway read has changed. Requires cluster version 2.
  *
+ * A commit queue sends only some of the guards. The others are in the logs of earlier releases, which must replay unchanged.
+ *
  * Pure. Every read precedes the first write, because the step runs again when a record was not in memory.
  */
 
@@ -34,6 +36,9 @@ export const SEQUENCE_RESULT_BASE: number = 2 ** 32
 
 /** The record that holds the highest `constraintRevision` that was enforced (write-fence.ts). */
 export const CONSTRAINTS_KEY: ByteString = 'k'
+
+/** The record that holds the `round` of the last write that had one. */
+export const ROUND_KEY: ByteString = 'q'
 
 export type WriteGuards = {
   /** The field id of the primary key. */
@@ -78,6 +83,13 @@ export type WriteGuards = {
   readonly narrowed?: Reads
   /** An accepted write takes this claim, or releases it if it has no reads. */
   readonly claim?: Claim
+
+  // The following guards require `FEATURE_VERSIONS.pipelinedRounds`. With either, the write conflicts unless `unchangedSince`
+  // is exactly the shard's next sequence.
+  /** The ID of this write. The shard stores it if the write has batches. */
+  readonly round?: string
+  /** The write has read the rows of the write with this ID, and conflicts unless that is the one that the shard has stored. */
+  readonly follows?: string
 }
 
 /** `outdated`: the write was planned with an older schema or older constraints, or before a client chose its keys. */
@@ -104,6 +116,7 @@ const Reply = {
   frozen: 'z',
 } as const
 const APPLIED_REPLY_BYTES = 17
+export const CONFLICT_REPLY: ByteString = Reply.conflict
 
 /**
  * `append` stores the record batches and returns their encoded time. A write without batches only validates
@@ -124,8 +137,10 @@ export function guardedWrite(
   const { givenKeys, generatedKeys, requests = [] } = guards
   const receipts = lookUpReceipts(records, requests)
   const given = (givenKeys ?? generatedKeys) === undefined ? null : records.get(GIVEN_KEYS_KEY)
+  const lastRound = guards.follows === undefined ? null : records.get(ROUND_KEY)
   if (stored === undefined || claims === undefined || enforced === undefined) return undefined
-  if (receipt === undefined || receipts === undefined || given === undefined) return undefined
+  if (receipt === undefined || receipts === undefined || given === undefined || lastRound === undefined)
+    return undefined
   if (receipt?.isFenced === true) return Reply.fenced
   if (receipts.some(({ result, isFenced }) => result !== null || isFenced)) return Reply.conflict
   const reservation = stored === null ? null : parseReservation(stored)
@@ -141,6 +156,7 @@ export function guardedWrite(
     if (isAppending && (insertedRows !== '0' || fence.coversDeletes)) return Reply.outdated
     if (watches !== undefined && fence.level === FenceLevel.sealed) return Reply.outdated
   }
+  if (earlier === null && !continuesRounds(guards, head, lastRound)) return Reply.conflict
   const ranges = parseRanges(given)
   if (isAppending && generatedKeys?.some((range) => findOverlap(ranges, range))) return Reply.outdated
   const isHolding = earlier === null && reserve !== undefined && holds !== undefined
@@ -161,6 +177,8 @@ export function guardedWrite(
     const record = JSON.stringify(coverRanges([...ranges, ...givenKeys]))
     if (record !== given) records.write(GIVEN_KEYS_KEY, record, given)
   }
+  if (isAppending && guards.round !== undefined)
+    records.write(ROUND_KEY, guards.round, lastRound ?? undefined)
   if (guards.enforcesRevision && constraintRevision > fence.revision)
     records.write(
       CONSTRAINTS_KEY,
@@ -176,6 +194,19 @@ export function guardedWrite(
   return (
     (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report + note
   )
+}
+
+/**
+ * A pipelined write predicts its sequence from the batches of the write before it. If that write was refused, another writer
+ * may have taken the same sequences, so the sequence alone proves nothing.
+ */
+function continuesRounds(
+  { round, follows, unchangedSince }: WriteGuards,
+  { next }: ShardHead,
+  lastRound: ByteString | null,
+): boolean {
+  if (round === undefined && follows === undefined) return true
+  return unchangedSince === next && (follows === undefined || follows === lastRound)
 }
 
 function resultOf({ returnsSequence, request }: WriteGuards, { next }: ShardHead): number {
@@ -224,10 +255,6 @@ export function isAccepted(reply: ByteString): boolean {
   return reply.startsWith(Reply.applied) || reply.startsWith(Reply.duplicate)
 }
 
-export function bypassedReservation(reply: ByteString): boolean {
-  return reply[APPLIED_REPLY_BYTES] === Reply.reserved
-}
-
 export function isFrozen(reply: ByteString): boolean {
   return reply === Reply.frozen
 }
@@ -246,7 +273,7 @@ export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {
   if (reply === Reply.conflict) return { kind: 'conflict' }
   if (reply === Reply.reserved) return { kind: 'reserved' }
   if (reply === Reply.outdated) return { kind: 'outdated' }
-  const note = reply.slice(APPLIED_REPLY_BYTES + Number(bypassedReservation(reply)))
+  const note = reply.slice(APPLIED_REPLY_BYTES + Number(reply[APPLIED_REPLY_BYTES] === Reply.reserved))
   const kind = reply.startsWith(Reply.applied) ? 'applied' : 'duplicate'
   return { kind, time: readU64(reply, 1), result: Number(readU64(reply, 9)), ...(note !== '' && { note }) }
 }

@@ -13,8 +13,6 @@ import { foldCaseAt } from '../values/case-folding.ts'
 export type Watch = {
   readonly fields: readonly number[]
   readonly hashes: readonly number[]
-  /** It matches only tombstones, and rows that have nothing but a key. Requires `FEATURE_VERSIONS.references`. */
-  readonly isDeletion?: true
 }
 
 /** `'all'` matches every row and tombstone. */
@@ -69,11 +67,10 @@ function hashAt(column: Column, row: number, isFolded = false): number {
 
 export function matchesAny(watches: Watches, written: readonly Rows[]): boolean {
   if (watches === 'all') return written.length > 0
-  return watches.some(({ fields, hashes, isDeletion }) => {
+  return watches.some(({ fields, hashes }) => {
     const watched = new Set(hashes)
     const name = fields.join()
     return written.some((rows) => {
-      if (isDeletion && rows.columns.size > 1) return false
       const known = hashed.get(rows) ?? new Map<string, readonly number[]>()
       if (!known.has(name)) hashed.set(rows, known.set(name, hashesOf(rows, fields)))
       return known.get(name)?.some((hash) => watched.has(hash))

@@ -3,17 +3,16 @@
  * travels as one HOLDFAST.CALL command, with its encoded arguments split into chunks. This module builds that command and
  * interprets its reply (docs/internals/formats/library-calls.md).
  */
-import { Buffer } from 'node:buffer'
-import { isUint8Array } from 'node:util/types'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
-import { decodeByteString, decodeValue, withEncoding } from '../../api/wire/value-codec.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
-import { isRespError, type RespReply } from '../../client/resp-parser.ts'
+import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
+import { RequestError } from '../../collections/request/request-error.ts'
+import { decodeByteString, withEncoding } from '../../collections/values/value-codec.ts'
 import { errorOf } from '../reply-error.ts'
 
 /** The maximum size of one chunk of a call. It equals the lowest allowed value of `proto-max-bulk-len`. */
@@ -53,18 +52,20 @@ export function decodeOutcome(reply: RespReply): Outcome {
   const encoded: unknown = Array.isArray(reply) ? reply[1] : undefined
   const outcome = typeof encoded === 'string' ? decodeByteString(encoded) : null
   if (!Array.isArray(outcome)) throw new Error('the reply to HOLDFAST.CALL is malformed')
-  // A node of release 0.11 wraps an outcome that is deeply nested or has a very long integer: its bytes follow an error.
-  const [, , wrapped] = outcome as unknown[]
-  return (isUint8Array(wrapped) ? decodeValue(Buffer.from(wrapped.buffer)) : outcome) as Outcome
+  return outcome as unknown as Outcome
 }
 
-export const COMMITS: ReadonlySet<string> = new Set(['commit', 'transact', 'transactGroup'])
+/** The Redis error with which a node has answered a call, or the only member of a frame. */
+export function errorReplyIn([verdict, result]: Outcome): RespError | null {
+  const reply =
+    (result as { readonly answers?: readonly (readonly unknown[])[] } | null)?.answers?.[0]?.[1] ?? result
+  return verdict === 'answered' && isRespError(reply) ? reply : null
+}
 
 /** Whether a node refused this attempt of a write, because the date of its request ID is far from the node's own clock. */
-export function isSessionExpired(operation: string, outcome: Outcome): boolean {
-  // A commit reports the refusal as an unknown outcome. For a row write, that error concerns the gateway's own session.
-  if (outcome[0] === 'unknown')
-    return COMMITS.has(operation) && outcome[1].message.includes(': SESSIONEXPIRED ')
+export function isSessionExpired(outcome: Outcome): boolean {
+  // A frame reports the refusal as an unknown outcome (server/collections/queue/send-atomic.ts).
+  if (outcome[0] === 'unknown') return outcome[1].message.includes('refused the request ID: SESSIONEXPIRED ')
   return isRespError(outcome[1]) && outcome[1].text.startsWith('SESSIONEXPIRED the session')
 }
 
@@ -76,6 +77,7 @@ const FAILOVER_HINTS: Readonly<Record<string, string>> = {
 /** Converts the error of a connection or of the failover, because the library rejects only with a `HoldfastError`. */
 export function toHoldfastError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error
+  if (error instanceof RequestError) return new HoldfastError({ code: error.kind, message: error.message })
   if (error instanceof ReplyError) return errorOf({ kind: 'error', text: error.message })
   const code = error instanceof FailoverError ? error.code : 'connectionFailed'
   return new HoldfastError(

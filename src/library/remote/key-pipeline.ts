@@ -31,7 +31,7 @@ import { CHECKS_PER_TIMEOUT, checkIntervalMs, graceMs, type ResolvedPolicy } fro
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId, RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
-import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
+import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
@@ -40,6 +40,7 @@ import {
   decodeOutcome,
   type EncodedCall,
   encodeCall,
+  errorReplyIn,
   isSessionExpired,
   toHoldfastError,
 } from './call-frames.ts'
@@ -54,6 +55,8 @@ export type KeyRequest = {
   readonly retry: 'read' | 'once' | 'unsafe'
   /** Set for a read that is cheap enough to join the ordered session, which then records its reply. */
   readonly isCheap: boolean
+  /** Set for a frame with rows. It passes through a commit queue, so the connection does not order it among other calls. */
+  readonly isQueued?: boolean | undefined
   /** While this returns true, the call outlives its deadline. */
   readonly keepsWaiting?: (() => boolean) | undefined
   /** Drops the call if it has never been sent. */
@@ -230,6 +233,9 @@ export class KeyPipeline {
    */
   #maySend(entry: Entry): boolean {
     if (this.#sent.length >= WINDOW_REQUESTS || this.#sentBytes >= WINDOW_BYTES) return false
+    // The session would refuse whichever call was overtaken. Frames that are in flight together go to different Raft groups.
+    const inFlight = this.#sent.first?.request ?? entry.request
+    if ((inFlight.isQueued === true) !== (entry.request.isQueued === true)) return false
     if (isPlainRead(entry)) {
       if (!this.#shouldRecordRead()) return true
       const { request } = entry
@@ -277,16 +283,16 @@ export class KeyPipeline {
     const isOperation = 'operation' in request.message
     const outcome: Outcome = isOperation && !isRespError(reply) ? decodeOutcome(reply) : ['answered', reply]
     const [kind, result] = outcome
+    const refusal = errorReplyIn(outcome)
     const entry = this.#takeSent()
     if (kind === 'rejected' && result.isFinal) entry.mayHaveExecuted = false
-    if (isSessionExpired(request.name, outcome) && !entry.mayHaveExecuted && !entry.isRedated)
-      this.#redate(entry)
+    if (isSessionExpired(outcome) && !entry.mayHaveExecuted && !entry.isRedated) this.#redate(entry)
     else if (kind === 'rejected' && isLeaseRefusal(result.message))
       this.#fail(entry, classifyNoMemory(entry), new HoldfastError(result))
     else if (kind !== 'answered') this.#fail(entry, kind, new HoldfastError(result))
-    else if (!isRespError(result)) this.#succeed(entry, result)
+    else if (refusal === null) this.#succeed(entry, result)
     else {
-      const { text } = result as RespError
+      const { text } = refusal
       const verdict = classifyReply(entry, text)
       if (text === SESSION_OVERTAKEN.text) this.#rejectOvertaken(entry)
       else if (verdict === 'rejected' && isRecordedRead(entry) && STORAGE_ERROR.test(text))

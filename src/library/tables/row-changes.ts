@@ -4,11 +4,10 @@ import type { Filter, Row, RowKey } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import { isIncrement } from '../../api/increment.ts'
 import type { RowUpdate } from '../../api/operations/row-updates.ts'
-import type { ChangeOptions, ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
+import type { ChangeOptions, RowChange } from '../../api/operations/write-operations.ts'
 import type { Amount } from '../../collections/executor/increments.ts'
 import { setMember } from '../../collections/values/stored-values.ts'
 import { withoutSignal } from '../abortable.ts'
-import type { Transport } from '../transport.ts'
 import type { Declaration } from './declaration.ts'
 import { plainRows, requiredNames, toPlainData } from './row-inputs.ts'
 import { checkSelection, type SelectingMethod } from './strict-conditions.ts'
@@ -247,28 +246,4 @@ function optionsOf(options: unknown): ChangeOptions {
   if (!isPlainObject(options) || !('onConflict' in options || 'returning' in options)) return {}
   checkOptions('a write', options, ['onConflict', 'returning', 'signal', 'by', 'update'])
   return { ...withoutSignal(options) }
-}
-
-/**
- * Sends a write to the node. Only the operation `change` takes increments and options.
- */
-export async function sendChange(
-  transport: Pick<Transport, 'call'>,
-  change: RowChange,
-): Promise<ChangeResult> {
-  const [
-    method,
-    name,
-    rows,
-    required,
-    { changes = {}, increments = [], returning, onConflict, limit, strictFields, by } = {},
-  ] = change
-  if (
-    increments.length > 0 ||
-    [returning, onConflict, limit, strictFields, by].some((option) => option !== undefined)
-  )
-    return transport.call('change', change)
-  if (method === 'Insert' || method === 'Upsert') return transport.call('write', name, method, rows, required)
-  if (method === 'Update') return transport.call('update', name, rows, changes, required)
-  return transport.call('delete', name, rows as Selection)
 }

@@ -13,7 +13,7 @@ import { CallbackRun } from './callback-run.ts'
 
 const OUTSIDE_READ =
   'a read through db inside a transaction callback is not part of the transaction, so a concurrent write could be lost; use tx.table(table) or tx.keys, or read before the transaction'
-const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['write', 'update', 'delete', 'change', 'commit'])
+const WRITE_OPERATIONS: ReadonlySet<string> = new Set(['change', 'commit'])
 /** The reads of rows and keys. A transaction cannot search, so searches are not listed. */
 const READ_OPERATIONS: ReadonlySet<string> = new Set(
   'get query page scan count countBy aggregate openRead revision transaction'.split(' '),

@@ -14,8 +14,9 @@ import { fieldsOf } from '../../api/operations/error-fields.ts'
 import { createExecutor, type Executor } from '../../api/operations/executor.ts'
 import { resolveCommand } from '../../api/operations/key-operations.ts'
 import { createRequestWindow } from '../../api/operations/request-window.ts'
-import { OPERATIONS, type Operations } from '../../api/operations/table.ts'
+import { type NodeOperations, OPERATIONS } from '../../api/operations/table.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
+import { isOrderedFrame } from '../../api/write-arguments.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { Cancellation } from '../../base/cancellation.ts'
 import { Queue } from '../../base/containers/queue.ts'
@@ -84,7 +85,7 @@ const lifecycle = {
   exit: (): Promise<never> => process.exit(),
 }
 
-export type ThreadOperations = Operations & typeof lifecycle
+export type ThreadOperations = NodeOperations & typeof lifecycle
 
 const cancellable = new Map<number, Cancellation>()
 /** The subscriptions, which move to the node that replaces a corrupt one. */
@@ -93,10 +94,10 @@ const subscriptions = new Set<LocalSubscription>()
 const running = new Map<number, string>()
 let isReplacing = false
 
-/** The calls that may start together. Reads need no order, and the key session orders commands and commits. */
+/** The calls that may start together. Reads need no order, and the key session orders commands. */
 const CONCURRENT: ReadonlySet<string> = new Set([
   ...Object.entries(OPERATIONS).flatMap(([name, { retry }]) => (retry === 'read' ? name : [])),
-  ...['command', 'unorderedCommand', 'transaction', 'commit'],
+  ...['command', 'unorderedCommand', 'transaction'],
 ])
 
 /** The messages that have not started, because they must not overtake an earlier call. */
@@ -143,7 +144,7 @@ function receive(request: ToWorker): void {
  */
 function resume(): void {
   for (let next = delayed.first; next !== undefined && !isPaused && !isReplacing; next = delayed.first) {
-    const isConcurrent = CONCURRENT.has(next.operation)
+    const isConcurrent = CONCURRENT.has(next.operation) || isOrderedFrame(next.operation, next.args ?? [])
     if (started === 'alone' || (started === 'concurrent' && !isConcurrent)) {
       isPaused = true
       // A tick that a microtask requests runs once the microtask queue is empty.
@@ -225,13 +226,13 @@ function run(
   if (Object.hasOwn(lifecycle, operation))
     return lifecycle[operation as keyof typeof lifecycle](args[0] as NodeOptions)
   if (isUnordered(operation, args))
-    return unorderedExecutor(operation as keyof Operations, args, callOptions())
+    return unorderedExecutor(operation as keyof NodeOperations, args, callOptions())
   if (operation !== 'wait' && operation !== 'subscribe' && isAbortable !== true)
-    return executor(operation as keyof Operations, args, callOptions(lease, bytes))
+    return executor(operation as keyof NodeOperations, args, callOptions(lease, bytes))
   const signal = new Cancellation()
   cancellable.set(id, signal)
   if (operation !== 'subscribe')
-    return executor(operation as keyof Operations, args, callOptions(lease, bytes, signal)).finally(() =>
+    return executor(operation as keyof NodeOperations, args, callOptions(lease, bytes, signal)).finally(() =>
       cancellable.delete(id),
     )
   const parser = new ReplyParser((reply) => {

@@ -31,6 +31,7 @@ export const RequestKind = {
   filesProbe: 32,
   filesOffer: 33,
   filesPoll: 34,
+  commitFrame: 35,
   discover: 20,
   processes: 21,
   gateway: 40,

@@ -41,7 +41,7 @@ type Statement = {
 const knownShapes = new PlanCache<Pick<TrackedCall, 'operation' | 'filter' | 'order'>>()
 
 export class TrackedCall {
-  /** 0 for a read of a batch, which is neither listed nor cancelled. */
+  /** 0 for a read of a batch or a single write in a frame, which is neither listed nor cancelled. */
   readonly id: number
   readonly caller: Caller
   readonly startedMs: number
@@ -87,15 +87,14 @@ export class TrackedCall {
     this.#isShaped = true
   }
 
-  /** An update may run in the program of another call. */
   onWrite(collection: Collection, shards: readonly number[]): void {
     for (const number of shards) this.#onShard(collection, number)
   }
 
   /** The statement of a preview follows the transaction's earlier rows, so the last one gives the shape. */
-  onProgram(shards: readonly Shard[], { members }: Program): void {
+  onProgram(shards: readonly Shard[], { statements }: Program): void {
     for (const { collection, number } of shards) this.#onShard(collection, number)
-    const last = members[0]?.statements.at(-1)?.operations[0]
+    const last = statements.at(-1)?.operations[0]
     if (last === undefined) return
     if (last.kind === 'query') this.#setShape(last.kind, last.filter, last.orderBy)
     else if (last.kind === 'count' || last.kind === 'aggregate') this.#setShape(last.kind, last.filter)
@@ -107,12 +106,17 @@ export class TrackedCall {
       )
   }
 
+  /** `examined` counts the rows that the views have read in each of the shards. */
+  onExamined(shards: readonly Shard[], examined: readonly number[] = []): void {
+    for (let at = 0; at < examined.length; at++)
+      this.#addExamined((shards[at] as Shard).collection, examined[at] as number)
+  }
+
   onExecuted(
     shards: readonly Shard[],
     { examined, conclusion }: Extract<ViewReply, { kind: 'executed' }>,
   ): void {
-    for (let at = 0; at < shards.length; at++)
-      this.#addExamined((shards[at] as Shard).collection, examined[at] as number)
+    this.onExamined(shards, examined)
     if (!this.isRead || conclusion.kind !== 'done') return
     for (const { result } of conclusion.effects.at(-1) ?? [])
       this.rowsReturned += this.operation === 'count' ? 1 : result

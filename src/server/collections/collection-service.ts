@@ -1,4 +1,4 @@
-/** A node's collection subsystem: the local catalog, the in-memory views, and the shard readers and writers. */
+/** A node's collection subsystem: the local catalog, the in-memory views, the shard readers and the commit queues. */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
@@ -7,6 +7,7 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
 import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import { Latches } from '../../env/latches.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Memory } from '../../env/memory.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
@@ -18,7 +19,6 @@ import type { Routers } from '../routing/routers.ts'
 import { AbandonedIndexes } from './abandoned-indexes.ts'
 import { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
-import { CollectionWriter } from './collection-writer.ts'
 import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
 import { FieldExpiry } from './compaction/field-expiry.ts'
 import type { DiskPressure } from './compaction/shard-compaction.ts'
@@ -28,6 +28,7 @@ import type { IndexCopies } from './index-copies/index-copies.ts'
 import { readPositions } from './mark-copy.ts'
 import { OutboxRelay } from './outbox/outbox-relay.ts'
 import { OutboxSweeper } from './outbox/outbox-sweeper.ts'
+import { CommitQueues } from './queue/commit-queues.ts'
 import { ReadSnapshots } from './read-snapshots.ts'
 import { RebuildTurns } from './rebuild-turns.ts'
 import { RecentReads } from './service/recent-reads.ts'
@@ -72,7 +73,8 @@ export class CollectionService {
   readonly outboxSweeper: OutboxSweeper
   readonly crossSlotCalls: CrossSlotCalls
   readonly recentReads: RecentReads
-  readonly writer: CollectionWriter
+  readonly queues: CommitQueues
+  readonly catalogChanges: Latches = new Latches()
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
   readonly warmth: WarmthProbe
@@ -113,11 +115,6 @@ export class CollectionService {
       ...sources,
       relay: this.outbox,
     })
-    this.writer = new CollectionWriter({
-      clock,
-      random,
-      router: this.router,
-    })
     this.feeds = new ShardFeeds({
       ...sources,
       collections: () => this.catalog.known,
@@ -126,8 +123,9 @@ export class CollectionService {
     this.#storedCounts = this.#createStoredCounts(sources)
     this.#readSnapshots = new ReadSnapshots(this)
     this.reader = this.#createReader(sources)
-    const { router, feeds, catalog, reader, writer } = this
-    this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
+    const { router, feeds, catalog, reader, clusterVersion } = this
+    this.queues = new CommitQueues({ ...sources, router, feeds, catalog, reader, clusterVersion })
+    this.#expiry = new FieldExpiry({ ...sources, feeds, catalog, reader, queues: this.queues })
     this.#merges = new CompactionScheduler({ ...sources, router, feeds, catalog })
     this.#rebuilds = new RebuildTurns({ ...sources, votersOf: (shard) => this.#votersOf(shard) })
     this.warmth = new WarmthProbe({ ...sources, feeds })
@@ -203,6 +201,7 @@ export class CollectionService {
 
   stop(): void {
     this.#catalogRetry?.cancel()
+    this.queues.stop()
     this.reader.stop()
     this.#readSnapshots.stop()
     this.feeds.stop()

@@ -21,6 +21,7 @@ const SIZED: ReadonlySet<ViewRequest['kind']> = new Set([
   'groups',
   'aggregate',
   'program',
+  'round',
   'forwarded',
 ])
 
@@ -34,7 +35,7 @@ export async function readLeased(
   if (!SIZED.has(request.kind)) return ask(request)
   const { result: cost, vectorResult: vectorCost = cost } = lease.costs
   const { resultBytesMax: outerMax = Number.MAX_SAFE_INTEGER } = request
-  const isForExecutor = request.kind === 'program' || request.kind === 'forwarded'
+  const isForExecutor = request.kind === 'program' || request.kind === 'round' || request.kind === 'forwarded'
   let allowedBytes = Math.max(UNLEASED_BYTES_MAX, lease.offer(part) / cost)
   let [usedBytes, vectorBytes] = [0, 0]
   try {
@@ -52,7 +53,8 @@ export async function readLeased(
         for (const column of rows.columns.values())
           if (column.kind === 'vectors') vectorBytes += column.values.length
       }
-      if (reply?.kind === 'executed') usedBytes = Math.max(usedBytes, reply.bytes)
+      if (reply?.kind === 'executed' || reply?.kind === 'written')
+        usedBytes = Math.max(usedBytes, reply.bytes)
       if (reply?.kind === 'aggregates') usedBytes = aggregateBytes(reply.groups)
       if (reply?.kind === 'groups')
         for (const [value] of reply.groups)

@@ -124,7 +124,7 @@ export class ShardReader {
           views.ask(request.shard, { ...request, nowMs }, 0, signal),
         )
       : views.ask('', request, 0, signal))
-    if (reply?.kind === 'executed')
+    if (reply?.kind === 'executed' || reply?.kind === 'written')
       for (const { shard, plan } of reply.slowScans) this.#slowScans.record(collectionNameOf(shard), plan)
     else if (request.kind === 'forwarded' && reply?.plan !== undefined)
       this.#slowScans.record(collectionNameOf(request.shard), reply.plan)

@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot, slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
+import { type GroupId, type ReplicaId, SLOT_COUNT } from '../../base/ids.ts'
 import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
 import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
@@ -65,20 +65,24 @@ export class ShardRouter {
     return this.#world.router()?.leaderTerm(group) ?? null
   }
 
+  /** The leader of the group, as far as this node knows. */
+  leaderOf(group: GroupId): ReplicaId | null {
+    return this.#world.router()?.leaderOf(group)?.leader ?? null
+  }
+
+  /** The group that owns all these shards and key slots. */
+  ownerOf(shards: readonly ByteString[], keySlots: readonly number[]): GroupId | 'several' | null {
+    return this.#ownerOf([...shards.map(slotOfShard), ...keySlots])
+  }
+
   /**
-   * Runs a read step on this node's replica: after a ReadIndex round, or at once if the read is `local`. Resolves to null unless
-   * that replica leads the group and serves the shard. The caller then uses `ask`, which retries and reports errors.
+   * Runs a read step on this node's replica without a ReadIndex round, so the result may be stale. Resolves to null unless that
+   * replica leads the group and serves the shard. The caller then uses `ask`, which retries and reports errors.
    */
-  readAsLeader(
-    group: GroupId,
-    shard: ByteString,
-    args: readonly ByteString[],
-    consistency: 'linearizable' | 'local',
-  ): Promise<ByteString | null> {
-    const router = this.#world.router()
-    if (router === null) return Promise.resolve(null)
+  readAsLeader(shard: ByteString, args: readonly ByteString[]): Promise<ByteString | null> {
+    const [router, group] = [this.#world.router(), this.groupOf(shard)]
+    if (router === null || group === null || this.leaderTerm(group) === null) return Promise.resolve(null)
     const command: KvCommand = { kind: 'shard', shard, args, session: null }
-    const mayBeStale = consistency === 'local'
     return new Promise((resolve) => {
       router.submit(
         {
@@ -87,7 +91,7 @@ export class ShardRouter {
           command,
           bytes: OVERHEAD_BYTES,
           lane: null,
-          mayBeStale,
+          mayBeStale: true,
           needsLocalLeader: true,
         },
         { reply: (reply) => resolve(typeof reply === 'string' ? reply : null), fail: () => resolve(null) },

@@ -16,7 +16,7 @@ import {
 } from '../../collections/shard/request-receipts.ts'
 import { SESSION_REPLY_KEYS, shardPrefix } from '../../kv/record-keys.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { mayHaveReturnedRows } from '../collections/commits/notes.ts'
+import { mayHaveReturnedRows } from '../collections/queue/notes.ts'
 import type { ShardRouter } from '../collections/shard-router.ts'
 
 const PAGE = { limit: 1_024, bytesMax: 1024 * 1024 }

@@ -18,16 +18,15 @@ import { type Execution, type RowOperation, soleEffect } from '../../../collecti
 import { skipsRows } from '../../../collections/executor/skip-rows.ts'
 import { tableOf } from '../../../collections/executor/table.ts'
 import { bucketOf, shardKeyOf } from '../../../collections/sharding.ts'
+import { EncodedValue, encodeIfPlain } from '../../../collections/values/value-codec.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
 import type { StatementShape } from '../../../server/activity/query-shape.ts'
 import { type Call, readSignal } from '../../../server/collections/service/call.ts'
 import { takesSample } from '../../../server/collections/service/query-rows.ts'
-import { programOf } from '../../../server/collections/statements/row-plan.ts'
 import { runStatements, withDecodedRows } from '../../../server/collections/statements/run-statements.ts'
 import { ShardAttempt } from '../../../server/collections/statements/shard-attempt.ts'
 import type { ForwardedRequest, ViewReply } from '../../../server/collections/view-messages.ts'
 import type { Filter } from '../../value-types.ts'
-import { EncodedValue, encodeIfPlain } from '../../wire/value-codec.ts'
 import { expectedValues } from '../row-keys.ts'
 import { planForwarded, planRead, type Read } from './plan-read.ts'
 
@@ -56,7 +55,7 @@ const ROW_READ: ReadKind<Read> = {
     const planned = planForwarded(request, collection) ?? assert.fail('the view has planned an invalid read')
     tracked?.onProgram([], planned.program)
     tracked?.onExecuted([{ collection, number: request.number }], reply)
-    return planned.resultOf(withDecodedRows(reply), request.sequence)
+    return planned.resultOf(withDecodedRows(reply))
   },
   runOnGateway,
 }
@@ -106,7 +105,6 @@ export async function forwardRead<
     shard,
     number,
     clusterVersion,
-    sequence: 0,
     nowMs: 0,
     clockOffsetMs: 0,
     resultBytesMax: Number.MAX_SAFE_INTEGER as number,
@@ -114,7 +112,6 @@ export async function forwardRead<
   tracked?.onForwarded(collection, number, () => kind.shapeOf(collection, read, request))
   const sequence =
     feed.currentSequence ?? (await (earlySequences.of(table.id, number) ?? reader.nextSequence(shard)))
-  request.sequence = sequence
   request.nowMs = call.clock.wallMs()
   request.clockOffsetMs = clockOffsetOf(call.clock)
   const reply = await reader.run(request, [{ shard, table, sequence }], readSignal(call))
@@ -138,7 +135,7 @@ async function runOnGateway(call: Call, collection: Collection, read: Read): Pro
     const execution = await (isPreview || skipsRows(planned.operations)
       ? runStatements(attempts, planned.program)
       : runInParallel(attempts, planned.operations))
-    return planned.resultOf(execution, attempts[0]?.sequence ?? null)
+    return planned.resultOf(execution)
   } finally {
     call.earlySequences.discard()
   }
@@ -151,14 +148,14 @@ async function runInParallel(
 ): Promise<Execution> {
   const executions = await Promise.all(
     operations.map((operation) =>
-      runStatements(
-        [attempts[operation.draft] as ShardAttempt],
-        programOf('read', 'constraints', [{ operations: [{ ...operation, draft: 0 }] }]),
-      ),
+      runStatements([attempts[operation.draft] as ShardAttempt], {
+        goal: 'read',
+        statements: [{ operations: [{ ...operation, draft: 0 }] }],
+      }),
     ),
   )
   const effects = [executions.map(({ conclusion }) => soleEffect(conclusion))]
-  return { conclusion: { kind: 'done', effects, staleMembers: [] }, shards: [] }
+  return { conclusion: { kind: 'done', effects }, watches: [] }
 }
 
 /**

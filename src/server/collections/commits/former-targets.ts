@@ -16,7 +16,6 @@ import { HAS_RECEIPT, ShardStep } from '../../../collections/shard/execute-shard
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { type Call, databaseOf, type OfCollection } from '../service/call.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
-import { requestIdOf } from './request-tags.ts'
 
 /**
  * The result of a fence. If a former target has already applied the request, `applied` has that collection and the note
@@ -31,7 +30,7 @@ export type Fenced = {
  * older catalog. The write must then carry the catalog's version. `receiptIn` returns the receipt's ID, or undefined
  * for a collection in which no attempt can apply.
  *
- * Returns null if no fence is needed, because the name has not moved recently or the call has no request ID.
+ * Returns null if no fence is needed, because the name has not moved recently.
  */
 export async function fenceFormerTargets(
   call: Call,
@@ -41,7 +40,7 @@ export async function fenceFormerTargets(
 ): Promise<Fenced | null> {
   const [database, name] = [databaseOf(call, target), target.collection_name]
   const recent = formerTargets(call, catalog, target)
-  if (recent.length === 0 || requestIdOf(call) === '') return null
+  if (recent.length === 0) return null
   const current = collectionNamed(catalog, database, name)
 
   const formers = recent

@@ -1,6 +1,6 @@
 /**
  * Names and grants can change while a commit is prepared. This module therefore authorizes, resolves and plans all row
- * statements of a commit or transaction against one version of the catalog.
+ * statements of a frame against one version of the catalog.
  */
 
 import assert from 'node:assert/strict'
@@ -11,18 +11,10 @@ import {
 } from '../../../collections/catalog/collections.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
-import { readCatalogForWrite } from '../statements/leader-reads.ts'
 import { planStatement } from '../statements/replanning.ts'
 import type { Planner, ResultShape, RowPlan } from '../statements/row-plan.ts'
 import type { Route } from '../statements/shard-routing.ts'
 import { type Fenced, fenceCollections, fenceFormerTargets, formerTargets } from './former-targets.ts'
-
-/** What the callback of a transaction has seen of a statement. */
-export type Expectation =
-  /** The client has predicted the row count of a staged write. */
-  | { readonly kind: 'count'; readonly count: number }
-  /** The digest of the statement's preview. `guard` is the `ReadGuard` of a read, as the client has sent it. */
-  | { readonly kind: 'digest'; readonly digest: string; readonly guard: unknown }
 
 export type RowRequest = OfCollection &
   ResultShape & {
@@ -35,8 +27,9 @@ export type RowRequest = OfCollection &
      * authorized.
      */
     readonly planner?: Planner | undefined
-    readonly expectation?: Expectation | undefined
-    /** The position of its transaction in a group. */
+    /** In a transaction: the digest of the statement's preview, or the row count that the client has predicted. */
+    readonly expected?: string | number | undefined
+    /** The position of its member in the frame. */
     readonly member?: number | undefined
   }
 
@@ -58,7 +51,6 @@ const NO_ROWS: RowPlan = {
   shards: [],
   shardValues: [],
   content: () => ({ parameters: [], rows: null }),
-  footprint: null,
   operationIn: () => assert.fail('a statement without rows has no shard'),
   summarize: () => ({ count: 0, rows: null }),
 }
@@ -74,7 +66,7 @@ export async function resolveStatements(
 ): Promise<Resolved | null> {
   if (requests.length === 0) return { statements: [], catalogVersion: 0, applied: undefined }
   const { distinct, positions } = distinctPrivileges(requests)
-  await readCatalogForWrite(outer, distinct)
+  await outer.catalog.read()
   const grant: Action<RowRequest, Granted> = async (call, request) => ({
     request,
     call,

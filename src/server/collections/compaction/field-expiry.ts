@@ -1,36 +1,36 @@
 /**
- * Deletes the rows whose `ttl_field` has passed, on the leader of each loaded shard. The delete is a guarded write, so it
- * skips a row that an upsert renewed after it was read.
+ * Deletes the rows whose `ttl_field` has passed, on the leader of each loaded shard. The delete passes through the commit
+ * queue, and spares a row that an upsert has renewed since it was read.
  *
  * Failure model: a failed delete is retried at the next poll. Reads omit expired rows in the meantime.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import { collectionWithId } from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import { MEMORY_COSTS, type MemoryLeases } from '../../../base/memory-lease.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import { expiryFieldOf } from '../../../collections/catalog/row-life.ts'
 import type { Rows } from '../../../collections/column.ts'
-import { deletionsOf } from '../../../collections/record-batch.ts'
-import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
+import type { Field } from '../../../collections/schema.ts'
 import { parseShardId } from '../../../collections/shard/shard-records.ts'
+import { blockBytes, toBlock } from '../../../collections/values/row-block.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
-import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeed } from '../feeds/shard-feed.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
+import type { CommitQueues } from '../queue/commit-queues.ts'
+import { type Frame, planRevisionOf } from '../queue/frame.ts'
 import type { ShardReader } from '../shard-reader.ts'
+import { readContextOf } from '../statements/shard-attempt.ts'
 import type { RowChoice } from '../view-messages.ts'
-import type { ShardWrite } from '../write-batcher.ts'
 import { ShardSchedule } from './shard-schedule.ts'
 
 const POLL_MS = 2_000
 /** A shard in which no row expires within one of these times is not visited for that long, unless it changes. */
 const HORIZONS_MS = [3_600_000, 60_000, 0]
 export const EXPIRY_BATCH_ROWS = 16_384
-const REACH_MS = 1_000
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
 
 export type FieldExpirySources = {
@@ -40,7 +40,8 @@ export type FieldExpirySources = {
   readonly feeds: ShardFeeds
   readonly views: CollectionViews
   readonly reader: ShardReader
-  readonly writer: CollectionWriter
+  readonly queues: Pick<CommitQueues, 'submit'>
+  readonly workingMemory: MemoryLeases
 }
 
 export class FieldExpiry {
@@ -79,7 +80,7 @@ export class FieldExpiry {
   }
 
   async #expire(feed: ShardFeed, field: Field): Promise<void> {
-    const { clock, catalog, reader, writer } = this.#sources
+    const { clock, catalog } = this.#sources
     const { collection: id } = parseShardId(feed.shard)
     const nowMs = clock.wallMs()
     for (const horizonMs of HORIZONS_MS) {
@@ -93,23 +94,48 @@ export class FieldExpiry {
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return
     if ((collection.stagingId ?? collection.temporary) !== undefined) return
-    const { revision } = constraintsOf(collection)
-    const keyField = primaryKeyOf(collection.schema).id
-    let count = 0
-    const plan = async (): Promise<ShardWrite> => {
-      const unchangedSince = await reader.nextSequence(feed.shard)
-      const isCurrent = await feed.reached(unchangedSince, REACH_MS)
-      const rows = isCurrent ? await this.#expiredKeys(feed, field, nowMs, EXPIRY_BATCH_ROWS) : NO_ROWS
-      count = rows.count
-      return {
-        shard: feed.shard,
-        batches: deletionsOf(rows),
-        guards: { keyField, unchangedSince, ...(revision > 0 && { constraintRevision: revision }) },
-      }
+    for (let isMore = true; isMore; ) {
+      const keys = await this.#expiredKeys(feed, field, nowMs, EXPIRY_BATCH_ROWS)
+      isMore = keys.count > 0 && (await this.#delete(collection, feed.shard, keys)) === EXPIRY_BATCH_ROWS
     }
-    for (let isMore = true; isMore; isMore = count === EXPIRY_BATCH_ROWS) {
-      const write = await plan()
-      if (count > 0) await writer.apply([write], () => {}, plan)
+  }
+
+  /** Resolves with the number of deleted rows. A frame that was not applied is left to the next poll. */
+  async #delete(collection: Collection, shard: ByteString, keys: Rows): Promise<number> {
+    const { catalog, queues, workingMemory } = this.#sources
+    const rows = toBlock(keys)
+    const revision = planRevisionOf(collection)
+    const frame: Frame = {
+      kind: 'write',
+      catalogVersion: catalog.known.version,
+      shards: [
+        {
+          shard,
+          revision,
+          reads: 'rows',
+          isParent: false,
+          mayHold: false,
+          givenKeys: [],
+          generatedKeys: [],
+          receipts: [],
+        },
+      ],
+      members: [
+        {
+          goal: 'write',
+          statements: [{ operations: [{ kind: 'tombstones', draft: 0, rows, sparesVisible: true }] }],
+        },
+      ],
+      keys: null,
+      bytes: blockBytes(rows),
+    }
+    const lease = workingMemory.open(MEMORY_COSTS.peer)
+    try {
+      const reply = await queues.submit(frame, readContextOf(this.#sources, lease), { mayHaveApplied: false })
+      const [outcome] = reply.kind === 'applied' ? reply.outcomes : []
+      return outcome?.kind === 'done' ? (outcome.effects[0]?.[0]?.result ?? 0) : 0
+    } finally {
+      lease.release()
     }
   }
 

@@ -32,7 +32,6 @@ import {
   u64Bytes,
 } from '../../../collections/shard/shard-records.ts'
 import { PINS_KEY, pinnedBelow } from '../../../collections/shard/snapshot-steps.ts'
-import { rowsWrittenBetween } from '../../../collections/shard/written-keys.ts'
 import { clockOffsetOf, type Timer } from '../../../env/clock.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group/group-factory.ts'
@@ -254,10 +253,9 @@ export class ShardFeed {
     return this.#isLoaded && this.#next >= next
   }
 
-  /** The rows and tombstones of the batches in [from, to), if this replica has those records in memory. */
-  rowsWrittenBetween(from: number, to: number): ReturnType<typeof rowsWrittenBetween> {
-    if (from > to || !this.hasReached(to)) return undefined
-    return rowsWrittenBetween({ get: (key) => this.group.store.get(this.#prefix + key) }, from, to)
+  /** The sequence of the first batch that the view lacks. Null until it is loaded. */
+  get nextSequence(): number | null {
+    return this.#isLoaded ? this.#next : null
   }
 
   /** Resolves to true once every batch below `next` is in memory, or to false on timeout. */

@@ -3,11 +3,15 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
 import { hybridTime } from '../../../collections/hybrid-time.ts'
+import { encodeRecordBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { checkPartitionName } from '../../../collections/request/schema-rules.ts'
 import { fieldNamed } from '../../../collections/schema.ts'
+import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
+import { ofAllShards } from '../commits/split-write.ts'
 import { type Call, describedCollection, nameOf, type OfCollection, partitionOf } from '../service/call.ts'
 import { refuseOwnPartitions } from '../service/read-rows.ts'
 import { change, type Method, OK } from './method.ts'
@@ -43,14 +47,21 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
   // still has it.
   const left = collectionWithId(after, collection.id)?.partitions ?? []
   if (partition === undefined || left.some(({ id }) => id === partition.id)) return OK
-  await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
-    if (!(error instanceof StorageError)) throw error
-    // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
-    throw new RequestError(
-      'internal',
-      `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they are deleted with the collection`,
-    )
-  })
+  const step = [
+    ShardStep.write,
+    '0',
+    encodeRecordBatch({ kind: 'droppedPartition', partition: partition.id }),
+  ]
+  await ofAllShards(tableOf(collection).shards.map((shard) => call.router.ask(shard, step, true))).catch(
+    (error: unknown) => {
+      if (!(error instanceof StorageError)) throw error
+      // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
+      throw new RequestError(
+        'internal',
+        `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they are deleted with the collection`,
+      )
+    },
+  )
   return OK
 }
 

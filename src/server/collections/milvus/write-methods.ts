@@ -17,13 +17,16 @@ import { encodeIds } from '../../../milvus/ids.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
 import { decodeRows } from '../../../milvus/rows-decoder.ts'
 import { NEW_KEYS_HEADER } from '../../../milvus/sharded-tables.ts'
+import { planAgain } from '../commits/plan-again.ts'
+import { ofAllShards } from '../commits/split-write.ts'
 import { writeOnce } from '../commits/write-once.ts'
+import { sendAtomic } from '../queue/send-atomic.ts'
+import { type ShardWrite, stepOf, writeDirectly } from '../queue/shard-steps.ts'
 import { type Call, describedCollection, newestVersion, type OfCollection } from '../service/call.ts'
 import { deleteRows } from '../statements/delete-rows.ts'
 import type { Planner } from '../statements/row-plan.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
 import { insertRows, type RowSource, upsertRows } from '../statements/write-rows.ts'
-import type { ShardWrite } from '../write-batcher.ts'
 import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
 import { type Method, OK, schemaTimestamp } from './method.ts'
 
@@ -95,14 +98,25 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
     return {
       shard: shardId({ collection: table.id, number }),
       batches: table.partitions.map(({ id }) => ({ kind: 'droppedPartition', partition: id })),
-      guards: { keyField: primaryKeyOf(table.schema).id, constraintRevision: constraintsOf(table).revision },
+      guards: {
+        keyField: primaryKeyOf(table.schema).id,
+        constraintRevision: constraintsOf(table).revision,
+        ignoresReservation: true,
+      },
     }
   }
-  await call.writer.apply(
-    shardNumbers(collection).map(writeTo),
-    () => {},
-    (number) => call.catalog.read().then(() => writeTo(number)),
-  )
+  const truncate = (number: number): Promise<true> =>
+    planAgain(call, async (_, isRetry) => {
+      if (isRetry) await call.catalog.read()
+      return (await writeDirectly(call.router, writeTo(number))).kind !== 'outdated' || null
+    })
+  // The shards of one Raft group are emptied in one log entry.
+  const shards = shardNumbers(collection).map((number) => stepOf(writeTo(number)))
+  const together =
+    shards.length > 1
+      ? await sendAtomic(call.router, { slots: [], checks: [], commands: [], shards, tag: null })
+      : null
+  if (together?.kind !== 'committed') await ofAllShards(shardNumbers(collection).map(truncate))
   // A rebuild that began meanwhile may have copied the rows first.
   const catalog = await call.catalog.read().catch((cause: unknown) => {
     throw storageError('outcomeUnknown', { cause })

@@ -19,7 +19,7 @@ import {
 } from '../../../kv/outbox/outbox-command.ts'
 import type { ErrorReply, Reply } from '../../../kv/reply.ts'
 import { slotOf } from '../../../kv/slot.ts'
-import type { Commit } from '../commit-router.ts'
+import type { KeyCommand } from '../queue/frame.ts'
 import type { Call } from '../service/call.ts'
 import { bytesOfCommand } from '../shard-router.ts'
 import type { OutboxRelay } from './outbox-relay.ts'
@@ -32,9 +32,8 @@ const JOB_BYTES_MAX = 8 * 1024 * 1024
 /** The commit is acknowledged after this time even if the queue's group has not answered. */
 const DELIVERY_WAIT_MS = 2_000
 
-type Command = Commit['commands'][number]
 /** A command that goes through the outbox. `position` is its index in the request. */
-export type Deferred = { readonly command: Command; readonly position: number; readonly bucket: number }
+export type Deferred = { readonly command: KeyCommand; readonly position: number; readonly bucket: number }
 export type CheckedJob = Deferred & Lane & { readonly checkedAt: number; readonly error: ErrorReply | null }
 
 /**
@@ -98,7 +97,7 @@ export function outboxPartOf(jobs: readonly CheckedJob[], keepsReplies: boolean)
  */
 export async function deliverJobs(
   { outbox, lease, clock, logger }: Call,
-  commands: Commit['commands'],
+  commands: readonly KeyCommand[],
   appended: readonly Appended[],
   keepsReplies: boolean,
 ): Promise<ReadonlyMap<number, Reply>> {
@@ -135,10 +134,10 @@ export async function deliverJobs(
   return replies
 }
 
-function queueSlotOf({ args }: Command): number {
+function queueSlotOf({ args }: KeyCommand): number {
   return slotOf(args[1] ?? '')
 }
 
-function jobCommandOf({ args, database = 0 }: Command): JobCommand {
+function jobCommandOf({ args, database }: KeyCommand): JobCommand {
   return { database, args }
 }

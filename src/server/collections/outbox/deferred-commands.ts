@@ -8,9 +8,12 @@ import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
 import { bucketOf } from '../../../collections/sharding.ts'
 import { hasCrossRouteDependency } from '../../../kv/outbox/command-dependencies.ts'
 import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
-import { type CommitOutcome, sendCommit } from '../commit-router.ts'
-import type { CommitRequest, MemberAccess } from '../commits/commit-request.ts'
+import { slotOf } from '../../../kv/slot.ts'
+import type { CommitRequest, MemberRequest } from '../commits/commit-request.ts'
 import { formerTargets } from '../commits/former-targets.ts'
+import type { PlannedStatement } from '../commits/resolve-statements.ts'
+import type { KeyCommand } from '../queue/frame.ts'
+import { type AtomicResult, sendAtomic } from '../queue/send-atomic.ts'
 import type { Call } from '../service/call.ts'
 import type { Deferred } from './commit-jobs.ts'
 
@@ -18,13 +21,17 @@ import type { Deferred } from './commit-jobs.ts'
  * Returns the commands that go through the outbox, each with its tenant's bucket. A member that names no tenant writes
  * no sharded row, so its commands go directly to their queues.
  */
-export function deferredCommands(members: readonly MemberAccess[]): readonly Deferred[] {
+export function deferredCommands(
+  members: readonly MemberRequest[],
+  statements: readonly (readonly PlannedStatement[])[],
+  all: readonly KeyCommand[],
+): readonly Deferred[] {
   let end = 0
-  return members.flatMap(({ accesses, commands }) => {
+  return members.flatMap(({ commands: { length } }, member) => {
     const first = end
-    end += commands.length
-    if (commands.length === 0 || !commands.every(isJobCommand)) return []
-    const [tenant] = accesses.flatMap(
+    const commands = all.slice(first, (end += length))
+    if (length === 0 || !commands.every(isJobCommand)) return []
+    const [tenant] = (statements[member] ?? []).flatMap(
       ({ collection, shardValues }) => (isBucketed(collection.id) && shardValues?.slice(0, 1)) || [],
     )
     if (tenant === undefined) return []
@@ -34,11 +41,11 @@ export function deferredCommands(members: readonly MemberAccess[]): readonly Def
 }
 
 /**
- * Whether the outbox would reorder commands of a group that depend on their order. A group runs its direct commands
- * first, and then the messages of one bucket after another. Transactions have no call order to break.
+ * Whether the outbox would reorder commands of a frame that depend on their order. A frame runs its direct commands
+ * first, and then the messages of one bucket after another.
  */
-export function breaksCallOrder({ commands, mode }: CommitRequest, deferred: readonly Deferred[]): boolean {
-  if (mode.kind !== 'commitGroup' || deferred.length === 0) return false
+export function breaksCallOrder(commands: readonly KeyCommand[], deferred: readonly Deferred[]): boolean {
+  if (deferred.length === 0) return false
   const buckets = new Map(deferred.map(({ position, bucket }) => [position, bucket]))
   return hasCrossRouteDependency(commands.map(({ args }, at) => ({ args, route: buckets.get(at) ?? 0 })))
 }
@@ -49,18 +56,18 @@ export function breaksCallOrder({ commands, mode }: CommitRequest, deferred: rea
  */
 export async function fenceDirectAttempts(
   call: Call,
-  { rows, commands, tag, position }: CommitRequest,
-): Promise<CommitOutcome | null> {
-  const formers = tag === null ? [] : rows.flatMap((row) => formerTargets(call, call.catalog.known, row))
+  { members, tag }: CommitRequest,
+  { args: [, queue = ''] }: KeyCommand,
+): Promise<AtomicResult | null> {
+  const rows = tag === null ? [] : members.flatMap((member) => member.rows)
+  const formers = rows.flatMap((row) => formerTargets(call, call.catalog.known, row))
   if (formers.every(({ collection }) => isBucketed(collection))) return null
-  const fence = {
+  const outcome = await sendAtomic(call.router, {
+    slots: [slotOf(queue)],
     checks: [],
     shards: [],
-    commands: commands.slice(0, 1),
-    omits: 'keys',
+    commands: [],
     tag,
-    position,
-  } as const
-  const outcome = await sendCommit(call.router, fence)
+  })
   return outcome.kind === 'split' ? null : outcome
 }

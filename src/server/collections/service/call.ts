@@ -1,9 +1,7 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
-import type { ByteString } from '../../../base/bytes.ts'
 import type { CancelSignal } from '../../../base/cancellation.ts'
-import type { GroupId } from '../../../base/ids.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import {
   type Collection,
@@ -18,6 +16,7 @@ import {
 import { databaseNotFound, partitionNotFound, tableNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import type { Clock } from '../../../env/clock.ts'
+import type { Latches } from '../../../env/latches.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { Random } from '../../../env/random.ts'
 import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
@@ -25,9 +24,9 @@ import type { TrackedCall } from '../../activity/tracked-call.ts'
 import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { CollectionViews } from '../collection-views.ts'
-import type { CollectionWriter } from '../collection-writer.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { OutboxRelay } from '../outbox/outbox-relay.ts'
+import type { CommitQueues } from '../queue/commit-queues.ts'
 import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { SnapshotApi } from '../snapshots/snapshot-api.ts'
@@ -39,7 +38,9 @@ export type CollectionParts = {
   readonly random: Random
   readonly logger: Logger
   readonly catalog: CollectionCatalog
-  readonly writer: CollectionWriter
+  readonly queues: CommitQueues
+  /** Orders the catalog changes that writes make, by collection. */
+  readonly catalogChanges: Latches
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
   readonly recentReads: RecentReads
   readonly router: ShardRouter
@@ -78,9 +79,6 @@ export type PortContext = {
     | undefined
 }
 
-/** A round that began while this node led the group in `term`. `reply` resolves to null if the round fails. */
-type LeaderRound = { readonly term: number; readonly reply: Promise<ByteString | null> }
-
 export type Call = Omit<CollectionParts, 'catalog'> &
   PortContext & {
     /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (authorize.ts). */
@@ -93,8 +91,7 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
-    /** The ReadIndex rounds that a write has started in the groups that this node leads (leader-reads.ts). */
-    readonly leaderRounds: Map<GroupId, LeaderRound>
+    readonly startedMs: number
     /** Restricts the reads of a scan to one bucket. */
     readonly shards?: readonly number[]
     /** Set for a page of a scan without a filter: the stored key that it follows, or null for the first page. */

@@ -28,16 +28,14 @@ import { hashesOf } from '../../../collections/shard/watches.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
 import type { Key } from '../../../collections/values/cells.ts'
 import { keysInBlock, toBlock } from '../../../collections/values/row-block.ts'
-import { sleep } from '../../../env/clock.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
+import { writeDirectly } from '../queue/shard-steps.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
 import { type Call } from './call.ts'
 import { requireLoaded } from './read-rows.ts'
 
-/** The time for commits that were planned without a new constraint to reach the log, before the shard refuses them. */
-const FENCE_DELAY_MS = 500
 const PAGE_ROWS = 1_024
 /** A bitmap of 4 MiB. Among a million distinct values, about 1.5% find their bit set. */
 const SEEN_BITS = 2 ** 25
@@ -148,11 +146,13 @@ export async function fenceWriters(call: Call, collection: Collection): Promise<
     enforcesRevision: referrersOf(collection).length > 0 ? 'withDeletes' : true,
   } as const
   await Promise.all(
-    shardNumbers(collection).map(async (number) => {
-      const shard = shardId({ collection: collection.id, number })
-      if ((await call.reader.nextSequence(shard)) > 1) await sleep(call.clock, FENCE_DELAY_MS)
-      await call.writer.apply([{ shard, batches: [], guards }], () => {})
-    }),
+    shardNumbers(collection).map((number) =>
+      writeDirectly(call.router, {
+        shard: shardId({ collection: collection.id, number }),
+        batches: [],
+        guards,
+      }),
+    ),
   )
 }
 

@@ -92,7 +92,7 @@ export function bindReferences(call: Call, child: Collection): Promise<void> | n
   const bindings = (): AddReference[] => bindingsOf(call.catalog.known, newestVersion(call, child))
   if (referencesFrom(child).length === 0 || bindings().length === 0) return null
   // Concurrent writes take turns, so that only the first one proposes the change.
-  return call.writer.catalogChanges.run([String(child.id)], async () => {
+  return call.catalogChanges.run([String(child.id)], async () => {
     for (const change of bindings()) {
       await loadRestored(call, [{ db_name: child.database, collection_name: change.table }])
       // If the catalog loses the binding, the fence shows that the rows may have values in `from`.

@@ -16,13 +16,12 @@ import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
 import { ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { shardId } from '../../../collections/shard/shard-records.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
+import { planAgain } from '../commits/plan-again.ts'
 import { EXPIRY_BATCH_ROWS, expiredChoice } from '../compaction/field-expiry.ts'
-import type { RetryGuards } from '../conflict-loop.ts'
-import { isFinal } from '../shard-writer.ts'
+import { type ShardWrite, writeDirectly } from '../queue/shard-steps.ts'
 import { GatewayStore } from '../statements/gateway-store.ts'
 import { attemptOn, type ShardAttempt } from '../statements/shard-attempt.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
-import type { ShardWrite } from '../write-batcher.ts'
 import { type Call, newestVersion } from './call.ts'
 
 /** Each lookup in a released shard reads all its records, so it returns more rows. */
@@ -84,39 +83,36 @@ async function deleteExpired(
 ): Promise<ShardAttempt | null> {
   const nowMs = call.clock.wallMs()
   for (;;) {
-    const batch = await call.writer.conflicts.run<{ attempt: ShardAttempt; rows: Rows } | null>(
-      async (guards) => {
-        const attempt = attemptOn(call, collection, number)
+    const { attempt, rows } = await planAgain<{ attempt: ShardAttempt | null; rows: number }>(
+      call,
+      async () => {
+        const next = attemptOn(call, collection, number)
         // Read the catalog after the sequence, so every row below the sequence was subject to the rule.
-        await attempt.begin()
+        await next.begin()
         await call.catalog.read()
         const current = newestVersion(call, collection)
         if (expiryFieldOf(current)?.id !== field.id || current.stagingId !== undefined)
-          return { result: null }
-        const rows = await expiredRows(attempt, field, nowMs)
-        const outcome = rows.count === 0 ? null : await call.writer.propose(deletionOf(attempt, rows, guards))
-        return outcome === null || isFinal(outcome)
-          ? { result: { attempt, rows } }
-          : { refusal: outcome.kind, shard: attempt.shard }
+          return { attempt: null, rows: 0 }
+        const keys = await expiredRows(next, field, nowMs)
+        const outcome = keys.count === 0 ? null : await writeDirectly(call.router, deletionOf(next, keys))
+        return outcome?.kind === 'conflict' || outcome?.kind === 'outdated'
+          ? null
+          : { attempt: next, rows: keys.count }
       },
     )
-    if (batch === null || batch.rows.count < EXPIRY_BATCH_ROWS) return batch?.attempt ?? null
+    if (rows < EXPIRY_BATCH_ROWS) return attempt
   }
 }
 
 /** A row that was written since `attempt` began may be newer than the change, so it must stay. Bisection isolates its conflict. */
 async function deleteLate(attempt: ShardAttempt, field: Field, endMs: number): Promise<void> {
   const { call, collection, number } = attempt
-  const { writer } = call
   // The change has raised the schema's revision, and a view refuses a read with the earlier one.
   const current = attemptOn(call, newestVersion(call, collection), number)
   const parts = [await expiredRows(current, field, endMs, Number.MAX_SAFE_INTEGER)]
   for (const [at, rows] of parts.entries()) {
     if (rows.count === 0 || at === LATE_PROPOSALS_MAX) return
-    const hasConflict = await writer.conflicts.run<boolean>(async (guards) => {
-      const { kind } = await writer.propose(deletionOf(attempt, rows, guards))
-      return kind === 'reserved' ? { refusal: kind, shard: attempt.shard } : { result: kind === 'conflict' }
-    })
+    const hasConflict = (await writeDirectly(call.router, deletionOf(attempt, rows))).kind === 'conflict'
     const [all, half] = [consecutiveRows(0, rows.count), rows.count >> 1]
     if (hasConflict && half > 0)
       parts.push(gatherRows(rows, all.subarray(0, half)), gatherRows(rows, all.subarray(half)))
@@ -141,13 +137,9 @@ function expiredRows(
   )
 }
 
-function deletionOf(
-  { shard, sequence, collection }: ShardAttempt,
-  rows: Rows,
-  more: RetryGuards,
-): ShardWrite {
+function deletionOf({ shard, sequence, collection }: ShardAttempt, rows: Rows): ShardWrite {
   const { revision } = constraintsOf(collection)
-  const guards = { ...more, keyField: primaryKeyOf(collection.schema).id, unchangedSince: sequence as number }
+  const guards = { keyField: primaryKeyOf(collection.schema).id, unchangedSince: sequence as number }
   return {
     shard,
     batches: deletionsOf(rows),

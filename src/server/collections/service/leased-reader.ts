@@ -67,7 +67,7 @@ export class LeasedReader implements Reader {
     targets: readonly ProgramTarget[],
     signal?: CancelSignal,
   ): Promise<ViewReply | null> {
-    if (request.kind === 'forwarded' || request.program.goal === 'read')
+    if (request.kind === 'forwarded' || (request.kind === 'program' && request.program.goal === 'read'))
       request.client = clientOf(this.#reader, this.#port)
     const part = { shard: targets.find(({ sequence }) => sequence !== null)?.shard ?? '' }
     this.#attempts.push(part)

@@ -16,7 +16,7 @@ export async function loadRestored(call: Call, targets: readonly OfCollection[])
     const found = collectionNamed(call.catalog.known, databaseOf(call, target), target.collection_name)
     if (found?.loadsOnUse !== true) continue
     // Concurrent calls take turns, so that only the first one proposes the change.
-    await call.writer.catalogChanges.run([String(found.id)], async () => {
+    await call.catalogChanges.run([String(found.id)], async () => {
       const { id, database, name, loadsOnUse } = newestVersion(call, found)
       if (loadsOnUse)
         await call.catalog.change({ kind: 'load', database, collection: name, partitions: null }, id)

@@ -192,7 +192,7 @@ export async function askAll(
 
 /** Lets the view refuse a request for another schema. Each request is built for one read, so it needs no copy. */
 export function stampSchema(
-  call: Call,
+  call: Pick<Call, 'detectsNewFields'>,
   request: ViewRequest,
   { nextFieldId, schema: { revision } }: Collection,
 ): void {

@@ -24,7 +24,6 @@ import { type Call, newestVersion } from '../service/call.ts'
 import { constrain } from '../service/define-constraints.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import { GatewayStore } from './gateway-store.ts'
-import { readAfterRound } from './leader-reads.ts'
 import type { RowPlan } from './row-plan.ts'
 import { attemptOn, ShardAttempt } from './shard-attempt.ts'
 import { shardNumbers } from './shard-routing.ts'
@@ -62,7 +61,7 @@ export async function allocateRowIds(
 ): Promise<GeneratedKeys> {
   const { call } = attempts[0] as ShardAttempt
   let floor = floorOf(await withKeyFloor(attempts))
-  const given = (await Promise.all(attempts.map(givenRanges))).flat()
+  const given = (await Promise.all(attempts.map((one) => givenRanges(one)))).flat()
   for (let step = count; ; step *= 2) {
     const first = await call.catalog.allocateIds(count, floor)
     // Do not write if the client has disconnected, because it is about to retry through another node.
@@ -130,17 +129,15 @@ function rangesOf(keys: readonly number[]): KeyRange[] {
   return coverRanges(keys.map((key) => [key, key]))
 }
 
-async function givenRanges({
-  call,
-  collection,
-  shard,
-  givenKeys,
-}: ShardAttempt): Promise<readonly KeyRange[]> {
+/** The shard checks generated keys against its ranges, so a write can read them from the leader's replica without a ReadIndex round. */
+async function givenRanges(
+  { call, collection, shard, givenKeys }: ShardAttempt,
+  consistency: 'local' | 'linearizable' = 'local',
+): Promise<readonly KeyRange[]> {
   if (constraintsOf(collection).givenKeysEnd === undefined) return []
-  const stored =
-    (await readAfterRound(call, shard, ShardStep.givenKeys)) ??
-    (await call.router.ask(shard, [ShardStep.givenKeys], false))
-  return [...parseRanges(stored), ...givenKeys]
+  const step = [ShardStep.givenKeys]
+  const local = consistency === 'local' ? await call.router.readAsLeader(shard, step) : null
+  return [...parseRanges(local ?? (await call.router.ask(shard, step, false))), ...givenKeys]
 }
 
 /** Records in the catalog that a client is about to write a key that could also be generated. */
@@ -222,15 +219,15 @@ function changeOnce(
   collection: Collection,
   change: (current: Collection) => Promise<Collection>,
 ): Promise<Collection> {
-  return call.writer.catalogChanges.run([String(collection.id)], () =>
-    change(newestVersion(call, collection)),
-  )
+  return call.catalogChanges.run([String(collection.id)], () => change(newestVersion(call, collection)))
 }
 
 /** A floor above every key that the collection has generated or been given, including those of deleted rows. */
 export async function usedKeysEnd(call: Call, collection: Collection): Promise<number> {
   const given = await Promise.all(
-    shardNumbers(collection).map((number) => givenRanges(attemptOn(call, collection, number))),
+    shardNumbers(collection).map((number) =>
+      givenRanges(attemptOn(call, collection, number), 'linearizable'),
+    ),
   )
   const ends = given.flat().flatMap(([, last]) => (last < AUTO_ID_MIN_LIMIT ? last + 1 : []))
   const { nextRowId } = await call.catalog.read()

@@ -11,24 +11,17 @@ import type { RequestContent } from '../commits/request-tags.ts'
 import { type Call, partitionOf } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import { mergeEffects, type Planner, type RowPlan } from './row-plan.ts'
-import {
-  type RowsNamed,
-  rowFilterOf,
-  type Selected,
-  selectedFootprint,
-  selectionIn,
-  selectRows,
-} from './select-rows.ts'
+import { type RowsNamed, rowFilterOf, type Selected, selectionIn, selectRows } from './select-rows.ts'
 import type { ShardAttempt } from './shard-attempt.ts'
 import { blockOfKeys, routeRows, rowsInShard } from './shard-routing.ts'
 
 export type DeleteOptions = {
   readonly partitionName?: string
   /**
-   * Counts the rows that were really deleted, and makes a filter conflict with rows that start to match. By default, as
-   * in Milvus, every listed key counts, even without a row.
+   * How a delete by key counts the rows that it has really deleted. `afterwards` asks a view, so the delete itself needs none,
+   * but it must have a command of its own. By default, as in Milvus, every listed key counts, even without a row.
    */
-  readonly countsRows?: boolean
+  readonly counts?: 'afterwards' | 'byReading' | undefined
   /** Changes only this many of the matching rows, those with the lowest keys. */
   readonly limit?: number | undefined
   /** The fields to return, including the primary key. */
@@ -37,7 +30,7 @@ export type DeleteOptions = {
 
 export function deleteRows(
   given: RowsNamed,
-  { partitionName = '', countsRows = false, returned, limit }: DeleteOptions = {},
+  { partitionName = '', counts, returned, limit }: DeleteOptions = {},
 ): Planner {
   return (call, collection) => {
     const selected = selectRows('a delete', collection, given, limit)
@@ -53,7 +46,8 @@ export function deleteRows(
       rows: null,
     })
     // A view would also count the rows that a cascade deletes from the same table.
-    const isCountable = !countsRows || referrersOf(collection).length === 0
+    const isCountable =
+      counts === undefined || (counts === 'afterwards' && referrersOf(collection).length === 0)
     if (
       named !== null &&
       partitionName === '' &&
@@ -61,14 +55,15 @@ export function deleteRows(
       limit === undefined &&
       isCountable
     )
-      return { content, ...deleteKeys(call, collection, blockOfKeys(collection, named), countsRows) }
+      return {
+        content,
+        ...deleteKeys(call, collection, blockOfKeys(collection, named), counts !== undefined),
+      }
     return {
       shards: route.shards,
       shardValues: route.shardValues,
       content,
-      footprint: selectedFootprint(collection, selected),
-      selects: named === null ? 'filter' : 'keys',
-      preventsPhantoms: countsRows,
+      deletesByFilter: named === null,
       operationIn(attempt) {
         const selection =
           partitionName === ''
@@ -117,7 +112,6 @@ function deleteKeys(
   return {
     shards,
     shardValues,
-    footprint: null,
     operationIn: ({ draft, number }) => ({
       kind: 'tombstones',
       draft,

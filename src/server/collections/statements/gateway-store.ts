@@ -19,7 +19,7 @@ import { readSignal } from '../service/call.ts'
 import { refusalError, requireFields, stampSchema } from '../service/read-rows.ts'
 import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
 import { holdWrite } from './leased-writes.ts'
-import type { ShardAttempt } from './shard-attempt.ts'
+import type { ReadContext, ShardAttempt } from './shard-attempt.ts'
 import { parsed } from './shard-routing.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
@@ -45,18 +45,17 @@ export async function runOnGateway<Result>(
 }
 
 export class GatewayStore implements RowStore {
-  readonly attempt: ShardAttempt
+  readonly attempt: ShardAttempt<ReadContext>
   readonly table: Table
   readonly number: number
   readonly nowMs: number
-  readonly isCostly = true
   /** The request for which the paused task waits. `runOnGateway` resumes the task when it resolves. */
   pending: Promise<unknown> | null = null
   /** The rows that `prefetch` has read. A key without a row maps to null. */
   #prefetched: ReadonlyMap<Key, RowVersion | null> = new Map()
   #prefetchedFields: readonly number[] = []
 
-  constructor(attempt: ShardAttempt) {
+  constructor(attempt: ShardAttempt<ReadContext>) {
     this.attempt = attempt
     this.table = attempt.table
     this.number = attempt.number

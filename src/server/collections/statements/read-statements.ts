@@ -28,7 +28,6 @@ export function planLookup(collection: Collection, ids: RowsNamed, output: Outpu
     shards: selected.route.shards,
     shardValues: selected.route.shardValues,
     content: NO_CONTENT,
-    footprint: null,
     operationIn(attempt) {
       const { draft } = attempt
       const selection = selectionIn(attempt, selected)
@@ -55,7 +54,6 @@ export function planRowQuery(collection: Collection, request: QueryRequest, skip
     shards,
     shardValues,
     content: NO_CONTENT,
-    footprint: null,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
       const filter = rowFilterOf(current, request.filter)
@@ -81,7 +79,6 @@ export function planAggregate(collection: Collection, filter: Filter, aggregatio
   return {
     ...routeValues(collection, valuesOfFilter(collection.schema, filter)),
     content: NO_CONTENT,
-    footprint: null,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
       return { kind: 'aggregate', draft, filter: rowFilterOf(current, filter), ...aggregation }

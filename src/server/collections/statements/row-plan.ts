@@ -1,22 +1,15 @@
 /**
- * Single calls, commits and transactions run the same statements, and repeat them after a conflict. They share one
+ * Single calls, commits and transactions run the same statements, and plan them again after a schema change. They share one
  * form, the `RowPlan`: a statement that the gateway has validated and routed, and that yields an executor operation for
  * each shard and attempt.
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
-import type {
-  Compared,
-  Effect,
-  Program,
-  ProgramStatement,
-  RowOperation,
-} from '../../../collections/executor/program.ts'
+import type { Compared, Effect, RowOperation } from '../../../collections/executor/program.ts'
 import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
 import type { AggregateGroup } from '../../../collections/view/group-table.ts'
 import type { OrderKey } from '../../../collections/view/row-order.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
-import type { Footprint } from '../conflict-loop.ts'
 import { mergeRows } from '../merge-replies.ts'
 import type { Call } from '../service/call.ts'
 import type { PlannedShard, ShardAttempt } from './shard-attempt.ts'
@@ -37,11 +30,6 @@ export type RowPlan = Route & {
   /** What the request tag of a single write covers. */
   content(): RequestContent
   /**
-   * The rows for which the statement queues behind the gateway's other writes. Null unless it reads the rows that it
-   * writes.
-   */
-  readonly footprint: Footprint | null
-  /**
    * Set if applying the write twice would change its result. The gateway then tries to recognise a retry even without a
    * request ID.
    */
@@ -53,10 +41,8 @@ export type RowPlan = Route & {
    * each row.
    */
   readonly sharedFirstKey?: (() => Promise<number>) | undefined
-  /** How a write selects the stored rows that it changes. `oneKey` is one primary key, or one unique value of an upsert. */
-  readonly selects?: 'oneKey' | 'keys' | 'filter'
-  /** Makes the statement conflict with a row that starts to match its filter, even outside a commit. */
-  readonly preventsPhantoms?: boolean
+  /** Set for a delete by filter, which runs first in an atomic commit. */
+  readonly deletesByFilter?: boolean
 
   /**
    * Set if the statement preserves the fields that it does not name. It must then be planned again after a field was
@@ -90,15 +76,6 @@ export type ShapedStatement = {
   readonly collection: Collection
   readonly request: ResultShape
   readonly plan: RowPlan
-}
-
-/** A program of one member with these statements. */
-export function programOf(
-  goal: Program['goal'],
-  watches: Program['watches'],
-  statements: readonly ProgramStatement[],
-): Program {
-  return { goal, watches, members: [{ statements, isAborted: false }] }
 }
 
 /**

@@ -4,7 +4,6 @@
  * of selection.
  */
 
-import { toWideJson } from '../../../base/json/wide-json.ts'
 import type { Collection } from '../../../collections/catalog/collections.ts'
 import type { RowFilter, RowSelection } from '../../../collections/executor/program.ts'
 import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
@@ -16,11 +15,9 @@ import type { ScalarValue } from '../../../collections/schema.ts'
 import { shardKeyOf } from '../../../collections/sharding.ts'
 import { ascendingKeys, type Key } from '../../../collections/values/cells.ts'
 import { narrow } from '../../../collections/values/exact-json.ts'
-import type { Footprint } from '../conflict-loop.ts'
 import { choiceOf, partitionIdsOf, requireLoaded } from '../service/read-rows.ts'
 import type { PlannedShard } from './shard-attempt.ts'
 import {
-  blockOfKeys,
   keysInShard,
   parsed,
   type RowRoute,
@@ -28,7 +25,6 @@ import {
   routeValues,
   valuesOfFilter,
 } from './shard-routing.ts'
-import { footprintOf } from './write-rows.ts'
 
 /** `keys` is set if the caller knows that the filter lists exactly these primary keys, which saves parsing it. */
 export type RowsNamed = Filter & { readonly keys?: readonly Key[] }
@@ -96,12 +92,6 @@ export function rowFilterOf(
 ): RowFilter {
   const { expression, values, partitions } = choiceOf(collection, filter, partitionNames)
   return { expression, values: [...values], partitions }
-}
-
-/** Names the rows for which a write queues behind others. Writes by filter queue only behind those with the same filter. */
-export function selectedFootprint(collection: Collection, { filter, named, keys }: Selected): Footprint {
-  if (named !== null) return footprintOf(collection, blockOfKeys(collection, keys))
-  return { collection: collection.id, rows: [toWideJson([filter.expression, ...filter.values])], bytes: 0 }
 }
 
 function refuseLimit(write: string, { name, schema, shardCount }: Collection): never {

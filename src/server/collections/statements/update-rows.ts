@@ -1,8 +1,7 @@
 /**
  * The library's `update()`: sets some fields of the rows that match a filter. Unlike a partial upsert, it never inserts.
  *
- * Failure model: a shard applies the write only if the rows have not changed since the filter matched them, and otherwise
- * they are read again. So a filter on a version field makes an update a compare-and-set.
+ * The commit queue matches and changes the rows in one step, so a filter on a version field makes an update a compare-and-set.
  */
 
 import type { Collection } from '../../../collections/catalog/collections.ts'
@@ -15,7 +14,7 @@ import { withoutKeyFields } from '../../../collections/sharding.ts'
 import { cellAt } from '../../../collections/values/cells.ts'
 import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
 import { mergeEffects, type Planner } from './row-plan.ts'
-import { type RowsNamed, selectedFootprint, selectionIn, selectRows } from './select-rows.ts'
+import { type RowsNamed, selectionIn, selectRows } from './select-rows.ts'
 import { type RowSource, writtenPartition } from './write-rows.ts'
 
 export type UpdateOptions = {
@@ -55,7 +54,7 @@ export function updateRows(
   return (_call, collection) => {
     const { row, assignment } = resolveAssignment(collection, source, amounts)
     const selected = selectRows('an update', collection, given, limit)
-    const { filter, named, route } = selected
+    const { filter, route } = selected
     return {
       shards: route.shards,
       shardValues: route.shardValues,
@@ -69,9 +68,6 @@ export function updateRows(
         ],
         rows: toRows(collection.schema, row),
       }),
-      footprint: selectedFootprint(collection, selected),
-      selects: named === null ? 'filter' : named.length === 1 ? 'oneKey' : 'keys',
-      preventsPhantoms: true,
       operationIn(attempt) {
         const { draft, collection: current } = attempt
         const selection = selectionIn(attempt, selected)

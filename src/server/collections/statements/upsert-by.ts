@@ -5,8 +5,7 @@ import type { Collection, UniqueRule } from '../../../collections/catalog/collec
 import { constraintsOf, identifyingRule } from '../../../collections/catalog/constraints.ts'
 import type { Assignment } from '../../../collections/executor/program.ts'
 import { type RowVersion, versionsOf } from '../../../collections/executor/row-version.ts'
-import { idsOfFields, tableOf } from '../../../collections/executor/table.ts'
-import { watchedFields } from '../../../collections/executor/unique-values.ts'
+import { idsOfFields } from '../../../collections/executor/table.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   dynamicFieldOf,
@@ -17,19 +16,11 @@ import {
   type Schema,
 } from '../../../collections/schema.ts'
 import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
-import { blockBytes, type RowBlock } from '../../../collections/values/row-block.ts'
-import type { Footprint } from '../conflict-loop.ts'
+import type { RowBlock } from '../../../collections/values/row-block.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { inRequestOrder } from './upsert-declared.ts'
-import {
-  FOOTPRINT_KEYS_MAX,
-  footprintOf,
-  type InsertOptions,
-  insertRows,
-  type RowSource,
-  upsertRows,
-} from './write-rows.ts'
+import { type InsertOptions, insertRows, type RowSource, upsertRows } from './write-rows.ts'
 
 type Names = readonly string[]
 
@@ -64,10 +55,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     // name one.
     if (plan.sharedFirstKey !== undefined) refuse(message)
     const block = plan.summarize([]).rows as RowBlock
-    // Hash the values only if `by` names a constraint. Other fields may have a type that has no hash.
-    const checked = by === undefined ? [] : versionsOf(block)
-    const watched = by === undefined ? [] : watchedFields(by)
-    const hashes = checked.map((row) => row.hash(tableOf(collection), watched) ?? refuseNull(row, fields))
+    if (by !== undefined) for (const row of versionsOf(block)) requireValues(row, fields)
     const assigned = update ? [] : given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
     const { byShard } = routeRows(collection, block)
     return {
@@ -76,12 +64,6 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
         parameters: ['UpsertBy', options.by, ...(update ? [update.digest()] : [])],
         rows: plan.content().rows,
       }),
-      // With the footprint of its keys, an upsert shares a write with the plain updates of the same row.
-      footprint:
-        update && by?.fields[0] === primaryKeyOf(schema).id
-          ? footprintOf(collection, block)
-          : footprintOfValues(collection, block, hashes),
-      ...(update && hashes.length === 1 && { selects: 'oneKey' }),
       async operationIn(attempt) {
         const { draft, number } = attempt
         // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
@@ -113,11 +95,6 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
       }),
     }
   }
-}
-
-function footprintOfValues({ id }: Collection, block: RowBlock, hashes: readonly number[]): Footprint {
-  const rows = block.count > FOOTPRINT_KEYS_MAX ? [] : hashes.map((hash) => `by ${hash}`)
-  return { collection: id, rows, bytes: blockBytes(block) }
 }
 
 /** Picks the items of one shard's rows. A single item applies to every shard. */
@@ -173,9 +150,9 @@ function assignedFields(schema: Schema, given: Names, generated: Names): number[
   return [...assigned]
 }
 
-function refuseNull(row: RowVersion, fields: readonly Field[]): never {
-  const { name } = fields.find((field) => row.cell(field) === null) as Field
-  return refuse(`row ${row.at} has no value in '${name}', which by requires`)
+function requireValues(row: RowVersion, fields: readonly Field[]): void {
+  const absent = fields.find((field) => row.cell(field) === null)
+  if (absent !== undefined) refuse(`row ${row.at} has no value in '${absent.name}', which by requires`)
 }
 
 function refuse(message: string): never {

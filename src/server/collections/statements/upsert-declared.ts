@@ -12,7 +12,7 @@ import { declaredSchema, isKeyField } from '../../../collections/sharding.ts'
 import { type RowBlock, toBlock, toRows, withFields } from '../../../collections/values/row-block.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
-import { footprintOf, type RowSource, upsertRows } from './write-rows.ts'
+import { type RowSource, upsertRows } from './write-rows.ts'
 
 /** Plans an upsert of the fields in `names`. `returned` may also list fields whose stored values are kept. */
 export function upsertDeclared(
@@ -40,10 +40,12 @@ export function upsertDeclared(
         parameters: ['UpsertDeclared'],
         rows: toRows({ fields }, withFields(given, fields)),
       }),
-      footprint: footprintOf(collection, given),
       keepsNewFields: true,
-      // While the write is under way, another handle may add a field and set it. The write then conflicts, and keeps that field too.
-      operationIn: (attempt) => attempt.begin().then(() => plan.operationIn(attempt)),
+      // While the write is under way, another handle may add a field and set it. The write is then planned again, and keeps that field too.
+      operationIn(attempt) {
+        attempt.keepsNewFields = true
+        return plan.operationIn(attempt)
+      },
       summarize: (effects) => ({
         count: given.count,
         rows: returned === undefined ? given : inRequestOrder(collection, given, effects),

@@ -14,18 +14,15 @@ import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
 import { declaredSchema, hasCompositeKey, idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
 import type { WriteRules } from '../../../collections/values/assemble-rows.ts'
 import {
-  blockBytes,
   EMPTY_BLOCK,
   gatherBlock,
   hasField,
-  keysInBlock,
   type RowBlock,
   toBlock,
   toRows,
   withValues,
 } from '../../../collections/values/row-block.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
-import type { Footprint } from '../conflict-loop.ts'
 import { type Call, partitionOf } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'
 import {
@@ -86,8 +83,6 @@ type Insertion = {
 type Put = OperationOf<'put'>
 
 const NO_OPERATIONS: ArrayOperations = new Map()
-/** A write of more rows does not queue behind other writes of the same rows. */
-export const FOOTPRINT_KEYS_MAX = 64
 
 export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
   return (call, collection) => {
@@ -142,7 +137,7 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
       const positions = route.byShard[number]
       return { kind: 'merge', draft, rows: own, positions, partition, keepsPartitions, arrays, returned }
     }
-    return { ...whole, operationIn, infersTag: arrays.length > 0, footprint: footprintOf(collection, rows) }
+    return { ...whole, operationIn, infersTag: arrays.length > 0 }
   }
 }
 
@@ -191,7 +186,6 @@ function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
     shards: route.shards,
     shardValues: route.shardValues,
     content: () => contentOf(insertion),
-    footprint: checksRows(insertion) ? footprintOf(collection, rows) : null,
     givenKeys,
     operationIn(attempt) {
       const own = rowsInShard(route, rows, attempt.number)
@@ -225,7 +219,6 @@ function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
     shards: shardNumbers(collection),
     shardValues: null,
     content: () => contentOf(insertion),
-    footprint: keylessFootprint(insertion),
     infersTag: true,
     sharedFirstKey: () => (shared ??= reserveIds(call, collection, rows.count, options.firstKey)),
     async operationIn(attempt, firstKey) {
@@ -255,7 +248,6 @@ function withIdsByShard(insertion: Insertion): RowPlan {
     shards,
     shardValues,
     content: () => contentOf(insertion),
-    footprint: keylessFootprint(insertion),
     infersTag: true,
     async operationIn(attempt) {
       const own = rowsInShard(route, rows, attempt.number)
@@ -284,16 +276,6 @@ function withIds({ schema }: Collection, rows: RowBlock, ids: readonly number[])
   return withCompositeKeys(schema, withValues(rows, idFieldOf(schema), idsAsKeys(schema, ids)))
 }
 
-function keylessFootprint(insertion: Insertion): Footprint | null {
-  return checksRows(insertion)
-    ? { collection: insertion.collection.id, rows: [], bytes: blockBytes(insertion.rows) }
-    : null
-}
-
-function checksRows({ collection, options: { onConflict = 'replace' } }: Insertion): boolean {
-  return onConflict !== 'replace' || constraintsOf(collection).unique.length > 0
-}
-
 function inserted(all: RowBlock, effects: readonly Effect[]): StatementResult {
   if (effects.every(({ skipped }) => skipped === undefined || skipped.length === 0))
     return { count: all.count, rows: all, skipped: [] }
@@ -304,11 +286,6 @@ function inserted(all: RowBlock, effects: readonly Effect[]): StatementResult {
     consecutiveRows(0, all.count).filter((row) => !omitted.has(row)),
   )
   return { count: rows.count, rows, skipped }
-}
-
-export function footprintOf(collection: Collection, rows: RowBlock): Footprint {
-  const keys = rows.count > FOOTPRINT_KEYS_MAX ? [] : keysInBlock(rows, tableOf(collection).key)
-  return { collection: collection.id, rows: keys.map(String), bytes: blockBytes(rows) }
 }
 
 export function writtenPartition(collection: Collection, partitionName: string): number {

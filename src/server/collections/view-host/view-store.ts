@@ -29,14 +29,11 @@ import type { SlowScan } from '../view-messages.ts'
 import type { Hosted } from './answer-request.ts'
 import { preparedLookup, prepareLookup } from './prepared-lookups.ts'
 
-/** The commit repeats a read that has examined fewer rows. */
-const COSTLY_ROWS = 512
-
 /** What the stores of one program share. */
 export type Run = {
   readonly nowMs: number
   readonly logicalMs: number
-  readonly bytesMax: number
+  bytesMax: number
   /** The memory of the rows that were gathered or written. */
   bytes: number
   readonly slowScans: SlowScan[]
@@ -48,7 +45,6 @@ export type Run = {
 export class ViewStore implements RowStore {
   readonly table: Table
   readonly nowMs: number
-  isCostly = false
   rowsExamined = 0
   readonly #hosted: Hosted
   readonly #run: Run
@@ -114,7 +110,6 @@ export class ViewStore implements RowStore {
     }
     if (places.length === 0) return []
     this.rowsExamined += places.length
-    this.isCostly ||= places.length >= COSTLY_ROWS
     const inPlace =
       places.length > CELL_ROWS_MAX ? null : columnsInMemory(view.segments, table, places, fields)
     const block =
@@ -225,7 +220,6 @@ export class ViewStore implements RowStore {
 
   #record(trace: ReadTrace, rowsReturned?: number): void {
     this.rowsExamined += trace.rowsExamined
-    this.isCostly ||= trace.rowsExamined >= COSTLY_ROWS
     const plan = trace.slowPlan(rowsReturned)
     if (plan !== null) this.#run.slowScans.push({ shard: this.#hosted.shard, plan })
   }

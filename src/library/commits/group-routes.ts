@@ -1,14 +1,14 @@
 /**
- * A group of commits or transactions must stay within one Raft group, so a handle caches where each bucket is and
- * divides them accordingly (docs/internals/design/collections/atomic-commits.md#group-commit). A node reports the
- * placement whenever it refuses a group, so an outdated cache costs one request.
+ * A frame must stay within one Raft group, so a handle caches where each bucket is and divides its members accordingly
+ * (docs/internals/design/collections/commit-queue.md#frames). A node reports the placement whenever it returns a frame, so an
+ * outdated cache costs one request.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { isPlainObject } from '../api/arguments.ts'
-import type { RowChange } from '../api/operations/write-operations.ts'
-import { partsOf } from '../api/write-arguments.ts'
-import { bucketOf } from '../collections/sharding.ts'
-import type { Placement } from '../server/collections/commits/commit-request.ts'
+import { isPlainObject } from '../../api/arguments.ts'
+import type { RowChange } from '../../api/operations/write-operations.ts'
+import { partsOf } from '../../api/write-arguments.ts'
+import { bucketOf } from '../../collections/sharding.ts'
+import type { Placement } from '../../server/collections/commits/commit-request.ts'
 
 const TABLES_MAX = 4_096
 
@@ -41,8 +41,12 @@ export class GroupRoutes {
 
   routeOfChanges(changes: readonly RowChange[]): number {
     for (const { collection, rows } of changes.map(partsOf)) {
-      const [field, [row]] = [this.#shardKeys.get(collection), rows as readonly unknown[]]
-      const value = field ? (isPlainObject(row) ? row[field] : row) : undefined
+      const field = this.#shardKeys.get(collection)
+      if (!field) continue
+      const row: unknown = Array.isArray(rows)
+        ? rows[0]
+        : (rows as { readonly where?: unknown } | null)?.where
+      const value = isPlainObject(row) ? row[field] : row
       if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint')
         return this.routeOfTenant(String(value))
     }

@@ -1,13 +1,13 @@
 /**
- * Each command that completes a job rewrites the records of its queue. A group of commits therefore joins its
+ * Each command that completes a job rewrites the records of its queue. A frame of several members therefore joins its
  * completions into one command for each queue.
  */
 
 import { isCompletion } from '../../../kv/outbox/outbox-command.ts'
 import type { Reply } from '../../../kv/reply.ts'
-import type { Commit } from '../commit-router.ts'
+import type { KeyCommand } from './frame.ts'
 
-type Commands = Commit['commands']
+type Commands = readonly KeyCommand[]
 
 type JoinedCommands = {
   readonly commands: Commands

@@ -4,46 +4,42 @@
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 
-import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../kv/command.ts'
-import type { OutboxPart } from '../../kv/outbox/outbox-command.ts'
-import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
-import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
-import { slotOf } from '../../kv/slot.ts'
-import { slotsOfCommand } from '../../kv/slots/command-slots.ts'
-import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
-import { type AtomicOutcome, outcomeOfReply } from '../../kv/transactions/atomic-outcome.ts'
-import type { ParsedCommand, ReservedPosition } from '../../redis/data-request.ts'
-import { failureOfReply } from '../redis/failure-reply.ts'
-import { CROSS_SLOT } from '../redis/request-route.ts'
-import type { ShardRouter } from './shard-router.ts'
+import { isBucketSlot, slotOfShard } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../../kv/command.ts'
+import type { OutboxPart } from '../../../kv/outbox/outbox-command.ts'
+import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
+import { SESSION_OVERTAKEN } from '../../../kv/sessions/ordered-session.ts'
+import { isOutOfScope } from '../../../kv/slots/out-of-scope.ts'
+import { type AtomicOutcome, outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
+import { failureOfReply } from '../../redis/failure-reply.ts'
+import { CROSS_SLOT } from '../../redis/request-route.ts'
+import type { ShardRouter } from '../shard-router.ts'
 
-export type Commit = {
+export type AtomicRequest = {
+  /** The key slots of the request. They choose the group and the slot of the session, so they are equal in all its attempts. */
+  readonly slots: readonly number[]
   readonly checks: readonly WatchedKey[]
   /** At most one for each shard. A retry under the same `tag` must name the same first shard. */
   readonly shards: readonly ShardStep[]
-  readonly commands: readonly Pick<ParsedCommand, 'info' | 'args' | 'database'>[]
+  readonly commands: readonly { readonly args: readonly ByteString[]; readonly database: number }[]
   /**
    * The client's request ID. All attempts reuse it, so the deduplication session does not store a shard's refusal as the
    * reply.
    */
   readonly tag: DedupTag | null
-  /** If set, the commit is submitted there, in the order of its connection. */
-  readonly position?: ReservedPosition | undefined
-  /** The checks and commands that this attempt omits. They still choose the group and the slot of the session. */
-  readonly omits?: 'commands' | 'keys' | undefined
-  /** The commands that this attempt runs, if not all. The others still choose the group and the slot of the session. */
-  readonly kept?: Commit['commands'] | undefined
-  /** It consists of several commits of one handle (docs/internals/design/collections/atomic-commits.md#group-commit). */
-  readonly isGroup?: boolean | undefined
+  /** It consists of several commits of one handle, and each must keep its place among the writes to its own slots. */
+  readonly ordersAllSlots?: boolean | undefined
   /** The outcome is `split`, unless an earlier attempt was applied. */
   readonly mustSplit?: boolean
   /** Its buckets are among those of `shards`. */
   readonly outbox?: OutboxPart | undefined
+  /** Submits the command in the order of a connection, instead of through the router. It must do so before it returns. */
+  readonly submit?: ((command: AtomicCommand) => Promise<Reply>) | undefined
 }
 
-export type CommitOutcome =
+export type AtomicResult =
   | Exclude<AtomicOutcome, { readonly kind: 'fenced' }>
   /** The commit exceeds a limit of transactions, was overtaken in its session, or reached a node that is loading. */
   | ErrorReply
@@ -52,35 +48,32 @@ export type CommitOutcome =
 
 type Router = Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>
 
-export async function sendCommit(
+export async function sendAtomic(
   router: Router,
   {
+    slots: keySlots,
     checks,
     shards,
-    commands: all,
+    commands,
     tag,
-    position,
-    omits,
-    kept = all,
-    isGroup,
+    ordersAllSlots,
     mustSplit = false,
     outbox,
-  }: Commit,
-): Promise<CommitOutcome> {
-  const slots = new Set<number>(checks.map(({ key }) => slotOf(key)))
-  for (const { info, args } of all) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
+    submit,
+  }: AtomicRequest,
+): Promise<AtomicResult> {
+  const slots = new Set(keySlots)
   for (const { shard } of shards) slots.add(slotOfShard(shard))
   // The session must move with the data, so it is kept in the slot of the first key or shard.
   const [slot = 0] = slots
-  const commands = omits === undefined ? kept : []
-  const databases = commands.map(({ database = 0 }) => database)
+  const databases = commands.map(({ database }) => database)
   // A session in the first member's slot would not order the other members among the writes to their own slots.
   const losesOrder =
-    isGroup === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
+    ordersAllSlots === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
   const orderedSlots = losesOrder ? otherSessionSlots(router, [...slots]) : null
   const command: AtomicCommand = {
     kind: 'transaction',
-    watches: omits === 'keys' ? [] : checks,
+    watches: checks,
     commands: commands.map(({ args }) => args),
     ...(databases.some((database) => database !== 0) ? { databases } : {}),
     session: tag,
@@ -95,11 +88,11 @@ export async function sendCommit(
   const sent =
     (losesOrder && orderedSlots === null) || mustSplit
       ? ({ kind: 'split', command } as const)
-      : await (position === undefined
+      : await (submit === undefined
           ? router.send([...slots.add(slot)], command, false)
-          : sendAt(position, command, commands))
+          : sendWith(submit, command))
   if (sent.kind === 'reply') {
-    const outcome = interpret(sent.reply)
+    const outcome = interpret(sent.reply, tag)
     if (outcome.kind === 'committed') await router.throttle(command)
     return outcome
   }
@@ -115,30 +108,23 @@ export async function sendCommit(
     atomic: { slot, shards: [], reusesTag: false },
   }
   const answer = await router.send([slot], fence, true)
-  return answer.kind === 'reply' && !isOvertaken(answer.reply) ? interpret(answer.reply) : { kind: 'split' }
+  return answer.kind === 'reply' && !isOvertaken(answer.reply)
+    ? interpret(answer.reply, tag)
+    : { kind: 'split' }
 }
 
-/** The slots besides the first whose sessions must record a group. Null if no single watermark covers its key slots. */
+/** The slots besides the first whose sessions must record the commits. Null if no single watermark covers its key slots. */
 function otherSessionSlots(router: Router, slots: readonly number[]): readonly number[] | null {
   const keySlots = slots.filter((slot) => !isBucketSlot(slot))
   if (keySlots.length > 1 && router.ordersAllSlots?.(new Set(keySlots)) !== true) return null
   return slots.slice(1).filter((slot) => isBucketSlot(slot) || slot === keySlots[0])
 }
 
-/** Submits the commit synchronously. */
-async function sendAt(
-  position: ReservedPosition,
+async function sendWith(
+  submit: NonNullable<AtomicRequest['submit']>,
   command: AtomicCommand,
-  commands: Commit['commands'],
 ): ReturnType<ShardRouter['send']> {
-  const { watches, session, atomic } = command
-  const reply = await position.execute({
-    kind: 'transaction',
-    watches,
-    commands: commands.map((each) => ({ kind: 'command', mayBeStale: false, ...each })),
-    atomic,
-    ...(session === null ? {} : { tag: session }),
-  })
+  const reply = await submit(command)
   const failure = failureOfReply(reply)
   if (failure !== undefined) throw failure
   if (reply === CROSS_SLOT) return { kind: 'split', command }
@@ -150,10 +136,12 @@ function isOvertaken(reply: Reply): boolean {
   return isError(reply) && reply.text === SESSION_OVERTAKEN.text
 }
 
-function interpret(reply: Reply): CommitOutcome {
+function interpret(reply: Reply, tag: DedupTag | null): AtomicResult {
   const outcome = outcomeOfReply(reply)
   if (outcome !== null) return outcome.kind === 'fenced' ? { kind: 'split' } : outcome
   if (isError(reply) && (isOvertaken(reply) || !reply.text.startsWith('SESSION'))) return reply
   const reason = isError(reply) ? reply.text : 'the request ID was used for another command'
-  throw storageError('outcomeUnknown', { message: `the group answered: ${reason}` })
+  // A client may repeat a call under a new ID only if its own session was refused, so the two messages must differ.
+  const subject = tag === null ? 'the group answered' : 'the group refused the request ID'
+  throw storageError('outcomeUnknown', { message: `${subject}: ${reason}` })
 }

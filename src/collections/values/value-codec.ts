@@ -1,6 +1,6 @@
 /**
- * The binary encoding of the arguments and results of remote operations (docs/internals/formats/library-calls.md), and of small
- * messages between threads.
+ * The binary encoding of the arguments and results of remote operations (docs/internals/formats/library-calls.md), of small
+ * messages between threads, and of the frames that a gateway forwards to a commit queue.
  *
  * Failure model: both directions throw `parameterInvalid` and nothing else. The decoder reads untrusted bytes: it checks
  * each length against the input before it allocates, bounds the recursion and the number of values, and sets no prototype.
@@ -9,10 +9,11 @@
 import { Buffer } from 'node:buffer'
 import { isDate, isTypedArray } from 'node:util/types'
 import type { ByteString } from '../../base/bytes.ts'
+import { isPlainObject } from '../../base/json/json-shape.ts'
 import { pooledArray } from '../../base/pooled-array.ts'
-import { DIGITS_MAX } from '../../collections/values/exact-json.ts'
-import { setMember } from '../../collections/values/stored-values.ts'
-import { invalidArgument, isPlainObject } from '../arguments.ts'
+import { RequestError } from '../request/request-error.ts'
+import { DIGITS_MAX } from './exact-json.ts'
+import { setMember } from './stored-values.ts'
 
 const Tag = {
   undefined: 0,
@@ -407,7 +408,8 @@ export class Decoder {
 
   #spend(cost: number): void {
     this.#budget -= cost
-    if (this.#budget < 0) throw invalidArgument('the call has too many values; split it into smaller calls')
+    if (this.#budget < 0)
+      throw new RequestError('parameterInvalid', 'the call has too many values; split it into smaller calls')
   }
 
   #enter(depth: number): number {
@@ -517,9 +519,9 @@ function viewOf(bytes: Buffer): DataView {
 }
 
 function notPlain(reason: string): Error {
-  return invalidArgument(`arguments must be plain data: ${reason}`)
+  return new RequestError('parameterInvalid', `arguments must be plain data: ${reason}`)
 }
 
 function malformed(reason: string): Error {
-  return invalidArgument(`the encoded value is malformed: ${reason}`)
+  return new RequestError('parameterInvalid', `the encoded value is malformed: ${reason}`)
 }

@@ -1,0 +1,89 @@
+/** The checks and key commands of atomic commits and transactions (docs/internals/design/collections/atomic-commits.md). */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../base/bytes.ts'
+import type { AtomicCommand, WatchedKey } from '../../kv/command.ts'
+import type { ErrorReply, Reply } from '../../kv/reply.ts'
+import { ABSENT_REVISION, type AtomicOutcome } from '../../kv/transactions/atomic-outcome.ts'
+import { inDatabase } from '../../redis/acl/authorize-request.ts'
+import type { ParsedCommand, ParsedTransaction } from '../../redis/data-request.ts'
+import type { MemberRequest } from '../../server/collections/commits/commit-request.ts'
+import { invalidArgument } from '../arguments.ts'
+import type { OperationContext } from './context.ts'
+import { parseCommand, resolveCommand } from './key-operations.ts'
+import { readRevision } from './read-revision.ts'
+
+export type Check = readonly [key: ByteString, revision: number | null]
+
+/** The result of a commit that has an unknown or a denied command. */
+export type KeysRefused = Extract<AtomicOutcome, { readonly kind: 'commandFailed' }> | ErrorReply
+
+export type RevisionOperations = {
+  /** `isUnordered`: the transport sends it as it does `unorderedCommand`. */
+  revision(key: ByteString, isUnordered?: boolean): Promise<Reply>
+}
+
+export function revisionOperations({ keys, requestId }: OperationContext): RevisionOperations {
+  return {
+    async revision(key) {
+      if (typeof key !== 'string') throw invalidArgument('a key must be a string')
+      return readRevision(keys, key, requestId)
+    },
+  }
+}
+
+function watchOf(check: Check): WatchedKey {
+  const [key, revision]: Check | readonly [] = Array.isArray(check) ? check : []
+  if (
+    typeof key !== 'string' ||
+    (revision !== null && !(Number.isSafeInteger(revision) && Number(revision) > 0))
+  )
+    throw invalidArgument(
+      'check() takes a key and the result of keys.revision(): a positive integer, or null',
+    )
+  return { key, revision: revision ?? ABSENT_REVISION }
+}
+
+/** Parses and authorizes the checks and commands of a commit, or returns the result that refuses it. */
+export function parseKeyChanges(
+  { keys }: OperationContext,
+  checks: readonly Check[],
+  given: readonly (readonly ByteString[])[],
+): Pick<MemberRequest, 'checks' | 'commands'> | KeysRefused {
+  if (![checks, given].every(Array.isArray))
+    throw invalidArgument('a commit takes arrays of checks and commands')
+  if (checks.length + given.length === 0) return { checks: [], commands: [] }
+  const commands: ParsedCommand[] = []
+  for (const args of given) {
+    const entry = resolveCommand(args)
+    if (entry.kind === 'error') return { kind: 'commandFailed', position: commands.length, error: entry }
+    commands.push(parseCommand(entry, args))
+  }
+  const request: ParsedTransaction = { kind: 'transaction', watches: checks.map(watchOf), commands }
+  const refusal = keys.refusalOf(request)
+  if (refusal !== null) return refusal
+  const placed = inDatabase(request, keys.database) as ParsedTransaction
+  return { checks: placed.watches, commands: placed.commands }
+}
+
+/** Converts an atomic commit whose commands `parseKeyChanges` has accepted into a request of a connection. */
+export function requestOfCommand({
+  watches,
+  commands,
+  databases,
+  session,
+  atomic,
+}: AtomicCommand): ParsedTransaction {
+  const parsed = commands.map((args, at): ParsedCommand => {
+    const entry = resolveCommand(args)
+    assert(entry.kind !== 'error', 'the command was resolved before')
+    return { kind: 'command', mayBeStale: false, info: entry.info, args, database: databases?.[at] ?? 0 }
+  })
+  return {
+    kind: 'transaction',
+    watches,
+    commands: parsed,
+    atomic,
+    ...(session === null ? {} : { tag: session }),
+  }
+}

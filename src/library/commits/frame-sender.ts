@@ -1,0 +1,76 @@
+/**
+ * Every call has a fixed cost on the node, however small it is. A handle therefore sends its concurrent row writes as the members
+ * of one frame (docs/internals/design/collections/commit-queue.md#frames).
+ *
+ * Failure model: if a frame writes nothing, its members are sent separately, so that each succeeds or fails on its own.
+ */
+
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { Member, MemberAnswer } from '../../api/operations/commit-operations.ts'
+import type { CallOperation } from '../../api/operations/table.ts'
+import type { Placement } from '../../server/collections/commits/commit-request.ts'
+import type { DropSignal } from '../abortable.ts'
+import { BatchBackoff } from '../backoff.ts'
+import { GroupRoutes } from './group-routes.ts'
+
+/** A larger member is sent alone, and so is one with more statements. */
+export const MEMBER_BYTES_MAX: number = 64 * 1024
+export const MEMBER_STATEMENTS_MAX = 128
+/** A node runs a larger frame in a round of its own. */
+export const FRAME_BYTES_MAX: number = 384 * 1024
+
+/** The errors after which the members of a frame are not sent again: the frame may have been applied, or they have no time left. */
+const FINAL_CODES: readonly unknown[] = ['outcomeUnknown', 'internalError', 'closed', 'deadlineExceeded']
+const AGAIN: MemberAnswer = ['again']
+
+/** A member, and the functions that settle its caller's promise. */
+export type Waiting = {
+  readonly resolve: (result: unknown) => void
+  readonly reject: (error: unknown) => void
+}
+
+/** Sends a frame of one member, and resolves with its result. */
+export function sendAlone(
+  transport: { readonly call: CallOperation },
+  member: Member,
+  signal?: DropSignal,
+): Promise<unknown> {
+  const sent =
+    signal === undefined
+      ? transport.call('rowCommits', [member])
+      : transport.call('rowCommits', [member], signal as never)
+  return sent.then(({ answers }) => answers[0]?.[1])
+}
+
+/** Settles the caller's promise. Returns false instead if the member must be sent alone. */
+export function settle({ resolve, reject }: Waiting, answer: MemberAnswer = AGAIN): boolean {
+  if (answer[0] === 'done') resolve(answer[1])
+  else if (answer[0] === 'failed') reject(new HoldfastError(answer[1]))
+  return answer[0] !== 'again'
+}
+
+export class FrameSender {
+  readonly routes: GroupRoutes = new GroupRoutes()
+  readonly backoff: BatchBackoff = new BatchBackoff()
+  readonly #transport: { readonly call: CallOperation }
+
+  constructor(transport: { readonly call: CallOperation }) {
+    this.#transport = transport
+  }
+
+  /** Sends a frame of several members. It rejects only with an error that is the outcome of them all. */
+  async send(members: readonly Member[], assumed?: Placement): Promise<readonly MemberAnswer[]> {
+    const { version } = this.routes
+    let answers: readonly MemberAnswer[] = []
+    try {
+      const reply = await this.#transport.call('rowCommits', members, assumed)
+      if (reply.placement !== undefined) this.routes.learn(reply.placement)
+      answers = reply.answers
+    } catch (error) {
+      if (FINAL_CODES.includes((error as { readonly code?: unknown }).code)) throw error
+    }
+    // Do not back off if the placement has changed since the frame was formed, because the next frame will use the new one.
+    if (version === this.routes.version) this.backoff.record(answers.some(([kind]) => kind !== 'again'))
+    return answers
+  }
+}

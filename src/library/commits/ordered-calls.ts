@@ -1,0 +1,255 @@
+/**
+ * The commits and key calls of one `Database` must apply in the order in which the application made them. A connection keeps that
+ * order for key calls, and for a commit of only keys. A frame passes through a commit queue instead, and may be returned
+ * unexecuted, so a later call could overtake it.
+ *
+ * Nothing is therefore in flight beside a frame of commits. The calls that arrive meanwhile form the next frame, and the plain key
+ * writes between two commits become members too, so that a mix of both still shares its WAL syncs.
+ */
+
+import assert from 'node:assert/strict'
+import type { CommitResult, Member } from '../../api/operations/commit-operations.ts'
+import { sizeOf } from '../../api/operations/value-size.ts'
+import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { Queue } from '../../base/containers/queue.ts'
+import { hasCrossRouteDependency } from '../../kv/outbox/command-dependencies.ts'
+import type { DropSignal } from '../abortable.ts'
+import type { Transport } from '../transport.ts'
+import {
+  FRAME_BYTES_MAX,
+  FrameSender,
+  MEMBER_BYTES_MAX,
+  MEMBER_STATEMENTS_MAX,
+  sendAlone,
+  settle,
+  type Waiting,
+} from './frame-sender.ts'
+
+type Commit = Extract<Member, readonly ['commit', ...unknown[]]>
+/** Any number of `keys` calls may be in flight together, or else one `frame`. */
+type Kind = 'keys' | 'frame'
+/** A call that waits for its turn. */
+type Held = Waiting & {
+  readonly kind: Kind
+  /** Sends it on its own. */
+  readonly call: () => Promise<unknown>
+  readonly isCommit: boolean
+  readonly bytes: number
+  /** Set while the call may join a frame. */
+  member: Commit | null
+}
+
+/** The key commands that may become members. Each is a write with a short reply, and behaves alike inside a commit. */
+const MEMBER_COMMANDS: ReadonlySet<string> = new Set([
+  'set',
+  'del',
+  'incrby',
+  'hset',
+  'pexpire',
+  'holdfast.qadd',
+])
+/** Fewer commits of only keys are sent separately, because a frame would save too little to delay other calls. */
+const KEY_COMMITS_MIN = 3
+
+export class OrderedCalls {
+  readonly #transport: Transport
+  readonly #sender: FrameSender
+  readonly #held = new Queue<Held>()
+  #kind: Kind = 'keys'
+  #running = 0
+  /** The running and the held commits that could join a frame. */
+  #runningCommits = 0
+  #heldCommits = 0
+  #isScheduled = false
+
+  constructor(transport: Transport) {
+    this.#transport = transport
+    this.#sender = new FrameSender(transport)
+  }
+
+  /** Runs a key call in call order. `call` must not throw synchronously. `words` are its command, unless it must be sent as it is. */
+  run(call: () => Promise<unknown>, words?: readonly ByteString[]): Promise<unknown> {
+    if (this.#held.length === 0 && this.#mayStart('keys')) return this.#start('keys', call)
+    const isPlain = words !== undefined && MEMBER_COMMANDS.has(words[0] ?? '')
+    const result = this.#hold('keys', call, isPlain ? ['commit', [], [words], []] : null, false)
+    if (!this.#isScheduled) this.#advance()
+    return result
+  }
+
+  /** A commit with a signal goes alone, because an abort could not remove it from a frame. */
+  commit(member: Commit, signal: DropSignal | undefined): Promise<unknown> {
+    const changes = member[3]
+    const canJoin =
+      signal === undefined && changes.length <= MEMBER_STATEMENTS_MAX && !this.#sender.backoff.skips()
+    // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and `queueMicrotask`.
+    if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
+    this.#isScheduled = true
+    const call = (): Promise<unknown> => sendAlone(this.#transport, member, signal)
+    return this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, true)
+  }
+
+  /** Sends the commits that wait only for the next microtask, so that another write does not overtake them. */
+  flush(): void {
+    if (this.#isScheduled) this.#advance()
+  }
+
+  /** Resolves once every call made so far has been sent, and none can be sent again. Returns null if that is already so. */
+  drain(): Promise<unknown> | null {
+    return this.#held.length === 0 && this.#mayStart('keys') ? null : this.run(async () => {})
+  }
+
+  #hold(kind: Kind, given: Held['call'], candidate: Held['member'], isCommit: boolean): Promise<unknown> {
+    const call = this.#transport.startDeadline?.(given) ?? given
+    const bytes = candidate === null ? 0 : sizeOf(candidate)
+    const member = bytes <= MEMBER_BYTES_MAX ? candidate : null
+    if (member !== null && isCommit) this.#heldCommits += 1
+    return new Promise((resolve, reject) =>
+      this.#held.push({ kind, call, isCommit, bytes, member, resolve, reject }),
+    )
+  }
+
+  #shift(): Held {
+    const next = this.#held.shift() as Held
+    if (next.member !== null && next.isCommit) this.#heldCommits -= 1
+    return next
+  }
+
+  #mayStart(kind: Kind): boolean {
+    return this.#running === 0 || (kind === 'keys' && this.#kind === 'keys')
+  }
+
+  /** Starts held calls from the front of the queue, until one must wait for the running calls. */
+  readonly #advance = (): void => {
+    this.#isScheduled = false
+    for (let next = this.#held.first; next !== undefined && this.#mayStart('keys'); next = this.#held.first) {
+      const length = this.#frameLength()
+      if (length > 1 || next.kind === 'frame') {
+        if (this.#running > 0) return
+        const frame = Array.from({ length: Math.max(1, length) }, () => this.#shift())
+        if (length > 1) void this.#start('frame', () => this.#sendFrames(frame))
+        else void this.#start('frame', next.call).then(next.resolve, next.reject)
+        return
+      }
+      // Commits of keys that arrive one by one would never form a frame, so they wait once enough of them are in flight.
+      const isCommit = next.isCommit && next.member !== null
+      if (isCommit && this.#runningCommits >= KEY_COMMITS_MIN && this.#heldCommits === this.#held.length)
+        return
+      this.#shift()
+      if (isCommit) this.#runningCommits += 1
+      void this.#start('keys', next.call, isCommit ? this.#onCommitEnd : this.#onEnd).then(
+        next.resolve,
+        next.reject,
+      )
+    }
+  }
+
+  /** The number of calls at the front that should form a frame. It ends with a commit. */
+  #frameLength(): number {
+    let [length, bytes, commits, hasRows] = [0, 0, 0, false]
+    for (let at = 0; commits < this.#heldCommits && at < FRAME_MEMBERS_MAX && bytes < FRAME_BYTES_MAX; at++) {
+      const held = this.#held.at(at)
+      if (!held?.member || this.#checksEarlierWrite(held.member, at)) break
+      bytes += held.bytes
+      if (!held.isCommit) continue
+      length = at + 1
+      commits += 1
+      hasRows ||= held.kind === 'frame'
+    }
+    return hasRows || commits >= KEY_COMMITS_MIN ? length : 0
+  }
+
+  /** A check sees the state before its log entry, so it would miss the write of an earlier member. */
+  #checksEarlierWrite([, checks]: Commit, end: number): boolean {
+    for (let at = 0; checks.length > 0 && at < end; at++)
+      for (const words of this.#held.at(at)?.member?.[2] ?? [])
+        if (checks.some(([key]) => words.includes(key))) return true
+    return false
+  }
+
+  #start(kind: Kind, call: () => Promise<unknown>, onEnd = this.#onEnd): Promise<unknown> {
+    assert(this.#mayStart(kind), 'nothing is in flight beside a frame')
+    this.#kind = kind
+    this.#running += 1
+    const result = call()
+    void result.then(onEnd, (error: unknown) => {
+      if (isOutage(error)) this.#separateHeld()
+      onEnd()
+    })
+    return result
+  }
+
+  readonly #onEnd = (): void => {
+    if (--this.#running === 0) this.#advance()
+  }
+
+  readonly #onCommitEnd = (): void => {
+    this.#runningCommits -= 1
+    this.#onEnd()
+  }
+
+  /** Sends one frame to each Raft group. The members that a node returns go back to the front of the queue. */
+  async #sendFrames(all: readonly Held[]): Promise<void> {
+    const returned = new Set<Held>()
+    const send = async (part: readonly Held[]): Promise<void> => {
+      const members = part.map(commitOf)
+      try {
+        const answers = await this.#sender.send(members, this.#sender.routes.placementOf(namesIn(members)))
+        for (const [at, held] of part.entries()) {
+          // A key call has the reply of its command as its result.
+          const resolve = (result: unknown): void =>
+            held.resolve(held.isCommit ? result : replyOf(result as CommitResult))
+          if (!settle({ resolve, reject: held.reject }, answers[at])) returned.add(held)
+        }
+      } catch (error) {
+        this.#separateHeld()
+        for (const { reject } of part) reject(error)
+      }
+    }
+    await Promise.all(this.#divide(all).map(send))
+    for (const held of returned) held.member = null
+    this.#held.prepend(all.filter((held) => returned.has(held)))
+  }
+
+  /**
+   * Divides the members by Raft group. It returns a single part in two cases where their order could matter:
+   * - The Raft group of a table is unknown, so two parts might write the same row.
+   * - A queue command in one part depends on a command in another.
+   */
+  #divide(all: readonly Held[]): readonly (readonly Held[])[] {
+    const { routes } = this.#sender
+    if (routes.placementOf(namesIn(all.map(commitOf))) === undefined) return [all]
+    const parts = [...Map.groupBy(all, (held) => routes.routeOfChanges(commitOf(held)[3])).values()]
+    const commands = parts.flatMap((part, route) =>
+      part.flatMap((held) => commitOf(held)[2].map((args) => ({ args, route }))),
+    )
+    return hasCrossRouteDependency(commands) ? [all] : parts
+  }
+
+  /** In an outage, one frame after another would wait for its own deadline. A call that is sent alone keeps the deadline that it had. */
+  #separateHeld(): void {
+    for (const held of this.#held.toArray()) held.member = null
+    this.#heldCommits = 0
+  }
+}
+
+function commitOf({ member }: Held): Commit {
+  return member as Commit
+}
+
+function namesIn(members: readonly Commit[]): string[] {
+  return members.flatMap(([, , , changes]) => changes.map(([, name]) => name))
+}
+
+function replyOf(result: CommitResult): unknown {
+  return result.kind === 'committed'
+    ? result.replies[0]
+    : result.kind === 'commandFailed'
+      ? result.error
+      : result
+}
+
+function isOutage(error: unknown): boolean {
+  const { code } = error as { readonly code?: unknown }
+  return code === 'deadlineExceeded' || code === 'outcomeUnknown' || code === 'groupUnavailable'
+}

@@ -1,0 +1,152 @@
+/**
+ * Collects the single writes and transactions of a handle into frames. They have no call order, so any number of frames may be in
+ * flight. An idle handle sends its members at the end of the tick. While its latest frame is unanswered, further members wait
+ * briefly for that reply, so that callers who are out of step share frames too.
+ */
+
+import type { Member } from '../../api/operations/commit-operations.ts'
+import { sizeOf } from '../../api/operations/value-size.ts'
+import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
+import { InFlight } from '../../base/in-flight.ts'
+import type { Timer } from '../../env/clock.ts'
+import type { DropSignal } from '../abortable.ts'
+import { afterTick } from '../after-tick.ts'
+import { copyIfPlain } from '../copy-values.ts'
+import type { Transport } from '../transport.ts'
+import {
+  FRAME_BYTES_MAX,
+  FrameSender,
+  MEMBER_BYTES_MAX,
+  MEMBER_STATEMENTS_MAX,
+  sendAlone,
+  settle,
+  type Waiting,
+} from './frame-sender.ts'
+
+/** The longest wait for the reply to the latest frame, which takes a quorum round or may be waiting for a hold. */
+const HOLD_MS = 4
+
+type Unordered = Exclude<Member, readonly ['commit', ...unknown[]]>
+type Held = Waiting & { readonly member: Unordered }
+
+export class UnorderedMembers {
+  readonly #transport: Transport
+  readonly #sender: FrameSender
+  /** The frames of several members, until each of those is settled or has been sent alone. */
+  readonly #frames = new InFlight<Promise<void>>()
+  #held: Held[] = []
+  #heldBytes = 0
+  /** The members that were sent last, until a reply for them arrives. */
+  #unanswered: readonly Held[] | null = null
+  #timer: Timer | null = null
+
+  constructor(transport: Transport) {
+    this.#transport = transport
+    this.#sender = new FrameSender(transport)
+  }
+
+  /** A write with a signal goes alone, because an abort could not remove it from a frame. */
+  add(given: Unordered, signal: DropSignal | undefined): Promise<unknown> {
+    const bytes =
+      signal === undefined && canJoin(given) && !this.#sender.backoff.skips()
+        ? sizeOf(given)
+        : Number.POSITIVE_INFINITY
+    // The caller of a single write may change its rows while it waits. A transaction has copied its statements already.
+    const member =
+      bytes > MEMBER_BYTES_MAX
+        ? undefined
+        : given[0] === 'change'
+          ? (copyIfPlain(given) as Unordered | undefined)
+          : given
+    if (member === undefined) {
+      this.flush()
+      return sendAlone(this.#transport, given, signal)
+    }
+    return new Promise((resolve, reject) => {
+      const count = this.#held.push({ member, resolve, reject })
+      this.#heldBytes += bytes
+      if (count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX) this.flush()
+      else if (count === 1) afterTick(this.#flushOrHold)
+    })
+  }
+
+  /** Sends the waiting members, in one frame for each Raft group. */
+  flush(): void {
+    const all = this.#held
+    if (all.length === 0) return
+    this.#held = []
+    this.#heldBytes = 0
+    this.#timer?.cancel()
+    this.#timer = null
+    this.#unanswered = all
+    const onReply = (): void => {
+      if (this.#unanswered !== all) return
+      this.#unanswered = null
+      // The callers of this frame continue first, so that their next writes join the waiting ones.
+      if (this.#held.length > 0) afterTick(this.#flushOrHold)
+    }
+    for (const part of all.length === 1
+      ? [all]
+      : Map.groupBy(all, ({ member }) => this.#routeOf(member)).values()) {
+      if (part.length > 1) this.#sendFrame(part, onReply)
+      else void this.#sendAlone(part[0] as Held).then(onReply)
+    }
+  }
+
+  /** Sends the waiting members. Resolves once no member can be sent again, or returns null if that is already so. */
+  drain(): Promise<unknown> | null {
+    this.flush()
+    return this.#frames.size === 0 ? null : Promise.all(this.#frames.keys())
+  }
+
+  readonly #flushOrHold = (): void => {
+    if (this.#unanswered === null) this.flush()
+    else if (this.#held.length > 0)
+      this.#timer ??= this.#transport.env.clock.setTimer(HOLD_MS, () => this.flush())
+  }
+
+  /** The transactions on sharded tables form their own frames. They wait for the groups of their queues too, which must not delay others. */
+  #routeOf(member: Unordered): number {
+    const { routes } = this.#sender
+    if (member[0] === 'change') return routes.routeOfChanges([member[1]])
+    const { tenant } = member[4]
+    return tenant === undefined ? 0 : -1 - routes.routeOfTenant(tenant)
+  }
+
+  #sendAlone({ member, resolve, reject }: Held): Promise<void> {
+    return sendAlone(this.#transport, member).then(resolve, reject)
+  }
+
+  #sendFrame(part: readonly Held[], onReply: () => void): void {
+    const end = (): void => {
+      this.#frames.delete(sent)
+      onReply()
+    }
+    const sent = this.#sender.send(part.map(({ member }) => member)).then(
+      (answers) => {
+        for (const [at, held] of part.entries()) if (!settle(held, answers[at])) void this.#sendAlone(held)
+        end()
+      },
+      (error: unknown) => {
+        for (const { reject } of part) reject(error)
+        end()
+      },
+    )
+    this.#frames.set(sent)
+  }
+}
+
+/**
+ * A transaction goes alone if it has read a key, because a failed check discards the whole frame. So does one with a priority,
+ * which may have to wait for older ones.
+ */
+function canJoin(member: Unordered): boolean {
+  if (member[0] === 'change') return true
+  const [, checks, , statements, { priority }] = member
+  return (
+    checks.length === 0 &&
+    priority === undefined &&
+    statements.length > 0 &&
+    statements.length <= MEMBER_STATEMENTS_MAX
+  )
+}

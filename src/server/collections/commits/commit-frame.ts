@@ -1,0 +1,295 @@
+/**
+ * The gateway's part of a frame of the library. It authorizes and plans the statements of all members against one version of
+ * the catalog, hands them to the commit queue of their Raft group, and builds each member's result from its outcome
+ * (docs/internals/design/collections/commit-queue.md).
+ *
+ * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error is
+ * `outcomeUnknown`. The handle then sends the members separately, so that only the one at fault receives the error.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import { storageError } from '../../../base/errors/errors.ts'
+import { isLinked } from '../../../collections/catalog/references.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { parseGuardedOutcome } from '../../../collections/shard/guarded-write.ts'
+import type { DedupTag } from '../../../kv/command.ts'
+import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
+import { slotOf } from '../../../kv/slot.ts'
+import { slotsOfCommand } from '../../../kv/slots/command-slots.ts'
+import { checkJobs, type Deferred } from '../outbox/commit-jobs.ts'
+import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
+import type { Frame, FrameKeys, FrameMember, FrameReply, KeyCommand } from '../queue/frame.ts'
+import { SPLIT_NOTE } from '../queue/notes.ts'
+import type { Sending } from '../queue/queued-frame.ts'
+import { keysOfCommand, requireWithinLimit } from '../queue/round-command.ts'
+import { type AtomicResult, sendAtomic } from '../queue/send-atomic.ts'
+import { receiptOf, recordReceipt } from '../queue/shard-steps.ts'
+import { type Call, callerRights } from '../service/call.ts'
+import { bindReferences } from '../service/define-references.ts'
+import { declareGivenKeys } from '../statements/auto-ids.ts'
+import { givenBytesOf, ShardAttempts } from '../statements/run-statements.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
+import { awaitReplacement } from './await-replacement.ts'
+import { type CommitRequest, placementOf, requireOneTenant, validateCommit } from './commit-request.ts'
+import { type EndedFrame, type FrameResult, type RecordWrite, resultsOf } from './member-results.ts'
+import { observeCommit } from './observe-commit.ts'
+import { planAgain } from './plan-again.ts'
+import { planMember } from './plan-member.ts'
+import { changeReceipt } from './request-tags.ts'
+import { type PlannedStatement, resolveStatements } from './resolve-statements.ts'
+
+type Ended = EndedFrame['reply']
+
+export async function commitFrame(
+  call: Call,
+  request: CommitRequest,
+  recordWrite: RecordWrite,
+): Promise<FrameResult> {
+  validateCommit(request)
+  const committer = new Committer(call, request)
+  const ended = await planAgain(call, (sending) => committer.attempt(sending)).finally(() => committer.end())
+  const results = await resultsOf(call, request, ended, recordWrite)
+  if (request.members.length > 1 || request.assumed !== undefined)
+    return results === null
+      ? {
+          results: request.members.map(() => ({ kind: 'again' })),
+          placement: placementOf(call, ended.statements.flat()),
+        }
+      : { results }
+  const [result] = results ?? []
+  if (result === undefined) throw storageError('crossGroup')
+  if (result.kind === 'failed') throw result.error
+  return { results: [result] }
+}
+
+/** The attempts of one request. */
+class Committer {
+  readonly #call: Call
+  readonly #request: CommitRequest
+  readonly #kind: Frame['kind']
+  /** The commands of all members, in their order. */
+  readonly #commands: readonly KeyCommand[]
+  readonly #writes: boolean
+  /** Whether the outcome belongs in a session. All nodes must agree on that, so it depends only on the request. */
+  readonly #usesSession: boolean
+  #tag: DedupTag | null
+  #receipt: string | null = null
+  #isObserved = false
+  #hadStaleLease = false
+
+  constructor(call: Call, request: CommitRequest) {
+    const { members, tag } = request
+    this.#call = call
+    this.#request = request
+    this.#kind = members[0]?.kind === 'commit' ? 'ordered' : 'unordered'
+    this.#commands = members.flatMap(({ commands }, member) =>
+      commands.map(({ args, database = 0 }) => ({ args, database, member })),
+    )
+    this.#writes = members.some(
+      ({ rows, isAborted }) => !isAborted && rows.some(({ method }) => method !== 'Query'),
+    )
+    this.#usesSession =
+      this.#kind === 'ordered' || this.#commands.length > 0 || members.some(({ checks }) => checks.length > 0)
+    this.#tag = tag
+    if (tag !== null) this.#takeReceipt()
+  }
+
+  /**
+   * A frame without keys has only its receipts. The session of a commit without keys is in the slot of its first shard, and a
+   * retry misses it if the table's name now refers to another table. The same holds for a commit with jobs, if this attempt
+   * or an earlier one finds its table sharded.
+   */
+  #takeReceipt(): void {
+    const hasChecks = this.#request.members.some(({ checks }) => checks.length > 0)
+    const commands = this.#commands
+    const isNeeded = !hasChecks && (commands.length === 0 ? this.#writes : commands.some(isJobCommand))
+    if (isNeeded) this.#receipt ??= changeReceipt(this.#call)
+  }
+
+  end(): void {
+    if (this.#tag !== null && this.#request.tag === null) this.#call.queues.session.release(this.#tag)
+  }
+
+  /** Every attempt resolves the collections and checks the grants again. Returns null if it must be planned again. */
+  async attempt(sending: Sending): Promise<EndedFrame | null> {
+    const [call, request] = [this.#call, this.#request]
+    const resolved = await resolveStatements(
+      call,
+      request.members.flatMap(({ rows }) => rows),
+      this.#receipt,
+    )
+    if (resolved === null) return null
+    let next = 0
+    const statements = request.members.map(({ rows }) =>
+      resolved.statements.slice(next, (next += rows.length)),
+    )
+    const commands = this.#commands
+    if (resolved.applied !== undefined) {
+      const receipts = [{ time: 0n, result: 0, note: resolved.applied.note }]
+      return {
+        reply: { kind: 'repeated', receipts, replies: [] },
+        statements,
+        commands,
+        frame: null,
+        attempts: [],
+      }
+    }
+
+    for (const { call: granted, collection, plan } of resolved.statements) {
+      if (plan.givenKeys?.length) await declareGivenKeys(granted, collection, plan)
+      if (isLinked(collection)) await bindReferences(granted, collection)
+    }
+    for (const [at, member] of request.members.entries()) {
+      if (!this.#isObserved) observeCommit(call, member, statements[at] as PlannedStatement[])
+      requireOneTenant(member, statements[at] as PlannedStatement[])
+    }
+    this.#isObserved = true
+    call.tracked?.onCommit(statements.filter((_, at) => request.members[at]?.kind !== 'write').flat())
+
+    const deferred = deferredCommands(request.members, statements, commands)
+    const { assumed } = request
+    const mustSplit =
+      request.mustSplit === true ||
+      (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
+      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved.statements)))
+    const attempts = new ShardAttempts()
+    const members: FrameMember[] = []
+    for (const [at, member] of request.members.entries())
+      members.push(await planMember(attempts, member, statements[at] as PlannedStatement[]))
+    const jobs =
+      deferred.length === 0 || mustSplit
+        ? []
+        : await call.lease.lendTo(checkJobs(call.outbox, deferred, this.#hadStaleLease))
+    const frame = this.#frameOf(attempts, members, deferred, jobs, resolved.catalogVersion)
+
+    const earlier = deferred[0] && (await fenceDirectAttempts(call, request, commands[0] as KeyCommand))
+    let reply = earlier
+      ? replyOfAtomic(earlier)
+      : mustSplit
+        ? ({ kind: 'split' } as const)
+        : await this.#send(frame, sending)
+    if (reply.kind === 'split') reply = await this.#recordSplit(frame)
+    if (
+      reply.kind === 'keysFailed' &&
+      reply.failure.kind === 'error' &&
+      (sending.mayHaveApplied || members.length > 1)
+    )
+      // The session may not have stored this error, so a delayed attempt could still apply.
+      throw new RequestError('parameterInvalid', reply.failure.text)
+    if (reply.kind === 'frozen') {
+      if (
+        await awaitReplacement(
+          call,
+          attempts.all.map(({ collection }) => collection),
+        )
+      )
+        return null
+      throw storageError('collectionRebuilding')
+    }
+    this.#hadStaleLease ||= reply.kind === 'staleLease'
+    if (reply.kind === 'outdated' || reply.kind === 'staleLease') return null
+    return { reply: reply as Ended, statements, commands, frame, attempts: attempts.all }
+  }
+
+  #frameOf(
+    attempts: ShardAttempts,
+    members: readonly FrameMember[],
+    deferred: readonly Deferred[],
+    jobs: FrameKeys['jobs'],
+    catalogVersion: number,
+  ): Frame {
+    const { queues } = this.#call
+    const [first] = attempts.all
+    // The gateway may have to send a forwarded frame again, even if its client never does.
+    if (first !== undefined && this.#tag === null && queues.forwards(first.shard)) {
+      this.#takeReceipt()
+      if (this.#usesSession && queues.session.hasCapacity) this.#tag = queues.session.open()
+    }
+    const receipts = this.#receipt === null ? [] : [{ id: this.#receipt, delivery: null, catalogVersion }]
+    const hasPriority = members.some(({ priority }) => priority !== undefined)
+    return {
+      kind: this.#kind,
+      catalogVersion,
+      shards: attempts.frameShards(members, (attempt) => ({
+        receipts,
+        mayHold: hasPriority && mayDelayWrites(attempt),
+      })),
+      members,
+      keys: this.#usesSession ? this.#keysOf(deferred, jobs) : null,
+      bytes: members.reduce((sum, member) => sum + givenBytesOf(member), 0),
+    }
+  }
+
+  #keysOf(deferred: readonly Deferred[], jobs: FrameKeys['jobs']): FrameKeys {
+    const { members } = this.#request
+    const relayed = new Set(deferred.map(({ position }) => position))
+    const checks = members.flatMap((one, member) => one.checks.map((check) => [member, check] as const))
+    const slots = new Set<number>(checks.map(([, { key }]) => slotOf(key)))
+    let position = 0
+    for (const { commands } of members)
+      for (const { info, args } of commands)
+        if (!relayed.has(position++)) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
+    return {
+      slots: [...slots],
+      checks,
+      commands: this.#commands.filter((_, at) => !relayed.has(at)),
+      jobs,
+      tag: this.#tag,
+    }
+  }
+
+  /** A frame without rows is an ordinary write of keys, and needs no queue. */
+  async #send(frame: Frame, sending: Sending): Promise<FrameReply> {
+    const [call, { position }] = [this.#call, this.#request]
+    if (frame.shards.length > 0) return call.queues.submit(frame, call, sending)
+    const outcomes = frame.members.map(() => ({ kind: 'done', effects: [] }) as const)
+    const request = { ...keysOfCommand(frame, outcomes), shards: [], submit: position?.submit }
+    // Do not send an empty commit: the group would interpret it as a fence.
+    if (request.checks.length + request.commands.length === 0)
+      return { kind: 'repeated', receipts: [], replies: [] }
+    requireWithinLimit(frame, request)
+    await position?.reached
+    return replyOfAtomic(await sendAtomic(call.router, request))
+  }
+
+  /**
+   * Records that the frame is returned to its handle, which will send its members under new request IDs. Returns the outcome of
+   * an earlier attempt instead, if one was applied.
+   */
+  async #recordSplit(frame: Frame): Promise<FrameReply> {
+    const { router } = this.#call
+    const [first] = frame.shards
+    if (frame.keys?.tag) {
+      const shards = frame.shards.map(({ shard }) => ({ shard, args: [] }))
+      return replyOfAtomic(await sendAtomic(router, { ...keysOfCommand(frame, []), shards, mustSplit: true }))
+    }
+    const [tag] = first?.receipts ?? []
+    const receipt = first && tag && (await recordReceipt(router, first.shard, tag, SPLIT_NOTE))
+    return receipt ? { kind: 'repeated', receipts: [receipt], replies: [] } : { kind: 'split' }
+  }
+}
+
+/** The reply to a command that no queue has executed. Its note, if it has one, is that of an earlier attempt. */
+function replyOfAtomic(result: AtomicResult): FrameReply {
+  if (result.kind === 'split') return result
+  if (result.kind === 'shardRefused') return { kind: 'outdated' }
+  if (result.kind !== 'committed') return { kind: 'keysFailed', failure: result }
+  const { shardReplies, replies, appended } = result
+  return {
+    kind: 'repeated',
+    receipts: shardReplies.map((reply) => receiptOf(parseGuardedOutcome(reply))),
+    replies,
+    appended,
+  }
+}
+
+/**
+ * Whether the caller may hold rows while application code runs. That delays other writers, so it requires a write
+ * privilege on the table.
+ */
+function mayDelayWrites({ call, collection: { database, name } }: ShardAttempt): boolean {
+  if (call.principal.permissions.isAdmin) return true
+  return (['Insert', 'Upsert', 'Delete'] as const).some((privilege) =>
+    callerRights(call).allows(privilege, database, name),
+  )
+}

@@ -1,0 +1,164 @@
+/** Builds the result of each member of a frame from the reply of its commit queue, or from the note of an earlier attempt. */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import type { WriteEffect } from '../../../collections/executor/execute-round.ts'
+import type { Effect } from '../../../collections/executor/program.ts'
+import { Rejection } from '../../../collections/executor/rejection.ts'
+import { EncodedRows } from '../../../collections/rows-codec.ts'
+import { toBlock } from '../../../collections/values/row-block.ts'
+import type { Reply } from '../../../kv/reply.ts'
+import { TrackedCall } from '../../activity/tracked-call.ts'
+import { deliverJobs } from '../outbox/commit-jobs.ts'
+import type { Frame, FrameMember, FrameReply, KeyCommand, KeyResults } from '../queue/frame.ts'
+import { joinCompletions } from '../queue/join-completions.ts'
+import { outcomesOfNote, type RecordedOutcome } from '../queue/notes.ts'
+import { keptCommands } from '../queue/round-command.ts'
+import type { Call } from '../service/call.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
+import type { CommitRequest, MemberRequest, Placement } from './commit-request.ts'
+import { type PlannedStatement, statementOf } from './resolve-statements.ts'
+
+export type MemberResult =
+  /** `outputs` has an item for each statement. It is undefined if the statement has no output, or has named no row. */
+  | { readonly kind: 'committed'; readonly outputs: readonly unknown[]; readonly replies: readonly Reply[] }
+  /** A result that the callback of the transaction has seen has changed. */
+  | { readonly kind: 'stale' }
+  | { readonly kind: 'failed'; readonly error: Error }
+  /** It has had no effect, and the handle must send it alone. */
+  | { readonly kind: 'again' }
+  | Extract<FrameReply, { readonly kind: 'keysFailed' }>['failure']
+
+/** `placement` tells the handle how to divide its frames. */
+export type FrameResult = { readonly results: readonly MemberResult[]; readonly placement?: Placement }
+
+/** The last attempt of a frame. It has planned nothing if an earlier one was applied before a table's name moved. */
+export type EndedFrame = {
+  readonly reply: Exclude<FrameReply, { readonly kind: 'outdated' | 'staleLease' | 'frozen' }>
+  /** The statements of each member. */
+  readonly statements: readonly (readonly PlannedStatement[])[]
+  readonly commands: readonly KeyCommand[]
+  readonly frame: Frame | null
+  readonly attempts: readonly ShardAttempt[]
+}
+
+/** Accounts for a single write that has ended. */
+export type RecordWrite = (write: TrackedCall, failure?: { readonly error: unknown }) => void
+
+export function decodedEffect({ result, skipped, rows }: WriteEffect): Effect {
+  return { result, skipped, rows: rows && toBlock(new EncodedRows(rows)) }
+}
+
+/** Delivers the frame's outbox messages too. Returns null if the frame must be split. */
+export async function resultsOf(
+  call: Call,
+  { members }: CommitRequest,
+  ended: EndedFrame,
+  recordWrite: RecordWrite,
+): Promise<MemberResult[] | null> {
+  const { reply } = ended
+  if (reply.kind === 'split') return null
+  if (reply.kind === 'keysFailed') return members.length === 1 ? [reply.failure] : null
+  const outcomes: readonly RecordedOutcome[] | null =
+    reply.kind === 'applied'
+      ? reply.outcomes
+      : outcomesOfNote(reply.receipts.find(Boolean)?.note ?? '', members.length)
+  if (outcomes === null) return null
+  const isOrdered = members[0]?.kind === 'commit'
+  const relayed = reply.appended && (await deliverJobs(call, ended.commands, reply.appended, isOrdered))
+  const replies = isOrdered ? repliesByMember(ended, outcomes, reply, relayed) : []
+
+  const results = members.map((member, at): MemberResult => {
+    const outcome = outcomes[at] as RecordedOutcome
+    if (outcome.kind === 'deferred') return { kind: 'again' }
+    if (outcome.kind === 'stale') return { kind: 'stale' }
+    if (outcome.kind === 'rejected') return { kind: 'failed', error: Rejection.from(outcome.rejection) }
+    try {
+      return {
+        kind: 'committed',
+        outputs: outputsOf(call, member, at, outcome, ended),
+        replies: replies[at] ?? [],
+      }
+    } catch (cause) {
+      return { kind: 'failed', error: cause as Error }
+    }
+  })
+  account(call, members, ended, outcomes, results, recordWrite)
+  return results
+}
+
+function repliesByMember(
+  { commands, frame }: EndedFrame,
+  outcomes: readonly RecordedOutcome[],
+  { replies }: KeyResults,
+  relayed: ReadonlyMap<number, Reply> | undefined,
+): Reply[][] {
+  const kept = frame?.keys ? keptCommands(frame.members, frame.keys, outcomes) : []
+  const own = outcomes.length > 1 ? joinCompletions(kept).divide(replies) : replies
+  const direct = new Map(kept.map((command, at) => [command, own[at]]))
+  const byMember = outcomes.map((): Reply[] => [])
+  for (const [at, command] of commands.entries())
+    byMember[command.member]?.push(relayed?.get(at) ?? direct.get(command) ?? null)
+  return byMember
+}
+
+function outputsOf(
+  call: Call,
+  { kind, rows }: MemberRequest,
+  member: number,
+  { effects, sources }: RecordedOutcome & { readonly kind: 'done' },
+  { statements, frame }: EndedFrame,
+): unknown[] {
+  const outputs: unknown[] = []
+  if (kind === 'transaction') return outputs
+  for (const [at, own] of effects.entries()) {
+    const position = sources?.[at]?.position ?? frame?.members[member]?.positions?.[at] ?? at
+    const request = rows[position]
+    if (request?.output === undefined) continue
+    let planned = statements[member]?.[position]
+    // An earlier attempt may have written the table to which the name referred then.
+    const id = sources?.[at]?.collection
+    if (id !== undefined && id !== planned?.collection.id)
+      planned = statementOf(call, collectionWithId(call.catalog.known, id) ?? refuseDropped(), request)
+    const { collection, plan } = planned as PlannedStatement
+    outputs[position] = request.output(collection, plan.summarize(own.map(decodedEffect)))
+  }
+  return outputs
+}
+
+function refuseDropped(): never {
+  throw storageError('outcomeUnknown', {
+    message: 'the write was applied, but its reply was lost, and its table has been dropped since',
+    hint: 'Do not repeat the write.',
+  })
+}
+
+/** The commits and transactions count as the frame's call, and each single write as a call of its own. */
+function account(
+  call: Call,
+  members: readonly MemberRequest[],
+  { reply, frame, statements, attempts }: EndedFrame,
+  outcomes: readonly RecordedOutcome[],
+  results: readonly MemberResult[],
+  recordWrite: RecordWrite,
+): void {
+  const { tracked } = call
+  if (tracked !== undefined && reply.kind === 'applied') tracked.conflicts += reply.refusals
+  tracked?.onStale(results.flatMap(({ kind }, at) => (kind === 'stale' ? at : [])))
+  for (const [at, { kind }] of members.entries()) {
+    const [outcome, result, planned] = [
+      outcomes[at] as RecordedOutcome,
+      results[at] as MemberResult,
+      statements[at]?.[0],
+    ]
+    const examined = 'examined' in outcome ? outcome.examined : undefined
+    if (kind !== 'write') tracked?.onExamined(attempts, examined)
+    else if (planned !== undefined && result.kind !== 'again') {
+      const write = new TrackedCall(0, planned.request.method, call, planned.collection, call.startedMs)
+      write.onWrite(planned.collection, planned.shards)
+      write.onProgram([], frame?.members[at] as FrameMember)
+      write.onExamined(attempts, examined)
+      recordWrite(write, result.kind === 'failed' ? result : undefined)
+    }
+  }
+}

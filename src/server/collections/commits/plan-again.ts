@@ -1,0 +1,38 @@
+/** Repeats the attempts of a write while its commit queue finds their plans outdated. */
+
+import { storageError } from '../../../base/errors/errors.ts'
+import { Rejection } from '../../../collections/executor/rejection.ts'
+import { sleep } from '../../../env/clock.ts'
+import type { Sending } from '../queue/queued-frame.ts'
+import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/round.ts'
+import type { Call } from '../service/call.ts'
+import { isSchemaChange } from '../service/read-rows.ts'
+
+const PAUSE_MS_MAX = 100
+
+/**
+ * `attempt` returns null if it has written nothing and must be planned again. It must read the catalog first if it `isRetry`.
+ * An error becomes `outcomeUnknown` if an earlier attempt may have been applied, unless a shard has recorded it.
+ */
+export async function planAgain<Result>(
+  { clock, random }: Pick<Call, 'clock' | 'random'>,
+  attempt: (sending: Sending, isRetry: boolean) => Promise<Result | null>,
+): Promise<Result> {
+  const sending = { mayHaveApplied: false }
+  const startedMs = clock.monotonicMs()
+  for (let retries = 0; ; retries++) {
+    try {
+      const spentMs = retries === 0 ? 0 : clock.monotonicMs() - startedMs
+      if (spentMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
+      // A shard can learn of a change before the catalog shows it.
+      if (retries > 1) await sleep(clock, 1 + random.next() * Math.min(PAUSE_MS_MAX, spentMs))
+      const result = await attempt(sending, retries > 0)
+      if (result !== null) return result
+    } catch (error) {
+      if (isSchemaChange(error)) continue
+      throw sending.mayHaveApplied && !(error instanceof Rejection)
+        ? storageError('outcomeUnknown', { cause: error })
+        : error
+    }
+  }
+}

@@ -1,0 +1,274 @@
+/**
+ * Applies one planned statement to its shards. The shards in one Raft group form one frame, and are written atomically. A write
+ * that spans groups has a frame for each, and is atomic only within each of them.
+ *
+ * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
+ */
+
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import type { MemberOutcome } from '../../../collections/executor/execute-round.ts'
+import type { Effect, Program } from '../../../collections/executor/program.ts'
+import { Rejection } from '../../../collections/executor/rejection.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
+import type { HybridTime } from '../../../collections/hybrid-time.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
+import { randomHex } from '../../../env/random.ts'
+import type { Frame, FrameReply } from '../queue/frame.ts'
+import { effectOfReceipt } from '../queue/notes.ts'
+import type { Call } from '../service/call.ts'
+import { isSchemaChange } from '../service/read-rows.ts'
+import type { RowPlan } from '../statements/row-plan.ts'
+import { givenBytesOf, runStatements, ShardAttempts } from '../statements/run-statements.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
+import { decodedEffect } from './member-results.ts'
+import { planAgain } from './plan-again.ts'
+
+/** A larger write to several shards is sent shard by shard, to stay well below the limit of a transaction. */
+const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
+
+export type AppliedEffect = Effect & { readonly time: HybridTime }
+
+/** The statement's operations in some of its shards. */
+type Part = {
+  readonly numbers: readonly number[]
+  readonly attempts: ShardAttempts
+  readonly program: Program
+}
+
+export class SplitWrite {
+  readonly #call: Call
+  readonly #collection: Collection
+  readonly #plan: RowPlan
+  readonly #tag: RequestTag | null
+  /** The effect in each shard that has applied its part. */
+  readonly #effects = new Map<number, AppliedEffect>()
+  /** The gateway's own tag. It recognises a frame that is forwarded again if the client's tag could not. */
+  #ownTag: RequestTag | null = null
+  /** Set if generated keys decide the shard of each row, and a retry must find the first of them. */
+  #keyed: { readonly deciding: number; firstKey: number; hasRows: boolean } | null = null
+
+  constructor(call: Call, collection: Collection, plan: RowPlan, tag: RequestTag | null) {
+    this.#call = call
+    this.#collection = collection
+    this.#plan = plan
+    this.#tag = tag
+  }
+
+  /** Resolves with the effects in the order of the plan's shards. */
+  async apply(): Promise<readonly AppliedEffect[]> {
+    const { shards, sharedFirstKey } = this.#plan
+    if (sharedFirstKey !== undefined && this.#tag !== null)
+      await this.#insertOnce(await sharedFirstKey(), this.#tag)
+    else if (shards.length === 1) await this.#applyWhole(shards)
+    else await this.#applyAll(shards)
+    return shards.map((number) => this.#effects.get(number) as AppliedEffect)
+  }
+
+  /**
+   * Inserts from `firstKey`, unless an earlier attempt of the same request chose another first key. The keys determine each row's
+   * shard, so one shard, which the request tag selects, records the first key before or with the others.
+   */
+  async #insertOnce(firstKey: number, { id }: RequestTag): Promise<void> {
+    const { shards } = this.#plan
+    const deciding = Number.parseInt(id.slice(-4), 16) % shards.length
+    const keyed = { deciding, firstKey, hasRows: true }
+    this.#keyed = keyed
+    const parts = await Promise.all(this.#byGroup(shards).map((numbers) => this.#prepare(numbers)))
+    if (parts.length === 1) await this.#applyPart(parts[0] as Part)
+    else await Promise.all(parts.map((part) => this.#isRejected(part)))
+    if (!this.#effects.has(deciding)) await this.#applyWhole([deciding])
+    const decided = (this.#effects.get(deciding) as AppliedEffect).result
+    const isRetry = decided !== firstKey
+    keyed.firstKey = decided
+    const others = shards.filter((number) => number !== deciding && (isRetry || !this.#effects.has(number)))
+    if (isRetry || keyed.hasRows)
+      await ofAllShards([Promise.resolve(), ...this.#startAll(await this.#partsOf(others, isRetry))])
+    else await this.#applyAll(others).catch(rejectWithoutRetry)
+  }
+
+  /** Validates all parts before it writes any, so that an invalid request changes nothing. */
+  async #applyAll(numbers: readonly number[], isTogether = true): Promise<void> {
+    const groups = isTogether ? this.#byGroup(numbers) : numbers.map((number) => [number])
+    const parts = await Promise.all(groups.map((own) => this.#prepare(own)))
+    const areRejected = parts.length > 1 ? await Promise.all(parts.map((part) => this.#isRejected(part))) : []
+    // Send the rejected parts first. Each throws, unless its shards have the receipts of an earlier attempt that succeeded.
+    await ofAllShards(this.#startAll(parts.filter((_, at) => areRejected[at] === true)))
+    await ofAllShards(this.#startAll(parts.filter((_, at) => areRejected[at] !== true)))
+  }
+
+  #partsOf(numbers: readonly number[], isRetry: boolean): Promise<Part[]> {
+    return Promise.all(this.#byGroup(numbers).map((own) => this.#prepare(own))).catch((cause: unknown) => {
+      // The deciding shard has applied its part.
+      throw storageError(isRetry ? 'outcomeUnknown' : 'partlyWritten', { cause })
+    })
+  }
+
+  /** Returns a promise for each shard of the parts. */
+  #startAll(parts: readonly Part[]): Promise<void>[] {
+    return parts.flatMap((part) => {
+      const applied = this.#applyWhole(part.numbers, part)
+      return part.numbers.map(() => applied)
+    })
+  }
+
+  async #applyWhole(numbers: readonly number[], part?: Part): Promise<void> {
+    const settled = await this.#applyPart(part ?? (await this.#prepare(numbers)))
+    if (settled.length === numbers.length) return
+    // A single shard is split only from the shards of its parents and children.
+    if (numbers.length === 1) throw storageError('crossGroup')
+    const rest = this.#applyAll(
+      numbers.filter((number) => !settled.includes(number)),
+      settled.length > 0,
+    )
+    await ofAllShards(numbers.map((number) => (settled.includes(number) ? Promise.resolve() : rest)))
+  }
+
+  #byGroup(numbers: readonly number[]): number[][] {
+    const { shards } = tableOf(this.#collection)
+    return [...Map.groupBy(numbers, (number) => this.#call.router.groupOf(shards[number] as string)).values()]
+  }
+
+  async #prepare(numbers: readonly number[]): Promise<Part> {
+    const attempts = new ShardAttempts()
+    const keyed = this.#keyed
+    const planned = numbers.map((number) =>
+      this.#plan.operationIn(attempts.on(this.#call, this.#collection, number), keyed?.firstKey),
+    )
+    const operations = planned.some((one) => one instanceof Promise)
+      ? await Promise.all(planned)
+      : (planned as Awaited<(typeof planned)[0]>[])
+    const deciding = keyed === null ? undefined : operations[numbers.indexOf(keyed.deciding)]
+    if (keyed !== null && deciding?.kind === 'put') keyed.hasRows = deciding.rows.count > 0
+    return {
+      numbers,
+      attempts,
+      program: attempts.link<Program>({ goal: 'write', statements: [{ operations }] }),
+    }
+  }
+
+  /** Runs the part on the current rows without writing it. Throws if it is invalid. */
+  async #isRejected({ attempts, program }: Part): Promise<boolean> {
+    try {
+      return (await runStatements(attempts.all, program)).conclusion.kind === 'rejected'
+    } catch (error) {
+      // The queue finds the part outdated too, and it is then planned again.
+      if (isSchemaChange(error)) return false
+      throw error
+    }
+  }
+
+  /** Resolves with the shards that now have their effects: all, those that an earlier attempt has written, or none if it must be split. */
+  #applyPart(first: Part): Promise<readonly number[]> {
+    const call = this.#call
+    return planAgain(call, async (sending, isRetry) => {
+      const part = isRetry ? await this.#prepareAgain(first.numbers) : first
+      const frame = this.#frameOf(part)
+      if (part.numbers.length > 1 && frame.bytes > TOGETHER_BYTES_MAX) return []
+      call.tracked?.onProgram(part.attempts.all, part.program)
+      return this.#settle(part, await call.queues.submit(frame, call, sending))
+    })
+  }
+
+  async #prepareAgain(numbers: readonly number[]): Promise<Part> {
+    const current = collectionWithId(await this.#call.catalog.read(), this.#collection.id)
+    if (current === null)
+      throw new RequestError('collectionNotFound', 'the collection was dropped while it was written to')
+    const part = await this.#prepare(numbers)
+    // The shard of a replaced collection would refuse every further plan.
+    if (
+      current.temporary !== undefined &&
+      current.temporary.source === undefined &&
+      this.#collection.temporary === undefined
+    )
+      throw storageError('collectionRebuilding')
+    return part
+  }
+
+  #frameOf({ numbers, attempts, program }: Part): Frame {
+    const call = this.#call
+    if (this.#tag?.delivery !== null && call.queues.forwards((attempts.all[0] as ShardAttempt).shard))
+      this.#ownTag ??= { id: randomHex(call.random, 16), delivery: null }
+    const receiptsOf = ({ draft, number }: ShardAttempt): RequestTag[] => {
+      if (draft >= numbers.length) return []
+      const [keyed, tag] = [this.#keyed, this.#tag]
+      if (keyed !== null && number !== keyed.deciding)
+        return [{ id: `${tag?.id}-${keyed.firstKey}`, delivery: null }]
+      return [this.#ownTag, tag].filter((one) => one !== null)
+    }
+    return {
+      kind: 'write',
+      catalogVersion: call.catalog.known.version,
+      shards: attempts.frameShards([program], (attempt) => ({
+        receipts: receiptsOf(attempt),
+        mayHold: false,
+      })),
+      members: [program],
+      keys: null,
+      bytes: givenBytesOf(program),
+      returnsSequence: this.#plan.countDeleted !== undefined,
+    }
+  }
+
+  /** Stores the effects of a reply, and returns their shards. Returns null if the part must be planned again. */
+  #settle({ numbers, attempts }: Part, reply: FrameReply): readonly number[] | null {
+    if (reply.kind === 'frozen') throw storageError('collectionRebuilding')
+    if (reply.kind === 'split') return []
+    if (reply.kind === 'keysFailed')
+      throw new RequestError(
+        'parameterTooLarge',
+        `the write changed nothing: ${reply.failure.kind === 'error' ? reply.failure.text : reply.failure.kind}`,
+      )
+    if (reply.kind !== 'applied' && reply.kind !== 'repeated') return null
+    const outcome = reply.kind === 'applied' ? (reply.outcomes[0] as MemberOutcome) : null
+    if (outcome?.kind === 'rejected') throw Rejection.from(outcome.rejection)
+    const { tracked } = this.#call
+    if (tracked !== undefined && reply.kind === 'applied' && outcome?.kind === 'done') {
+      tracked.conflicts += reply.refusals
+      tracked.onExamined(attempts.all, outcome.examined)
+    }
+    return numbers.filter((number, at) => {
+      const receipt = reply.receipts[at] ?? null
+      const isOwn = outcome?.kind === 'done' && this.#plan.countDeleted === undefined
+      const effect = isOwn ? outcome.effects[0]?.[at] : receipt && effectOfReceipt(receipt)
+      if (effect) this.#effects.set(number, { time: receipt?.time ?? 0n, ...decodedEffect(effect) })
+      return Boolean(effect)
+    })
+  }
+}
+
+/** Waits for all shards even if one fails: a part still in flight could overwrite the client's next write. */
+export async function ofAllShards(writes: readonly Promise<unknown>[]): Promise<void> {
+  const ends = await Promise.allSettled(writes)
+  const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
+  if (errors.length === 0) return
+  for (const error of errors) if (!isRefusal(error)) throw error
+  // A dropped collection keeps no part of the write.
+  for (const error of errors)
+    if (error instanceof RequestError && error.kind === 'collectionNotFound') throw error
+  const [cause] = errors as [Error]
+  if (errors.length === writes.length) throw cause
+  const message = `${writes.length - errors.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`
+  throw storageError('partlyWritten', { message, cause })
+}
+
+/**
+ * Rethrows a refusal as an error that SDKs do not retry. An automatic retry on the same connection would store a second
+ * deduplication record with other keys (collections/shard/request-receipts.ts).
+ */
+function rejectWithoutRetry(error: unknown): never {
+  if (!(error instanceof StorageError) || !isRefusal(error)) throw error
+  throw new RequestError(
+    'internal',
+    `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`,
+  )
+}
+
+/** Whether the error guarantees that its shards wrote nothing. */
+function isRefusal(error: unknown): boolean {
+  return (
+    error instanceof RequestError ||
+    (error instanceof StorageError && !['outcomeUnknown', 'partlyWritten'].includes(error.name))
+  )
+}

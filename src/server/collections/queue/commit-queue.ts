@@ -1,0 +1,140 @@
+/**
+ * The commit queue of one Raft group, through which every row write passes (docs/internals/design/collections/commit-queue.md).
+ * A shard's state machine cannot read rows, so a write must be computed from a view and then proposed. Two writers that did so
+ * at once would invalidate each other's reads. The queue therefore takes the waiting frames in rounds: it executes them in turn,
+ * and proposes their rows on the condition that no other writer has changed the shards that they have read.
+ *
+ * This module decides which frames form a round. round.ts executes and proposes one.
+ *
+ * Failure model: safety does not depend on which node runs a queue, or on how many do. A shard refuses a command that was computed
+ * from another state, and the queue repeats its frames. No outcome is reported before the group has confirmed it.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { ReadContext } from '../statements/shard-attempt.ts'
+import type { Frame, FrameReply } from './frame.ts'
+import { Holds } from './holds.ts'
+import { QueuedFrame, type Sending } from './queued-frame.ts'
+import { type QueueSources, Round, type RoundOwner } from './round.ts'
+import { ShardStates } from './shard-states.ts'
+
+/**
+ * The rounds in flight on one shard of a cluster. With one, a write that arrives during a quorum round would wait for two.
+ * A single node has one, because its rounds take only a WAL sync, and waiting makes them larger.
+ */
+const PIPELINED_ROUNDS_MAX = 8
+
+export class CommitQueue implements RoundOwner {
+  readonly sources: QueueSources
+  readonly states: ShardStates = new ShardStates()
+  readonly holds: Holds
+  readonly #group: GroupId | null
+  /** In the order of arrival. */
+  #waiting: QueuedFrame[] = []
+  /** The frames that wait for a hold to end. They delay no other frame. */
+  #held: QueuedFrame[] = []
+  #lastSerial = 0
+  #isScheduled = false
+
+  /** `group` is null for the frames whose group this node does not know yet. */
+  constructor(sources: QueueSources, group: GroupId | null) {
+    this.sources = sources
+    this.#group = group
+    this.holds = new Holds(sources.clock, () => this.repeat(this.#held.splice(0)))
+  }
+
+  get isLeader(): boolean {
+    return this.#group !== null && this.sources.router.leaderTerm(this.#group) !== null
+  }
+
+  get hasRemoteLeader(): boolean {
+    return this.#group !== null && this.sources.remoteLeaderOf(this.#group) !== null
+  }
+
+  /** Whether a command may follow one that is still in flight. Replicas of the previous release could not check that. */
+  get mayChain(): boolean {
+    return this.sources.clusterVersion() >= FEATURE_VERSIONS.pipelinedRounds
+  }
+
+  /** Rejects with a `StorageError` or a `RequestError`. Nothing was written unless it is `outcomeUnknown`. */
+  add(frame: Frame, context: ReadContext, sending: Sending): Promise<FrameReply> {
+    const queued = new QueuedFrame(frame, context, sending, ++this.#lastSerial)
+    this.#waiting.push(queued)
+    this.advance()
+    return queued.reply.promise
+  }
+
+  repeat(frames: readonly QueuedFrame[]): void {
+    if (frames.length === 0) return
+    this.#waiting = this.#waiting.concat(frames).sort((left, right) => left.serial - right.serial)
+    this.advance()
+  }
+
+  repeatAfterHold(frame: QueuedFrame): void {
+    this.#held.push(frame)
+  }
+
+  /** Starts rounds at the end of this event loop iteration, so that its frames share them. */
+  advance(): void {
+    if (this.#isScheduled || this.#waiting.length === 0) return
+    this.#isScheduled = true
+    this.sources.clock.endOfTurn(this.#startRounds)
+  }
+
+  stop(): void {
+    this.holds.clear()
+    for (const { reply } of this.#waiting.splice(0)) reply.reject(storageError('nodeDraining'))
+  }
+
+  /** Rounds on different shards run concurrently, so that a slow statement delays only the writers of its own tables. */
+  readonly #startRounds = (): void => {
+    this.#isScheduled = false
+    const { states } = this
+    const roundsMax = this.mayChain && this.sources.router.hasPeers ? PIPELINED_ROUNDS_MAX : 1
+    const started: Round[] = []
+    const shared = new Map<ByteString, Round>()
+    const awaited = new Set<ByteString>()
+    this.#waiting = this.#waiting.filter((queued) => {
+      const { frame, context, reply } = queued
+      // The client of a closed connection is about to retry through another node.
+      if (context.signal?.aborted === true) return void reply.reject(context.signal.reason)
+      const kind = this.#kindOf(frame)
+      const open = queued.isAlone ? undefined : shared.get(kind)
+      const round = open?.hasSpaceFor(queued) === true ? open : undefined
+      const busy = frame.shards.filter(
+        (one) => awaited.has(one.shard) || !states.admits(one, round, queued.isStrict ? 1 : roundsMax),
+      )
+      if (busy.length === 0) {
+        const joined = round ?? new Round(this)
+        if (round === undefined) started.push(joined)
+        if (round === undefined && !queued.isAlone) shared.set(kind, joined)
+        return void joined.add(queued)
+      }
+      if (this.#mustSplit(frame)) return void reply.resolve({ kind: 'split' })
+      queued.awaited ??= new Set()
+      for (const { shard } of busy) queued.awaited.add(shard)
+      for (const shard of queued.awaited) awaited.add(shard)
+      return true
+    })
+    for (const round of started) round.start()
+  }
+
+  /** The frames whose views are ready on this node share rounds. Any other may wait for a peer, and shares them only within its table. */
+  #kindOf({ shards }: Frame): ByteString {
+    const { feeds } = this.sources
+    const cold = shards.find(({ shard }) => {
+      const feed = feeds.feedOf(shard)
+      return feed === null || !feed.isLoaded || feed.isIndexing
+    })
+    return cold?.shard ?? ''
+  }
+
+  /** Whether a slow round delays only some of the frame's members. Its client then sends them separately. */
+  #mustSplit({ kind, members, shards }: Frame): boolean {
+    if (kind !== 'unordered' || members.length === 1 || shards.length === 1) return false
+    return shards.some(({ shard }) => (this.states.executingOn(shard) as Round | null)?.isSlow === true)
+  }
+}

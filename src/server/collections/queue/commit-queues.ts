@@ -1,0 +1,230 @@
+/**
+ * The commit queues of a node, and both ends of a frame's way to the queue of its group's leader
+ * (docs/internals/formats/peer-messages.md). Queues on several nodes would make the shards refuse each other's commands, so a
+ * gateway forwards its frames.
+ *
+ * Failure model: a forwarded frame has receipts or a session, so it can be sent again. If the leader does not answer, the gateway
+ * runs the frame in its own queue, whose commands wait for the next leader like any other write.
+ */
+
+import type { ByteReader } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { ErrorName } from '../../../base/errors/error-catalogue.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
+import { MEMORY_COSTS } from '../../../base/memory-lease.ts'
+import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
+import { collectionWithId } from '../../../collections/catalog/collections.ts'
+import type { RowOperation } from '../../../collections/executor/program.ts'
+import type { Wording } from '../../../collections/request/library-wording.ts'
+import { type FailureKind, RequestError } from '../../../collections/request/request-error.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
+import { toColumn } from '../../../collections/values/cells.ts'
+import { decodeValue, withEncoding } from '../../../collections/values/value-codec.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import type { Respond, Transport } from '../../../replica/transport/transport.ts'
+import { GatewaySession } from '../../routing/gateway-session.ts'
+import { GatewayStore } from '../statements/gateway-store.ts'
+import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
+import { CommitQueue } from './commit-queue.ts'
+import type { Frame, FrameReply } from './frame.ts'
+import type { Sending } from './queued-frame.ts'
+import type { QueueSources } from './round.ts'
+
+/** How often a gateway checks that the node to which it has forwarded a frame still leads. */
+const LEADER_CHECK_MS = 50
+/** A gateway without a replica hears of a new leader only when it asks the group. It does so after this many checks. */
+const CHECKS_BEFORE_ASKING = 4
+/** The peak memory per byte of a forwarded frame: its message, its values, its record batches and their command. */
+const FORWARDED_COST = 5
+
+export type CommitQueuesSources = Omit<QueueSources, 'remoteLeaderOf'> & {
+  readonly logger: Logger
+  readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
+  readonly self: () => ReplicaId | null
+}
+
+type RemoteError =
+  | { readonly name: ErrorName; readonly message: string; readonly hint: string }
+  | (Wording & { readonly kind: FailureKind })
+/** The answer of the leader. It has neither `reply` nor `error` if the node does not lead the group. */
+type Answer = Sending & { readonly reply?: FrameReply; readonly error?: RemoteError }
+
+export class CommitQueues {
+  /** Deduplicates the key commands of a forwarded frame whose client has sent no request ID. */
+  readonly session: GatewaySession
+  readonly #sources: CommitQueuesSources
+  readonly #queues = new Map<GroupId | null, CommitQueue>()
+  #isStopped = false
+
+  constructor(sources: CommitQueuesSources) {
+    this.#sources = sources
+    this.session = new GatewaySession(sources.clock, sources.random)
+    sources.transport.handle(
+      RequestKind.commitFrame,
+      (_from, body, respond) => void this.#serve(body, respond),
+    )
+  }
+
+  /** Whether a frame of this shard would be forwarded now, and so needs a receipt or a session. */
+  forwards(shard: ByteString): boolean {
+    const group = this.#sources.router.groupOf(shard)
+    return group !== null && this.#remoteLeaderOf(group) !== null
+  }
+
+  /** Rejects with a `StorageError` or a `RequestError`. Nothing was written unless it is `outcomeUnknown`, or `sending` says so. */
+  async submit(frame: Frame, context: ReadContext, sending: Sending): Promise<FrameReply> {
+    const group = this.#groupOf(frame)
+    if (group === 'several') return { kind: 'split' }
+    const isDeduplicated =
+      Boolean(frame.keys === null ? frame.shards[0]?.receipts.length : frame.keys.tag) || !writes(frame)
+    for (let tried: ReplicaId | null = null; group !== null && isDeduplicated; ) {
+      const leader = this.#remoteLeaderOf(group)
+      if (leader === null || leader === tried) break
+      tried = leader
+      const answer = await this.#forward(frame, group, leader)
+      sending.mayHaveApplied ||= answer === null ? writes(frame) : answer.mayHaveApplied
+      if (answer?.error !== undefined) throw errorOf(answer.error)
+      if (answer?.reply !== undefined) return answer.reply
+    }
+    return this.#add(frame, group, context, sending)
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    for (const queue of this.#queues.values()) queue.stop()
+  }
+
+  #groupOf({ shards, keys }: Frame): GroupId | 'several' | null {
+    return this.#sources.router.ownerOf(
+      shards.map(({ shard }) => shard),
+      keys?.slots ?? [],
+    )
+  }
+
+  readonly #remoteLeaderOf = (group: GroupId): ReplicaId | null => {
+    const { router, self, transport, clusterVersion } = this.#sources
+    // A node of the previous release has no commit queue.
+    if (!router.hasPeers || clusterVersion() < FEATURE_VERSIONS.pipelinedRounds) return null
+    const leader = router.leaderOf(group)
+    return leader !== null && leader !== self() && transport.isConnected(leader) ? leader : null
+  }
+
+  #add(frame: Frame, group: GroupId | null, context: ReadContext, sending: Sending): Promise<FrameReply> {
+    const add = (): Promise<FrameReply> => {
+      if (this.#isStopped) throw storageError('nodeDraining')
+      let queue = this.#queues.get(group)
+      if (queue === undefined) {
+        queue = new CommitQueue({ ...this.#sources, remoteLeaderOf: this.#remoteLeaderOf }, group)
+        this.#queues.set(group, queue)
+      }
+      return queue.add(frame, context, sending)
+    }
+    const cold = frame.shards.filter(
+      ({ shard, reads }) => reads === 'rows' && this.#sources.feeds.feedOf(shard)?.isLoaded !== true,
+    )
+    if (cold.length === 0) return add()
+    // The wait must not delay the members that need no such view.
+    if (frame.kind === 'unordered' && frame.members.length > 1) return Promise.resolve({ kind: 'split' })
+    return Promise.all(cold.map(({ shard }) => this.#awaitView(shard, context))).then(add)
+  }
+
+  /** Waits until some replica can read the shard. In the queue, that wait would delay the writes that need no view. */
+  async #awaitView(shard: ByteString, context: ReadContext): Promise<void> {
+    const { collection: id, number } = parseShardId(shard)
+    const collection = collectionWithId(this.#sources.catalog.known, id)
+    if (collection === null || collection.loaded === null) return
+    const attempt = new ShardAttempt(context, collection, number)
+    attempt.assume(1)
+    await new GatewayStore(attempt).askForRows({
+      kind: 'keys',
+      keys: toColumn(attempt.table.key, []),
+      fields: [],
+    })
+  }
+
+  /** Resolves with null if the connection fails or the leader changes before the answer. */
+  #forward(frame: Frame, group: GroupId, leader: ReplicaId): Promise<Answer | null> {
+    const { clock, transport, reader } = this.#sources
+    const { promise, resolve } = Promise.withResolvers<Answer | null>()
+    transport.request(
+      RequestKind.commitFrame,
+      leader,
+      (writer) => withEncoding(frame, (bytes, length) => writer.bytes(bytes.subarray(0, length))),
+      (body) => resolve(body === null ? null : (decodeValue(body.bytes()) as Answer)),
+    )
+    let checks = 0
+    const check = (): void => {
+      if (this.#isStopped || this.#remoteLeaderOf(group) !== leader) return resolve(null)
+      timer = clock.setTimer(LEADER_CHECK_MS, check)
+      // A read that fails shows that the group has no leader which this node can reach.
+      if (++checks === CHECKS_BEFORE_ASKING)
+        reader.nextSequence(frame.shards[0]?.shard ?? '').then(
+          () => (checks = 0),
+          () => resolve(null),
+        )
+    }
+    let timer = clock.setTimer(LEADER_CHECK_MS, check)
+    return promise.finally(() => timer.cancel())
+  }
+
+  async #serve(body: ByteReader, respond: Respond): Promise<void> {
+    const { catalog, router, workingMemory, logger } = this.#sources
+    const encoded = body.bytes()
+    const lease = workingMemory.open(MEMORY_COSTS.embedded)
+    const sending = { mayHaveApplied: false }
+    let answer: Omit<Answer, keyof Sending> = {}
+    try {
+      const frame = decodeValue(encoded) as Frame
+      if (frame.bytes > UNLEASED_BYTES_MAX) await lease.hold(frame, frame.bytes * FORWARDED_COST)
+      if (catalog.known.version < frame.catalogVersion) await catalog.read()
+      const group = this.#groupOf(frame)
+      if (group !== null && group !== 'several' && router.leaderTerm(group) !== null)
+        answer = { reply: await this.#add(frame, group, readContextOf(this.#sources, lease), sending) }
+    } catch (error) {
+      if (!(error instanceof StorageError || error instanceof RequestError))
+        logger.error('rows could not be written for another node', { error })
+      // The gateway's own queue finds the next leader.
+      if (!(error instanceof StorageError && ['nodeDraining', 'outcomeUnknown'].includes(error.name)))
+        answer = { error: remoteErrorOf(error) }
+      else sending.mayHaveApplied ||= error.name === 'outcomeUnknown'
+    }
+    respond((writer) =>
+      withEncoding({ ...answer, ...sending }, (bytes, length) => writer.bytes(bytes.subarray(0, length))),
+    )
+    lease.release()
+  }
+}
+
+/** Whether running the frame twice could change anything. */
+function writes({ members, keys }: Frame): boolean {
+  return (
+    keys !== null ||
+    members.some(
+      ({ goal, statements }) =>
+        goal === 'write' && statements.some(({ operations }) => operations.some(isWrite)),
+    )
+  )
+}
+
+function isWrite({ kind }: RowOperation): boolean {
+  return kind !== 'get' && kind !== 'query' && kind !== 'count' && kind !== 'aggregate'
+}
+
+function remoteErrorOf(error: unknown): RemoteError {
+  if (error instanceof RequestError)
+    return { kind: error.kind, message: error.message, libraryMessage: error.libraryMessage }
+  const { name, message, hint } =
+    error instanceof StorageError
+      ? error
+      : storageError('outcomeUnknown', { message: 'the write failed on another node' })
+  return { name, message, hint }
+}
+
+function errorOf(error: RemoteError): Error {
+  return 'kind' in error
+    ? new RequestError(error.kind, error)
+    : storageError(error.name, { message: error.message, hint: error.hint })
+}

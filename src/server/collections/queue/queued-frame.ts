@@ -1,0 +1,69 @@
+/** A frame while it is in a commit queue, with what its earlier rounds have shown. */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { findOverlap } from '../../../collections/shard/given-keys.ts'
+import type { ReadContext } from '../statements/shard-attempt.ts'
+import type { Frame, FrameReply } from './frame.ts'
+
+/** A larger frame runs in a round of its own, under its caller's memory lease. */
+const SHARED_BYTES_MAX = 512 * 1024
+
+/** What all attempts of a request have in common. */
+export type Sending = {
+  /** An attempt without a known outcome may have been applied, or may still be. No later error is then definite. */
+  mayHaveApplied: boolean
+}
+
+export class QueuedFrame {
+  readonly frame: Frame
+  /** The caller's lease, signal and accounting. */
+  readonly context: ReadContext
+  readonly sending: Sending
+  /** The order of arrival, which a frame keeps when it runs again. */
+  readonly serial: number
+  readonly arrivedMs: number
+  readonly reply: PromiseWithResolvers<FrameReply> = Promise.withResolvers()
+  /** It runs in a round of its own, because it is large or slow, or has thrown an error. */
+  isAlone: boolean
+  /** It runs on no rows that are in flight, and only after a ReadIndex round, because its last attempt may have read an old state. */
+  isStrict = false
+  /** It has a command of its own. */
+  isSeparate: boolean
+  /** The number of its commands that another writer has caused to be refused. */
+  refusals = 0
+  /** The shards for which it has waited. Later frames must not use them first, or a frame of several shards could starve. */
+  awaited: Set<ByteString> | null = null
+
+  constructor(frame: Frame, context: ReadContext, sending: Sending, serial: number) {
+    this.frame = frame
+    this.context = context
+    this.sending = sending
+    this.serial = serial
+    this.arrivedMs = context.clock.monotonicMs()
+    this.isAlone = frame.bytes > SHARED_BYTES_MAX
+    this.isSeparate = frame.keys !== null || frame.returnsSequence === true
+  }
+
+  get waitedMs(): number {
+    return this.context.clock.monotonicMs() - this.arrivedMs
+  }
+
+  /** Whether the frame may share a command with these. A shard compares receipts and keys only with those of earlier commands. */
+  canJoin(others: readonly QueuedFrame[]): boolean {
+    if (this.isSeparate || others[0]?.isSeparate === true) return false
+    return this.frame.shards.every(
+      ({ shard, receipts, generatedKeys }) =>
+        receipts.length + generatedKeys.length === 0 ||
+        others.every(({ frame }) =>
+          frame.shards.every(
+            (other) =>
+              other.shard !== shard ||
+              !(
+                receipts.some(({ id }) => other.receipts.some((one) => one.id === id)) ||
+                generatedKeys.some((range) => findOverlap(other.givenKeys, range))
+              ),
+          ),
+        ),
+    )
+  }
+}

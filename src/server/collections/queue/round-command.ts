@@ -1,0 +1,228 @@
+/**
+ * Turns the frames of a round and their record batches into a command for the log, and the command's reply into a reply for
+ * each frame (docs/internals/design/collections/commit-queue.md#commands).
+ *
+ * The frames without keys share one command, in which each shard stores a receipt for each of them. A frame with keys has a
+ * command of its own, because a command has one session, and a failed key command discards all of it.
+ *
+ * Failure model: rejects with a `StorageError` or a `RequestError`. Nothing was written unless it is `outcomeUnknown`.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Collection } from '../../../collections/catalog/collections.ts'
+import { constraintsOf } from '../../../collections/catalog/constraints.ts'
+import type { MemberOutcome } from '../../../collections/executor/execute-round.ts'
+import { tableOf } from '../../../collections/executor/table.ts'
+import type { EncodedBatch } from '../../../collections/record-batch.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { coverRanges } from '../../../collections/shard/given-keys.ts'
+import {
+  isAccepted,
+  parseGuardedOutcome,
+  type WriteGuards,
+} from '../../../collections/shard/guarded-write.ts'
+import { TRANSACTION_BYTES_MAX } from '../../../redis/transactions/client-transaction.ts'
+import { outboxPartOf } from '../outbox/commit-jobs.ts'
+import { bytesOfCommand, type ShardRouter } from '../shard-router.ts'
+import { type Frame, type FrameKeys, type FrameReply, hasSucceeded } from './frame.ts'
+import { joinCompletions } from './join-completions.ts'
+import { noteOfFrame, noteOfWrite } from './notes.ts'
+import { type AtomicRequest, type AtomicResult, sendAtomic } from './send-atomic.ts'
+import { receiptOf, type ShardWrite, stepOf } from './shard-steps.ts'
+
+/** A shard of a round. Building a command that writes it advances `sequence` and `follows`. */
+export type RoundShard = {
+  readonly shard: ByteString
+  readonly collection: Collection
+  /** The shard's next sequence once the earlier commands are applied. Null if neither they nor this round have read the shard. */
+  sequence: number | null
+  /** The ID of the last of those commands that has written the shard. */
+  follows: string | undefined
+}
+
+export type ExecutedFrame = {
+  readonly frame: Frame
+  /** The round's shard for each shard of the frame. */
+  readonly shards: readonly RoundShard[]
+  readonly outcomes: readonly MemberOutcome[]
+}
+
+export type Command = {
+  readonly frames: readonly ExecutedFrame[]
+  readonly writes: readonly (ShardWrite & { readonly batches: readonly EncodedBatch[] })[]
+  /** The note of the first frame, unless that is of the kind `write`. */
+  readonly note: ByteString
+  /** A shard reports a frame that it has applied before as a conflict, not as a duplicate. */
+  readonly refusesRetries: boolean
+}
+
+export type CommandOptions = {
+  /** Set if a later command may follow this one before it is applied. */
+  readonly id: string | undefined
+  readonly newId: () => string
+  readonly reservation: Pick<WriteGuards, 'reserve' | 'ignoresReservation'>
+}
+
+type Guards = { -readonly [Name in keyof WriteGuards]: WriteGuards[Name] }
+
+export function buildCommand(
+  frames: readonly ExecutedFrame[],
+  written: ReadonlyMap<RoundShard, readonly EncodedBatch[]>,
+  { id, newId, reservation }: CommandOptions,
+): Command {
+  const steps = new Map<RoundShard, Guards>()
+  const notes = frames.map(({ frame, outcomes }) =>
+    frame.kind === 'write' ? '' : noteOfFrame(frame, outcomes, newId),
+  )
+  for (const [position, { frame, shards, outcomes }] of frames.entries())
+    for (const [at, { reads, isParent, givenKeys, generatedKeys, receipts }] of frame.shards.entries()) {
+      const shard = shards[at] as RoundShard
+      const isWritten = written.has(shard)
+      // The receipts in the written shards remain if the table of the first shard is dropped.
+      const keepsOutcome = frame.kind === 'write' ? receipts.length > 0 : at === 0 || isWritten
+      if (!isWritten && reads === null && !keepsOutcome) continue
+      const guards = steps.get(shard) ?? commonGuards(shard, reservation)
+      steps.set(shard, guards)
+      if (shard.sequence !== null && (isWritten || reads !== null)) {
+        guards.unchangedSince = shard.sequence
+        guards.watches = 'all'
+        if (shard.follows !== undefined) guards.follows = shard.follows
+        if (isWritten && id !== undefined) guards.round = id
+      }
+      // A delete that was planned before the reference existed ignores children, so it must not follow this write.
+      if (isParent) guards.enforcesRevision = 'withDeletes'
+      if (givenKeys.length > 0) guards.givenKeys = coverRanges([...(guards.givenKeys ?? []), ...givenKeys])
+      if (generatedKeys.length > 0) guards.generatedKeys = [...(guards.generatedKeys ?? []), ...generatedKeys]
+      if (frame.returnsSequence) guards.returnsSequence = true
+      if (!keepsOutcome) continue
+      const { result, note } =
+        frame.kind === 'write'
+          ? noteOfWrite(outcomes[0] as MemberOutcome, at)
+          : { result: 0, note: notes[position] as ByteString }
+      if (frames.length > 1 || receipts.length > 1) {
+        for (const receipt of receipts)
+          guards.requests = [...(guards.requests ?? []), { result, note, ...receipt }]
+        continue
+      }
+      const [receipt] = receipts
+      if (receipt !== undefined) guards.request = { result, ...receipt }
+      if (note !== '' && (receipt !== undefined || (at === 0 && frame.keys !== null))) guards.note = note
+    }
+
+  // A shard that recognises a retry skips only its own step, so it must refuse a command that has other parts.
+  const isCompound = steps.size > 1 || frames[0]?.frame.keys !== null
+  const writes = Array.from(steps, ([shard, guards]) => {
+    const batches = written.get(shard) ?? []
+    if (isCompound && guards.request !== undefined) guards.mustBeNew = true
+    if (shard.sequence !== null && batches.length > 0) {
+      shard.sequence += batches.length
+      shard.follows = id
+    }
+    return { shard: shard.shard, batches, guards }
+  })
+  const refusesRetries = writes.some(({ guards }) => (guards.mustBeNew ?? guards.requests) !== undefined)
+  return { frames, writes, note: notes[0] ?? '', refusesRetries }
+}
+
+function commonGuards({ collection }: RoundShard, reservation: CommandOptions['reservation']): Guards {
+  const guards: Guards = { keyField: tableOf(collection).key.id, ...reservation }
+  const { revision } = constraintsOf(collection)
+  if (revision > 0) guards.constraintRevision = revision
+  return guards
+}
+
+/** Whether the command would store nothing, and only checks that the sequences which it has read are still current. */
+export function onlyChecksSequences({ frames, writes }: Command): boolean {
+  return (
+    frames.every(({ frame }) => frame.keys === null) &&
+    writes.every(
+      ({ batches, guards }) =>
+        batches.length === 0 &&
+        (guards.request ?? guards.requests ?? guards.follows ?? guards.reserve ?? guards.returnsSequence) ===
+          undefined,
+    )
+  )
+}
+
+/** Submits the command before it returns, so that consecutive commands reach the log in order. */
+export async function sendCommand(router: ShardRouter, { frames, writes }: Command): Promise<AtomicResult> {
+  const [{ frame, outcomes }] = frames as [ExecutedFrame]
+  const shards = writes.map(stepOf)
+  const [only] = shards
+  if (only !== undefined && shards.length === 1 && frame.keys === null) {
+    const reply = await router.ask(only.shard, only.args, true)
+    return isAccepted(reply)
+      ? { kind: 'committed', shardReplies: [reply], replies: [] }
+      : { kind: 'shardRefused', reply }
+  }
+  const request = { ...keysOfCommand(frame, outcomes), shards }
+  requireWithinLimit(frame, request)
+  return sendAtomic(router, request)
+}
+
+/** The checks and commands of the members that have succeeded. A member that has failed keeps its checks, which it may have read. */
+export function keysOfCommand(
+  { kind, members, keys }: Pick<Frame, 'kind' | 'members' | 'keys'>,
+  outcomes: readonly MemberOutcome[],
+): Omit<AtomicRequest, 'shards'> {
+  if (keys === null) return { slots: [], checks: [], commands: [], tag: null }
+  const isChecked = (member: number): boolean => ['done', 'rejected'].includes(outcomes[member]?.kind ?? '')
+  const commands = keptCommands(members, keys, outcomes)
+  const jobs = keys.jobs.filter(({ command: { member } }) =>
+    hasSucceeded(members[member] as Frame['members'][0], outcomes[member]),
+  )
+  return {
+    slots: keys.slots,
+    checks: keys.checks.filter(([member]) => isChecked(member)).map(([, check]) => check),
+    commands: members.length > 1 ? joinCompletions(commands).commands : commands,
+    tag: keys.tag,
+    ordersAllSlots: kind === 'ordered' && members.length > 1,
+    outbox: outboxPartOf(jobs, kind === 'ordered'),
+  }
+}
+
+export function keptCommands(
+  members: Frame['members'],
+  { commands }: FrameKeys,
+  outcomes: readonly MemberOutcome[],
+): FrameKeys['commands'] {
+  return commands.filter(({ member }) =>
+    hasSucceeded(members[member] as Frame['members'][0], outcomes[member]),
+  )
+}
+
+export function requireWithinLimit(
+  { kind }: Pick<Frame, 'kind'>,
+  { checks, commands, shards }: AtomicRequest,
+): void {
+  if (bytesOfCommand(checks, [...commands, ...shards]) <= TRANSACTION_BYTES_MAX) return
+  throw kind === 'write'
+    ? new RequestError(
+        'parameterTooLarge',
+        `the write and the rows that its references change exceed ${TRANSACTION_BYTES_MAX} bytes, so it changed nothing; split it, or delete or update the children first`,
+      )
+    : new RequestError(
+        'parameterInvalid',
+        `an atomic commit has at most ${TRANSACTION_BYTES_MAX} bytes; split it`,
+      )
+}
+
+/** The reply for one frame of a command that the group has accepted. */
+export function replyTo(
+  { frame, outcomes }: ExecutedFrame,
+  { writes, note }: Command,
+  { shardReplies, replies, appended }: Extract<AtomicResult, { readonly kind: 'committed' }>,
+  refusals: number,
+): FrameReply {
+  const results = frame.shards.map(({ shard }) => {
+    const reply = shardReplies[writes.findIndex((write) => write.shard === shard)]
+    return reply === undefined ? null : parseGuardedOutcome(reply)
+  })
+  const receipts = results.map((result) => result && receiptOf(result))
+  // A session answers a retry with the stored reply of the first attempt, which shows only in its note.
+  const isRepeated =
+    frame.keys === null ? results.some((one) => one?.kind === 'duplicate') : receipts[0]?.note !== note
+  return isRepeated
+    ? { kind: 'repeated', receipts, replies, appended }
+    : { kind: 'applied', outcomes, receipts, replies, appended, refusals }
+}

@@ -1,0 +1,483 @@
+/**
+ * One round of a commit queue. It has three steps:
+ *
+ * 1. Find the sequence of each shard that it reads. On the leader that is the sequence of its view, without a ReadIndex round: if
+ *    the view is behind, the shard refuses the command.
+ * 2. Execute the frames (run-round.ts). No other round uses their shards meanwhile.
+ * 3. Propose their commands (round-command.ts), and answer or repeat each frame when its command has ended.
+ *
+ * Failure model: a refused command has written nothing. Its frames run again, and only a frame that has caused the refusal fails.
+ */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
+import { MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
+import type { MemberOutcome, RoundOutput } from '../../../collections/executor/execute-round.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import {
+  CONFLICT_REPLY,
+  isFrozen,
+  parseGuardedOutcome,
+  type WriteGuards,
+} from '../../../collections/shard/guarded-write.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
+import { sleep } from '../../../env/clock.ts'
+import { randomHex } from '../../../env/random.ts'
+import { STALE_LEASE_CHECK } from '../../../kv/outbox/outbox-command.ts'
+import type { CollectionParts } from '../service/call.ts'
+import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
+import { type FrameReply, type FrameShard, planRevisionOf } from './frame.ts'
+import { type Holds, LEASE_MS_MAX } from './holds.ts'
+import type { QueuedFrame } from './queued-frame.ts'
+import {
+  buildCommand,
+  type Command,
+  onlyChecksSequences,
+  type RoundShard,
+  replyTo,
+  sendCommand,
+} from './round-command.ts'
+import { runRound } from './run-round.ts'
+import { type AtomicResult, sendAtomic } from './send-atomic.ts'
+import type { PendingWrite, ShardStates } from './shard-states.ts'
+import { findReceipt, stepOf } from './shard-steps.ts'
+
+/** These bound the time for which a shared round occupies the views' thread. */
+const FRAMES_MAX = 256
+const BYTES_MAX = 1024 * 1024
+/** After this time, a round counts as slow. */
+const SLOW_MS = 100
+/** A frame that other writers have caused to be refused this often reserves the shards that it reads. */
+const OPTIMISTIC_ATTEMPTS = 2
+const RESERVATION_MS = 1_000
+export const CONFLICT_TIMEOUT_MS = 30_000
+const PAUSE_MS = { min: 2, max: 100 }
+/** The errors that one frame of a command can cause. A delete, for example, is accepted when rows are not. */
+const OWN_ERRORS: readonly string[] = ['memoryExhausted', 'diskFull']
+
+export type QueueSources = Pick<
+  CollectionParts,
+  'clock' | 'random' | 'catalog' | 'reader' | 'router' | 'feeds' | 'clusterVersion'
+> & {
+  readonly workingMemory: MemoryLeases
+  /** The other node that leads the group, if frames can be forwarded to it. */
+  readonly remoteLeaderOf: (group: GroupId) => ReplicaId | null
+}
+
+/** The queue, as its rounds see it. */
+export interface RoundOwner {
+  readonly sources: QueueSources
+  readonly states: ShardStates
+  readonly holds: Holds
+  readonly isLeader: boolean
+  readonly hasRemoteLeader: boolean
+  readonly mayChain: boolean
+  repeat(frames: readonly QueuedFrame[]): void
+  repeatAfterHold(frame: QueuedFrame): void
+  /** Call when a shard may have become free. */
+  advance(): void
+}
+
+type Shard = RoundShard & {
+  readonly position: number
+  readonly revision: string
+  readonly pending: readonly PendingWrite[]
+  readonly attempt: ShardAttempt<ReadContext>
+  isRead: boolean
+}
+
+export class Round {
+  isSlow = false
+  readonly #queue: RoundOwner
+  /** The frames of each command. */
+  #commands: QueuedFrame[][] = []
+  readonly #locked = new Set<ByteString>()
+  #frameCount = 0
+  #bytes = 0
+  #reserve: WriteGuards['reserve']
+
+  constructor(queue: RoundOwner) {
+    this.#queue = queue
+  }
+
+  hasSpaceFor(queued: QueuedFrame): boolean {
+    if (this.#frameCount === FRAMES_MAX || this.#bytes + queued.frame.bytes > BYTES_MAX) return false
+    return this.#queue.mayChain || queued.canJoin(this.#commands[0] ?? [])
+  }
+
+  add(queued: QueuedFrame): void {
+    this.#frameCount += 1
+    this.#bytes += queued.frame.bytes
+    for (const { shard } of queued.frame.shards) {
+      this.#locked.add(shard)
+      this.#queue.states.beginExecution(shard, this)
+    }
+    // The commands with keys come last. One that fails makes the shards refuse those after it, which then run again.
+    const firstWithKeys =
+      queued.frame.keys === null ? this.#commands.findIndex(([first]) => first?.frame.keys !== null) : -1
+    const end = firstWithKeys < 0 ? this.#commands.length : firstWithKeys
+    const last = this.#commands[end - 1]
+    if (last !== undefined && queued.canJoin(last)) last.push(queued)
+    else this.#commands.splice(end, 0, [queued])
+  }
+
+  start(): void {
+    const queue = this.#queue
+    const { clock, workingMemory } = queue.sources
+    const frames = this.#dropOutdated()
+    const [first] = frames
+    // The frames of a shared round are small, so it needs a lease only for the rows that it fetches from other views.
+    const isShared = first?.isAlone !== true
+    const reads = frames.some(({ frame }) => frame.shards.some((one) => one.reads !== null))
+    const lease = isShared ? (reads ? workingMemory : UNLIMITED_LEASES).open(MEMORY_COSTS.peer) : null
+    const context = lease === null ? (first as QueuedFrame).context : readContextOf(queue.sources, lease)
+    const timer = reads || !isShared ? clock.setTimer(SLOW_MS, this.#onSlow) : null
+    const executed = first === undefined ? Promise.resolve() : this.#run(frames, context, isShared)
+    void executed
+      .catch((error: unknown) => this.#onExecutionFailed(frames, error))
+      .then(() => {
+        timer?.cancel()
+        lease?.release()
+        for (const shard of this.#locked) queue.states.endExecution(shard)
+        queue.advance()
+      })
+  }
+
+  readonly #onSlow = (): void => {
+    this.isSlow = true
+    this.#queue.advance()
+  }
+
+  #collectionOf(shard: ByteString): Collection | null {
+    return collectionWithId(this.#queue.sources.catalog.known, parseShardId(shard).collection)
+  }
+
+  /** Answers the frames that were planned for another version of a table, and returns the others. */
+  #dropOutdated(): QueuedFrame[] {
+    const isCurrent = ({ shard, revision }: FrameShard): boolean => {
+      const collection = this.#collectionOf(shard)
+      return collection !== null && planRevisionOf(collection) === revision
+    }
+    const kept = this.#commands.map((frames) =>
+      frames.filter(
+        ({ frame, reply }) => frame.shards.every(isCurrent) || void reply.resolve({ kind: 'outdated' }),
+      ),
+    )
+    this.#commands = kept.filter((frames) => frames.length > 0)
+    return this.#commands.flat()
+  }
+
+  async #run(frames: readonly QueuedFrame[], context: ReadContext, isShared: boolean): Promise<void> {
+    const { sources, holds } = this.#queue
+    const shards = this.#shardsOf(frames, context)
+    const all = [...shards.values()]
+    const read = all.filter(({ isRead }) => isRead)
+    if (frames.some(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)) await this.#reserveShards(read)
+    const unknown = this.#assumeSequences(
+      all,
+      frames.some(({ isStrict }) => isStrict),
+    )
+    if (unknown.length > 0)
+      await Promise.all(unknown.map(async (one) => (one.sequence = await one.attempt.begin())))
+
+    const round = {
+      frames: this.#commands.flatMap((own, command) =>
+        own.map(({ frame, waitedMs }) => ({
+          members: frame.members,
+          stores: frame.shards.map(({ shard }) => (shards.get(shard) as Shard).position),
+          command,
+          isOrdered: frame.kind === 'ordered',
+          waitedMs: waitedMs >= LEASE_MS_MAX ? waitedMs : 0,
+        })),
+      ),
+      shards: all.map(({ shard, pending, isRead }) => ({
+        pending: isRead ? pending.flatMap(({ batches }) => batches) : [],
+        holds: holds.on(shard),
+      })),
+    }
+    const output = await runRound({
+      round,
+      attempts: all.map(({ attempt }) => attempt),
+      read: read.map(({ attempt }) => attempt),
+      bytes: this.#bytes,
+      isShared,
+      reader: isShared ? sources.reader : context.reader,
+    })
+    if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
+    else this.#propose(output, shards, round.shards)
+  }
+
+  #shardsOf(frames: readonly QueuedFrame[], context: ReadContext): ReadonlyMap<ByteString, Shard> {
+    const shards = new Map<ByteString, Shard>()
+    for (const { frame } of frames)
+      for (const { shard, reads, revision } of frame.shards) {
+        let known = shards.get(shard)
+        if (known === undefined) {
+          const [collection, position] = [this.#collectionOf(shard) as Collection, shards.size]
+          const attempt = new ShardAttempt(context, collection, parseShardId(shard).number, position)
+          const pending = this.#queue.states.pendingOn(shard).filter(({ sequence }) => sequence !== null)
+          known = {
+            shard,
+            collection,
+            position,
+            revision,
+            pending,
+            attempt,
+            isRead: false,
+            sequence: null,
+            follows: undefined,
+          }
+          shards.set(shard, known)
+        }
+        known.isRead ||= reads !== null
+      }
+    return shards
+  }
+
+  /** Sets the sequences that are known without a ReadIndex round, and returns the shards that need one. */
+  #assumeSequences(shards: readonly Shard[], isStrict: boolean): Shard[] {
+    const { isLeader, sources } = this.#queue
+    return shards.filter((one) => {
+      const [first, last] = [one.pending[0], one.pending.at(-1)]
+      if (first !== undefined && last !== undefined) {
+        // The view must have every write before the pending ones, whose rows the round lays over it.
+        one.attempt.assume(first.sequence as number)
+        one.sequence = (last.sequence as number) + last.batches.length
+        one.follows = last.id
+        return false
+      }
+      if (!one.isRead) return false
+      one.sequence = isLeader && !isStrict ? (sources.feeds.feedOf(one.shard)?.nextSequence ?? null) : null
+      if (one.sequence !== null) one.attempt.assume(one.sequence)
+      return one.sequence === null
+    })
+  }
+
+  /**
+   * Makes other writers wait until this round has been applied. They exist while a cluster has the previous release's version,
+   * because each of its gateways then proposes its own writes.
+   */
+  async #reserveShards(shards: readonly Shard[]): Promise<void> {
+    if (shards.length === 0) return
+    const { random, router } = this.#queue.sources
+    const reserve = { owner: random.u32(), leaseMs: RESERVATION_MS }
+    const steps = shards.map(({ shard, attempt }) =>
+      stepOf({ shard, batches: [], guards: { keyField: attempt.table.key.id, reserve, holds: 'all' } }),
+    )
+    const { kind } = await sendAtomic(router, {
+      slots: [],
+      checks: [],
+      commands: [],
+      shards: steps,
+      tag: null,
+    }).catch((error: unknown) => {
+      // A reservation changes no row, so its unknown outcome must not become that of the frames.
+      if (error instanceof StorageError && error.name === 'outcomeUnknown') return { kind: 'unknown' }
+      throw error
+    })
+    if (kind === 'committed') this.#reserve = reserve
+  }
+
+  #onExecutionFailed(frames: readonly QueuedFrame[], error: unknown): void {
+    // Every frame would meet the same outage again.
+    const isOutage = error instanceof StorageError && !OWN_ERRORS.includes(error.name)
+    for (const queued of frames) {
+      // The rows may have caused the error, so it counts only if they were current.
+      const isConfirmed = queued.isAlone && (queued.isStrict || !(error instanceof RequestError))
+      if (isOutage || isConfirmed) queued.reply.reject(error)
+      else {
+        queued.isStrict ||= queued.isAlone
+        queued.isAlone = true
+        this.#queue.repeat([queued])
+      }
+    }
+  }
+
+  #propose(
+    output: RoundOutput,
+    shards: ReadonlyMap<ByteString, Shard>,
+    assumed: readonly { readonly holds: readonly object[] }[],
+  ): void {
+    const { sources, states, holds, mayChain } = this.#queue
+    const all = [...shards.values()]
+    const newId = (): string => randomHex(sources.random, 8)
+    let next = 0
+    for (const [position, planned] of this.#commands.entries()) {
+      const results = planned.map((queued) => ({
+        queued,
+        outcomes: output.frames[next++] as readonly MemberOutcome[],
+      }))
+      const kept = results.filter(({ queued, outcomes }) => !this.#defers(queued, outcomes, all, assumed))
+      if (kept.length === 0) continue
+      for (const {
+        queued: { frame },
+        outcomes,
+      } of kept)
+        for (const [at, { priority }] of frame.members.entries())
+          if (priority !== undefined) holds.update(priority, outcomes[at] as MemberOutcome, frame.shards)
+
+      const id =
+        mayChain && (sources.router.hasPeers || position < this.#commands.length - 1) ? newId() : undefined
+      const written = new Map(
+        (output.commands[position] ?? []).map(([store, batches]) => [all[store] as Shard, batches]),
+      )
+      const pending = Array.from(written, ([{ shard, sequence, revision }, batches]) => {
+        const write = { round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) }
+        states.addWrite(shard, write)
+        return { shard, write }
+      })
+      const frames = kept.map(({ queued }) => queued)
+      const reservation = {
+        ...(this.#reserve && { reserve: this.#reserve }),
+        ...(frames.some(({ waitedMs }) => waitedMs >= LEASE_MS_MAX) && { ignoresReservation: true }),
+      }
+      const executed = kept.map(({ queued: { frame }, outcomes }) => ({
+        frame,
+        outcomes,
+        shards: frame.shards.map(({ shard }) => shards.get(shard) as Shard),
+      }))
+      void this.#send(buildCommand(executed, written, { id, newId, reservation }), frames, pending)
+    }
+  }
+
+  /** Repeats a frame whose only member was deferred. The client sends the deferred members of a larger frame again itself. */
+  #defers(
+    queued: QueuedFrame,
+    [outcome, ...others]: readonly MemberOutcome[],
+    shards: readonly Shard[],
+    assumed: readonly { readonly holds: readonly object[] }[],
+  ): boolean {
+    if (outcome?.kind !== 'deferred' || others.length > 0) return false
+    const queue = this.#queue
+    if (outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })
+    else if (outcome.reason === 'declined') {
+      queued.isAlone = true
+      queue.repeat([queued])
+    }
+    // A hold that has ended during the round would not wake the frame.
+    else if (
+      shards.every(({ shard }, at) =>
+        assumed[at]?.holds.every((hold) => (queue.holds.on(shard) as readonly object[]).includes(hold)),
+      )
+    )
+      queue.repeatAfterHold(queued)
+    else queue.repeat([queued])
+    return true
+  }
+
+  async #send(
+    command: Command,
+    frames: readonly QueuedFrame[],
+    pending: readonly { readonly shard: ByteString; readonly write: PendingWrite }[],
+  ): Promise<void> {
+    const queue = this.#queue
+    const sent = onlyChecksSequences(command)
+      ? this.#checkSequences(command)
+      : sendCommand(queue.sources.router, command)
+    const [settled] = await Promise.allSettled([sent])
+    try {
+      const result = settled.status === 'fulfilled' ? settled.value : null
+      const replies =
+        result?.kind === 'committed'
+          ? command.frames.map((one, at) => replyTo(one, command, result, frames[at]?.refusals ?? 0))
+          : null
+      const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
+      for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
+      queue.advance()
+      if (settled.status === 'rejected') throw settled.reason
+      if (replies !== null) for (const [at, reply] of replies.entries()) frames[at]?.reply.resolve(reply)
+      else await this.#onRefused(command, frames, settled.value)
+    } catch (error) {
+      const isOwn =
+        error instanceof StorageError ? OWN_ERRORS.includes(error.name) : error instanceof RequestError
+      if (isOwn && frames.length > 1) this.#separate(frames)
+      else for (const { reply } of frames) reply.reject(error)
+    }
+  }
+
+  /** Confirms the reads of a command that stores nothing with a ReadIndex round, so that it needs no log entry. */
+  async #checkSequences({ frames, writes }: Command): Promise<AtomicResult> {
+    const { catalog, reader } = this.#queue.sources
+    // A replaced table gets no further writes, so only the catalog shows that its rows are out of date.
+    const [, ...areCurrent] = await Promise.all([
+      catalog.read(),
+      ...writes.map(
+        async ({ shard, guards: { unchangedSince } }) =>
+          unchangedSince === undefined || unchangedSince === (await reader.nextSequence(shard)),
+      ),
+    ])
+    const isPlanned = frames.every(({ frame }) =>
+      frame.shards.every(({ shard, revision }) => {
+        const collection = this.#collectionOf(shard)
+        return collection !== null && planRevisionOf(collection) === revision
+      }),
+    )
+    if (isPlanned && !areCurrent.includes(false)) return { kind: 'committed', shardReplies: [], replies: [] }
+    return { kind: 'shardRefused', reply: CONFLICT_REPLY }
+  }
+
+  async #onRefused(command: Command, frames: readonly QueuedFrame[], result: AtomicResult): Promise<void> {
+    assert(result.kind !== 'committed')
+    const answer = (reply: FrameReply): void =>
+      frames.length > 1 ? this.#separate(frames) : frames[0]?.reply.resolve(reply)
+    if (result.kind === 'split') return answer(result)
+    if (result.kind !== 'shardRefused') return answer({ kind: 'keysFailed', failure: result })
+    if (result.reply === STALE_LEASE_CHECK) return answer({ kind: 'staleLease' })
+    if (isFrozen(result.reply)) return answer({ kind: 'frozen' })
+    const { kind } = parseGuardedOutcome(result.reply)
+    if (kind !== 'conflict' && kind !== 'reserved') return answer({ kind: 'outdated' })
+
+    // A session does not store a refusal, and these two can end. A delayed duplicate of the command could then still apply.
+    const isChained = command.writes.some(({ guards }) => guards.follows !== undefined)
+    for (const { frame, sending } of frames)
+      sending.mayHaveApplied ||= Boolean(frame.keys?.tag) && (isChained || kind === 'reserved')
+    // The command before a chained one is the usual cause of its refusal. That needs no pause and no lookup, and ends the chain.
+    if (kind === 'conflict' && isChained) {
+      for (const queued of frames) queued.isStrict = true
+      return this.#queue.repeat(frames)
+    }
+    const { clock, random } = this.#queue.sources
+    if (kind === 'reserved')
+      await sleep(clock, PAUSE_MS.min + random.next() * Math.min(PAUSE_MS.max, frames[0]?.waitedMs ?? 0))
+    await Promise.all(
+      frames.map((queued) =>
+        this.#afterConflict(queued, kind === 'conflict' && command.refusesRetries).catch(queued.reply.reject),
+      ),
+    )
+  }
+
+  /** Answers a frame from the receipts of an earlier attempt, or else runs it again. */
+  async #afterConflict(queued: QueuedFrame, mayBeRetry: boolean): Promise<void> {
+    const queue = this.#queue
+    const { frame, reply } = queued
+    if (mayBeRetry) {
+      const receipts = await Promise.all(
+        frame.shards.map((one) => findReceipt(queue.sources.router, one.shard, one.receipts)),
+      )
+      if (receipts.some((receipt) => receipt !== null))
+        return reply.resolve({ kind: 'repeated', receipts, replies: [] })
+    }
+    // The gateway forwards its next attempt to the new leader.
+    if (queue.hasRemoteLeader) return reply.resolve({ kind: 'outdated' })
+    if (queued.waitedMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
+    queued.refusals += 1
+    queued.isStrict = true
+    queue.repeat([queued])
+  }
+
+  /** Gives each frame a command of its own, so that only the one at fault fails. */
+  #separate(frames: readonly QueuedFrame[]): void {
+    for (const queued of frames) queued.isSeparate = true
+    this.#queue.repeat(frames)
+  }
+}
+
+export function conflictTimeout(): StorageError {
+  return storageError('overloaded', {
+    message: `the write conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
+    hint: 'Retry, or reduce the number of clients that write these rows at the same time.',
+  })
+}

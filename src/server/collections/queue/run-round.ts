@@ -1,0 +1,89 @@
+/**
+ * Executes a round on the best thread. The rows of a table are on the views' thread, so a round that reads rows is sent there
+ * whole. It runs on the node's thread if it reads none, is large, or finds no ready view on this node, and then fetches each
+ * read from some replica (statements/gateway-store.ts).
+ *
+ * Failure model: writes nothing. An error of a member rejects only a round that is not shared.
+ */
+
+import {
+  executeRound,
+  type MemberLimits,
+  type Round,
+  type RoundOutput,
+} from '../../../collections/executor/execute-round.ts'
+import { FilterError } from '../../../collections/filter/filter-error.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
+import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
+import { prefetchKeys, VIEW_BYTES_MAX } from '../statements/run-statements.ts'
+import type { ReadContext, ShardAttempt } from '../statements/shard-attempt.ts'
+import type { RoundRequest } from '../view-messages.ts'
+
+export type RoundRun = {
+  readonly round: Round
+  /** One for each store. Those that the round reads must have their sequences. */
+  readonly attempts: readonly ShardAttempt<ReadContext>[]
+  /** The attempts on whose rows or schema a member depends. */
+  readonly read: readonly ShardAttempt<ReadContext>[]
+  readonly bytes: number
+  /** Members of several callers share the round, so a slow or failing one is declined. */
+  readonly isShared: boolean
+  /** Sends a request to this node's views. */
+  readonly reader: Pick<ReadContext['reader'], 'run'>
+}
+
+/** The memory that the rows of a shared round may take without a lease. */
+const SHARED_BYTES_MAX = 8 * 1024 * 1024
+
+/** Returns null if the schema has changed since the frames were planned, because their rows could erase a new field's values. */
+export async function runRound({
+  round,
+  attempts,
+  read,
+  bytes,
+  isShared,
+  reader,
+}: RoundRun): Promise<RoundOutput | null> {
+  const { clock } = (attempts[0] as ShardAttempt<ReadContext>).call
+  if (read.length > 0 && bytes <= VIEW_BYTES_MAX / 2) {
+    const request: RoundRequest = {
+      kind: 'round',
+      round,
+      isShared,
+      shards: attempts.map(({ shard }) => shard),
+      revisions: attempts.map(({ table }) => table.schema.revision ?? 0),
+      nowMs: clock.wallMs(),
+      clockOffsetMs: clockOffsetOf(clock),
+      resultBytesMax: isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
+    }
+    const reply = await reader.run(request, attempts)
+    if (reply?.kind === 'written') return reply.output
+  }
+  const stores = attempts.map((attempt) => new GatewayStore(attempt))
+  const execute = (): Promise<RoundOutput> =>
+    runOnGateway(executeRound(round, stores, isShared ? declineInvalid : null), stores)
+  if (read.length === 0) return execute()
+  const operations = round.frames.flatMap(({ members, stores: positions }) =>
+    members.flatMap(({ statements }) =>
+      statements.flatMap((one) =>
+        one.operations.map((operation) => ({ ...operation, draft: positions[operation.draft] as number })),
+      ),
+    ),
+  )
+  // The check of the catalog overlaps the reads of the rows.
+  const [output, ...areOutdated] = await Promise.all([
+    prefetchKeys(operations, stores).then(execute),
+    ...read.map((attempt) => attempt.isOutdated()),
+  ])
+  return areOutdated.includes(true) ? null : output
+}
+
+const declineInvalid: MemberLimits = function* (task) {
+  try {
+    return yield* task
+  } catch (error) {
+    if (error instanceof RequestError || error instanceof FilterError) return null
+    throw error
+  }
+}
