@@ -75,12 +75,12 @@ export class Draft {
   }
 
   get own(): OwnRows {
-    this.#addTombstones()
+    this.addTombstones()
     return this.#own
   }
 
   /** Turns the rows of `deleteMatches` into own versions, so that reads and rollbacks see them. */
-  #addTombstones(): void {
+  addTombstones(): void {
     const keys = this.takeDeleted()
     if (keys !== null) this.write(versionsOf(toBlock(keys), TOMBSTONE), NO_FIELD)
   }
@@ -146,7 +146,7 @@ export class Draft {
 
   /** `known` is the compiled filter of the query, if the caller has it. */
   query(query: RowQuery, known?: Filter): Task<RowBlock> {
-    this.#addTombstones()
+    this.addTombstones()
     return this.#query(query, known)
   }
 
@@ -180,7 +180,7 @@ export class Draft {
 
   /** All stored matches, and then the draft's own. Each block is in key order. */
   *matches(filter: RowFilter, fields: readonly number[]): Task<RowBlock[]> {
-    this.#addTombstones()
+    this.addTombstones()
     const { table } = this
     const compiled = this.#watchFilter(filter)
     const stored = yield* this.#queryUnwritten({ filter, fields, limit: Number.MAX_SAFE_INTEGER }, compiled)
@@ -191,7 +191,7 @@ export class Draft {
   }
 
   *count(filter: RowFilter): Task<number> {
-    this.#addTombstones()
+    this.addTombstones()
     if (!this.isWatching && this.writeCount === 0) return yield* this.store.count(filter)
     const compiled = this.#watchFilter(filter)
     const own = this.#ownMatches(compiled, filter).length
@@ -249,10 +249,12 @@ export class Draft {
   #without(filter: RowFilter, keys: readonly Key[]): RowFilter {
     if (keys.length === 0) return filter
     const { expression, values, partitions } = filter
-    const others = `${this.table.key.name} not in {${OWN_KEYS_TEMPLATE}}`
+    // In a round, the store is another draft, which adds its own keys to this filter.
+    const template = `${OWN_KEYS_TEMPLATE}_${values.length}`
+    const others = `${this.table.key.name} not in {${template}}`
     return {
       expression: expression === '' ? others : `(${expression}) and ${others}`,
-      values: [...values, [OWN_KEYS_TEMPLATE, keys]],
+      values: [...values, [template, keys]],
       partitions,
     }
   }

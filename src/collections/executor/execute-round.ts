@@ -108,7 +108,8 @@ export function* executeRound(
       }
     }
     outcomes.push(results)
-    if (frames[at + 1]?.command !== frame.command) commands.push(yield* takeBatches(overlays))
+    if (frames[at + 1]?.command !== frame.command)
+      commands.push(yield* takeBatches(overlays, at === frames.length - 1))
   }
   return { frames: outcomes, commands }
 }
@@ -162,10 +163,12 @@ function encodedEffect({ schema }: Table, { result, skipped, rows }: Effect): Wr
   return { result, skipped, rows: encodeRows(columns, pooledArray(Uint8Array, rowsBytes(columns))) }
 }
 
-function* takeBatches(overlays: readonly Overlay[]): Task<RoundOutput['commands'][number]> {
+function* takeBatches(overlays: readonly Overlay[], isLast: boolean): Task<RoundOutput['commands'][number]> {
   const written: [number, EncodedBatch[]][] = []
   for (const [at, overlay] of overlays.entries()) {
     const draft = overlay.takeWritten()
+    // Building the batches takes the keys that a cascade has deleted out of the draft, but later members must still see them.
+    if (!isLast) draft?.addTombstones()
     const batches = draft === null ? [] : yield* batchesOfDraft(draft)
     if (batches.length === 0) continue
     written.push([
