@@ -150,6 +150,7 @@ class Committer {
     const { assumed } = request
     const mustSplit =
       request.mustSplit === true ||
+      resolved.statements.some(({ plan }) => plan.mustRunAlone === true) ||
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved.statements)))
     const attempts = new ShardAttempts()

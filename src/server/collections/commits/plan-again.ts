@@ -3,8 +3,8 @@
 import { storageError } from '../../../base/errors/errors.ts'
 import { Rejection } from '../../../collections/executor/rejection.ts'
 import { sleep } from '../../../env/clock.ts'
+import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/confirm-command.ts'
 import type { Sending } from '../queue/queued-frame.ts'
-import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/round.ts'
 import type { Call } from '../service/call.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
 

@@ -18,7 +18,8 @@ import type { ReadContext } from '../statements/shard-attempt.ts'
 import type { Frame, FrameReply } from './frame.ts'
 import { Holds } from './holds.ts'
 import { QueuedFrame, type Sending } from './queued-frame.ts'
-import { type QueueSources, Round, type RoundOwner } from './round.ts'
+import { Round } from './round.ts'
+import type { QueueSources, RoundOwner } from './round-owner.ts'
 import { ShardStates } from './shard-states.ts'
 
 /**

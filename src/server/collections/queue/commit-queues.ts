@@ -31,7 +31,7 @@ import { type ReadContext, readContextOf, ShardAttempt } from '../statements/sha
 import { CommitQueue } from './commit-queue.ts'
 import type { Frame, FrameReply } from './frame.ts'
 import type { Sending } from './queued-frame.ts'
-import type { QueueSources } from './round.ts'
+import type { QueueSources } from './round-owner.ts'
 
 /** How often a gateway checks that the node to which it has forwarded a frame still leads. */
 const LEADER_CHECK_MS = 50

@@ -4,12 +4,17 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+} from '../../../collections/catalog/collections.ts'
 import { constraintsOf } from '../../../collections/catalog/constraints.ts'
 import type { Member, MemberOutcome } from '../../../collections/executor/execute-round.ts'
 import type { HybridTime } from '../../../collections/hybrid-time.ts'
 import type { KeyRange } from '../../../collections/shard/given-keys.ts'
 import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
+import { parseShardId } from '../../../collections/shard/shard-records.ts'
 import type { DedupTag, WatchedKey } from '../../../kv/command.ts'
 import type { Appended } from '../../../kv/outbox/outbox-command.ts'
 import type { ErrorReply, Reply } from '../../../kv/reply.ts'
@@ -110,6 +115,14 @@ export type FrameReply =
 /** Differs between two versions of a collection if the operations that were planned for one do not fit the other. */
 export function planRevisionOf(collection: Collection): string {
   return `${collection.schema.revision ?? 0} ${collection.nextFieldId} ${constraintsOf(collection).revision}`
+}
+
+/** Whether all tables of the frame still exist, in the versions for which it was planned. */
+export function isPlannedFor(catalog: Collections, { shards }: Frame): boolean {
+  return shards.every(({ shard, revision }) => {
+    const collection = collectionWithId(catalog, parseShardId(shard).collection)
+    return collection !== null && planRevisionOf(collection) === revision
+  })
 }
 
 /** Whether the member's rows and commands belong in the log entry. */

@@ -4,46 +4,32 @@
  * 1. Find the sequence of each shard that it reads. On the leader that is the sequence of its view, without a ReadIndex round: if
  *    the view is behind, the shard refuses the command.
  * 2. Execute the frames (run-round.ts). No other round uses their shards meanwhile.
- * 3. Propose their commands (round-command.ts), and answer or repeat each frame when its command has ended.
+ * 3. Build their commands (round-command.ts), and propose them (confirm-command.ts).
  *
- * Failure model: a refused command has written nothing. Its frames run again, and only a frame that has caused the refusal fails.
+ * Failure model: a round whose execution fails has written nothing. Its frames run again, each in a round of its own, so that only
+ * the one that has caused the error receives it.
  */
 
-import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import type { GroupId, ReplicaId } from '../../../base/ids.ts'
-import { MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
 import type { MemberOutcome, RoundOutput } from '../../../collections/executor/execute-round.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
-import {
-  CONFLICT_REPLY,
-  isFrozen,
-  parseGuardedOutcome,
-  type WriteGuards,
-} from '../../../collections/shard/guarded-write.ts'
+import type { WriteGuards } from '../../../collections/shard/guarded-write.ts'
 import { parseShardId } from '../../../collections/shard/shard-records.ts'
-import { sleep } from '../../../env/clock.ts'
 import { randomHex } from '../../../env/random.ts'
-import { STALE_LEASE_CHECK } from '../../../kv/outbox/outbox-command.ts'
-import type { CollectionParts } from '../service/call.ts'
 import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
-import { type FrameReply, type FrameShard, planRevisionOf } from './frame.ts'
-import { type Holds, LEASE_MS_MAX } from './holds.ts'
+import { confirmCommand, OWN_ERRORS } from './confirm-command.ts'
+import { isPlannedFor } from './frame.ts'
+import { LEASE_MS_MAX } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
-import {
-  buildCommand,
-  type Command,
-  onlyChecksSequences,
-  type RoundShard,
-  replyTo,
-  sendCommand,
-} from './round-command.ts'
+import { buildCommand, type RoundShard } from './round-command.ts'
+import type { RoundOwner } from './round-owner.ts'
 import { runRound } from './run-round.ts'
-import { type AtomicResult, sendAtomic } from './send-atomic.ts'
-import type { PendingWrite, ShardStates } from './shard-states.ts'
-import { findReceipt, stepOf } from './shard-steps.ts'
+import { sendAtomic } from './send-atomic.ts'
+import type { PendingWrite } from './shard-states.ts'
+import { stepOf } from './shard-steps.ts'
 
 /** These bound the time for which a shared round occupies the views' thread. */
 const FRAMES_MAX = 256
@@ -53,33 +39,6 @@ const SLOW_MS = 100
 /** A frame that other writers have caused to be refused this often reserves the shards that it reads. */
 const OPTIMISTIC_ATTEMPTS = 2
 const RESERVATION_MS = 1_000
-export const CONFLICT_TIMEOUT_MS = 30_000
-const PAUSE_MS = { min: 2, max: 100 }
-/** The errors that one frame of a command can cause. A delete, for example, is accepted when rows are not. */
-const OWN_ERRORS: readonly string[] = ['memoryExhausted', 'diskFull']
-
-export type QueueSources = Pick<
-  CollectionParts,
-  'clock' | 'random' | 'catalog' | 'reader' | 'router' | 'feeds' | 'clusterVersion'
-> & {
-  readonly workingMemory: MemoryLeases
-  /** The other node that leads the group, if frames can be forwarded to it. */
-  readonly remoteLeaderOf: (group: GroupId) => ReplicaId | null
-}
-
-/** The queue, as its rounds see it. */
-export interface RoundOwner {
-  readonly sources: QueueSources
-  readonly states: ShardStates
-  readonly holds: Holds
-  readonly isLeader: boolean
-  readonly hasRemoteLeader: boolean
-  readonly mayChain: boolean
-  repeat(frames: readonly QueuedFrame[]): void
-  repeatAfterHold(frame: QueuedFrame): void
-  /** Call when a shard may have become free. */
-  advance(): void
-}
 
 type Shard = RoundShard & {
   readonly position: number
@@ -151,19 +110,12 @@ export class Round {
     this.#queue.advance()
   }
 
-  #collectionOf(shard: ByteString): Collection | null {
-    return collectionWithId(this.#queue.sources.catalog.known, parseShardId(shard).collection)
-  }
-
   /** Answers the frames that were planned for another version of a table, and returns the others. */
   #dropOutdated(): QueuedFrame[] {
-    const isCurrent = ({ shard, revision }: FrameShard): boolean => {
-      const collection = this.#collectionOf(shard)
-      return collection !== null && planRevisionOf(collection) === revision
-    }
+    const { known } = this.#queue.sources.catalog
     const kept = this.#commands.map((frames) =>
       frames.filter(
-        ({ frame, reply }) => frame.shards.every(isCurrent) || void reply.resolve({ kind: 'outdated' }),
+        ({ frame, reply }) => isPlannedFor(known, frame) || void reply.resolve({ kind: 'outdated' }),
       ),
     )
     this.#commands = kept.filter((frames) => frames.length > 0)
@@ -216,8 +168,9 @@ export class Round {
       for (const { shard, reads, revision } of frame.shards) {
         let known = shards.get(shard)
         if (known === undefined) {
-          const [collection, position] = [this.#collectionOf(shard) as Collection, shards.size]
-          const attempt = new ShardAttempt(context, collection, parseShardId(shard).number, position)
+          const [id, position] = [parseShardId(shard), shards.size]
+          const collection = collectionWithId(this.#queue.sources.catalog.known, id.collection) as Collection
+          const attempt = new ShardAttempt(context, collection, id.number, position)
           const pending = this.#queue.states.pendingOn(shard).filter(({ sequence }) => sequence !== null)
           known = {
             shard,
@@ -339,7 +292,12 @@ export class Round {
         outcomes,
         shards: frame.shards.map(({ shard }) => shards.get(shard) as Shard),
       }))
-      void this.#send(buildCommand(executed, written, { id, newId, reservation }), frames, pending)
+      void confirmCommand(
+        this.#queue,
+        buildCommand(executed, written, { id, newId, reservation }),
+        frames,
+        pending,
+      )
     }
   }
 
@@ -367,117 +325,4 @@ export class Round {
     else queue.repeat([queued])
     return true
   }
-
-  async #send(
-    command: Command,
-    frames: readonly QueuedFrame[],
-    pending: readonly { readonly shard: ByteString; readonly write: PendingWrite }[],
-  ): Promise<void> {
-    const queue = this.#queue
-    const sent = onlyChecksSequences(command)
-      ? this.#checkSequences(command)
-      : sendCommand(queue.sources.router, command)
-    const [settled] = await Promise.allSettled([sent])
-    try {
-      const result = settled.status === 'fulfilled' ? settled.value : null
-      const replies =
-        result?.kind === 'committed'
-          ? command.frames.map((one, at) => replyTo(one, command, result, frames[at]?.refusals ?? 0))
-          : null
-      const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
-      for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
-      queue.advance()
-      if (settled.status === 'rejected') throw settled.reason
-      if (replies !== null) for (const [at, reply] of replies.entries()) frames[at]?.reply.resolve(reply)
-      else await this.#onRefused(command, frames, settled.value)
-    } catch (error) {
-      const isOwn =
-        error instanceof StorageError ? OWN_ERRORS.includes(error.name) : error instanceof RequestError
-      if (isOwn && frames.length > 1) this.#separate(frames)
-      else for (const { reply } of frames) reply.reject(error)
-    }
-  }
-
-  /** Confirms the reads of a command that stores nothing with a ReadIndex round, so that it needs no log entry. */
-  async #checkSequences({ frames, writes }: Command): Promise<AtomicResult> {
-    const { catalog, reader } = this.#queue.sources
-    // A replaced table gets no further writes, so only the catalog shows that its rows are out of date.
-    const [, ...areCurrent] = await Promise.all([
-      catalog.read(),
-      ...writes.map(
-        async ({ shard, guards: { unchangedSince } }) =>
-          unchangedSince === undefined || unchangedSince === (await reader.nextSequence(shard)),
-      ),
-    ])
-    const isPlanned = frames.every(({ frame }) =>
-      frame.shards.every(({ shard, revision }) => {
-        const collection = this.#collectionOf(shard)
-        return collection !== null && planRevisionOf(collection) === revision
-      }),
-    )
-    if (isPlanned && !areCurrent.includes(false)) return { kind: 'committed', shardReplies: [], replies: [] }
-    return { kind: 'shardRefused', reply: CONFLICT_REPLY }
-  }
-
-  async #onRefused(command: Command, frames: readonly QueuedFrame[], result: AtomicResult): Promise<void> {
-    assert(result.kind !== 'committed')
-    const answer = (reply: FrameReply): void =>
-      frames.length > 1 ? this.#separate(frames) : frames[0]?.reply.resolve(reply)
-    if (result.kind === 'split') return answer(result)
-    if (result.kind !== 'shardRefused') return answer({ kind: 'keysFailed', failure: result })
-    if (result.reply === STALE_LEASE_CHECK) return answer({ kind: 'staleLease' })
-    if (isFrozen(result.reply)) return answer({ kind: 'frozen' })
-    const { kind } = parseGuardedOutcome(result.reply)
-    if (kind !== 'conflict' && kind !== 'reserved') return answer({ kind: 'outdated' })
-
-    // A session does not store a refusal, and these two can end. A delayed duplicate of the command could then still apply.
-    const isChained = command.writes.some(({ guards }) => guards.follows !== undefined)
-    for (const { frame, sending } of frames)
-      sending.mayHaveApplied ||= Boolean(frame.keys?.tag) && (isChained || kind === 'reserved')
-    // The command before a chained one is the usual cause of its refusal. That needs no pause and no lookup, and ends the chain.
-    if (kind === 'conflict' && isChained) {
-      for (const queued of frames) queued.isStrict = true
-      return this.#queue.repeat(frames)
-    }
-    const { clock, random } = this.#queue.sources
-    if (kind === 'reserved')
-      await sleep(clock, PAUSE_MS.min + random.next() * Math.min(PAUSE_MS.max, frames[0]?.waitedMs ?? 0))
-    await Promise.all(
-      frames.map((queued) =>
-        this.#afterConflict(queued, kind === 'conflict' && command.refusesRetries).catch(queued.reply.reject),
-      ),
-    )
-  }
-
-  /** Answers a frame from the receipts of an earlier attempt, or else runs it again. */
-  async #afterConflict(queued: QueuedFrame, mayBeRetry: boolean): Promise<void> {
-    const queue = this.#queue
-    const { frame, reply } = queued
-    if (mayBeRetry) {
-      const receipts = await Promise.all(
-        frame.shards.map((one) => findReceipt(queue.sources.router, one.shard, one.receipts)),
-      )
-      if (receipts.some((receipt) => receipt !== null))
-        return reply.resolve({ kind: 'repeated', receipts, replies: [] })
-    }
-    // The gateway forwards its next attempt to the new leader.
-    if (queue.hasRemoteLeader) return reply.resolve({ kind: 'outdated' })
-    if (queued.waitedMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
-    queued.refusals += 1
-    queued.isStrict = true
-    queue.repeat([queued])
-  }
-
-  /** Gives each frame a command of its own, so that only the one at fault fails. */
-  #separate(frames: readonly QueuedFrame[]): void {
-    for (const queued of frames) queued.isSeparate = true
-    this.#queue.repeat(frames)
-  }
-}
-
-export function conflictTimeout(): StorageError {
-  return storageError('overloaded', {
-    message: `the write conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
-    hint: 'Retry, or reduce the number of clients that write these rows at the same time.',
-  })
 }

@@ -18,8 +18,9 @@ import { blockOfKeys, routeRows, rowsInShard } from './shard-routing.ts'
 export type DeleteOptions = {
   readonly partitionName?: string
   /**
-   * How a delete by key counts the rows that it has really deleted. `afterwards` asks a view, so the delete itself needs none,
-   * but it must have a command of its own. By default, as in Milvus, every listed key counts, even without a row.
+   * How a delete by key counts the rows that it has really deleted. `afterwards` asks a view, but needs a command of its own.
+   * `byReading` looks the keys up first, so it can share a frame, but only while the table is in memory.
+   * By default, as in Milvus, every listed key counts, even without a row.
    */
   readonly counts?: 'afterwards' | 'byReading' | undefined
   /** Changes only this many of the matching rows, those with the lowest keys. */
@@ -64,6 +65,7 @@ export function deleteRows(
       shardValues: route.shardValues,
       content,
       deletesByFilter: named === null,
+      mustRunAlone: counts === 'byReading' && !isInMemory(call, collection, route.shards),
       operationIn(attempt) {
         const selection =
           partitionName === ''
@@ -74,6 +76,13 @@ export function deleteRows(
       summarize: (effects) => mergeEffects(collection, effects),
     }
   }
+}
+
+/** A node without a view of a shard assumes that one of its peers has it. */
+function isInMemory({ feeds, router }: Call, { id, loaded }: Collection, shards: readonly number[]): boolean {
+  const isServed = (number: number): boolean =>
+    feeds.feedOf(shardId({ collection: id, number }))?.isLoaded ?? router.hasPeers
+  return loaded !== null && shards.every(isServed)
 }
 
 /**

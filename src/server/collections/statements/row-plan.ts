@@ -43,6 +43,8 @@ export type RowPlan = Route & {
   readonly sharedFirstKey?: (() => Promise<number>) | undefined
   /** Set for a delete by filter, which runs first in an atomic commit. */
   readonly deletesByFilter?: boolean
+  /** Set if the write cannot run in a frame now. Its handle then sends it again alone. */
+  readonly mustRunAlone?: boolean
 
   /**
    * Set if the statement preserves the fields that it does not name. It must then be planned again after a field was

@@ -1,0 +1,138 @@
+/**
+ * Sends one command of a round to its Raft group, and answers or repeats each of its frames when the command has ended.
+ *
+ * Failure model: a refused command has written nothing. Its frames run again, and only a frame that has caused the refusal fails.
+ */
+
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { CONFLICT_REPLY, isFrozen, parseGuardedOutcome } from '../../../collections/shard/guarded-write.ts'
+import { sleep } from '../../../env/clock.ts'
+import { STALE_LEASE_CHECK } from '../../../kv/outbox/outbox-command.ts'
+import { type FrameReply, isPlannedFor } from './frame.ts'
+import type { QueuedFrame } from './queued-frame.ts'
+import { type Command, onlyChecksSequences, replyTo, sendCommand } from './round-command.ts'
+import type { RoundOwner } from './round-owner.ts'
+import type { AtomicResult } from './send-atomic.ts'
+import type { PendingWrite } from './shard-states.ts'
+import { findReceipt } from './shard-steps.ts'
+
+export const CONFLICT_TIMEOUT_MS = 30_000
+const PAUSE_MS = { min: 2, max: 100 }
+/** The errors that one frame of a command can cause. A delete, for example, is accepted when rows are not. */
+export const OWN_ERRORS: readonly string[] = ['memoryExhausted', 'diskFull']
+
+/** `pending` has the command's writes, which later rounds assume until it has ended. Never rejects. */
+export async function confirmCommand(
+  queue: RoundOwner,
+  command: Command,
+  frames: readonly QueuedFrame[],
+  pending: readonly { readonly shard: ByteString; readonly write: PendingWrite }[],
+): Promise<void> {
+  const sent = onlyChecksSequences(command)
+    ? checkSequences(queue, command)
+    : sendCommand(queue.sources.router, command)
+  const [settled] = await Promise.allSettled([sent])
+  try {
+    const result = settled.status === 'fulfilled' ? settled.value : null
+    const replies =
+      result?.kind === 'committed'
+        ? command.frames.map((one, at) => replyTo(one, command, result, frames[at]?.refusals ?? 0))
+        : null
+    const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
+    for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
+    queue.advance()
+    if (settled.status === 'rejected') throw settled.reason
+    if (replies !== null) for (const [at, reply] of replies.entries()) frames[at]?.reply.resolve(reply)
+    else await onRefused(queue, command, frames, settled.value)
+  } catch (error) {
+    const isOwn =
+      error instanceof StorageError ? OWN_ERRORS.includes(error.name) : error instanceof RequestError
+    if (isOwn && frames.length > 1) separate(queue, frames)
+    else for (const { reply } of frames) reply.reject(error)
+  }
+}
+
+/** Confirms the reads of a command that stores nothing with a ReadIndex round, so that it needs no log entry. */
+async function checkSequences(queue: RoundOwner, { frames, writes }: Command): Promise<AtomicResult> {
+  const { catalog, reader } = queue.sources
+  // A replaced table gets no further writes, so only the catalog shows that its rows are out of date.
+  const [, ...areCurrent] = await Promise.all([
+    catalog.read(),
+    ...writes.map(
+      async ({ shard, guards: { unchangedSince } }) =>
+        unchangedSince === undefined || unchangedSince === (await reader.nextSequence(shard)),
+    ),
+  ])
+  const isPlanned = frames.every(({ frame }) => isPlannedFor(catalog.known, frame))
+  if (isPlanned && !areCurrent.includes(false)) return { kind: 'committed', shardReplies: [], replies: [] }
+  return { kind: 'shardRefused', reply: CONFLICT_REPLY }
+}
+
+async function onRefused(
+  queue: RoundOwner,
+  command: Command,
+  frames: readonly QueuedFrame[],
+  result: AtomicResult,
+): Promise<void> {
+  assert(result.kind !== 'committed')
+  const answer = (reply: FrameReply): void =>
+    frames.length > 1 ? separate(queue, frames) : frames[0]?.reply.resolve(reply)
+  if (result.kind === 'split') return answer(result)
+  if (result.kind !== 'shardRefused') return answer({ kind: 'keysFailed', failure: result })
+  if (result.reply === STALE_LEASE_CHECK) return answer({ kind: 'staleLease' })
+  if (isFrozen(result.reply)) return answer({ kind: 'frozen' })
+  const { kind } = parseGuardedOutcome(result.reply)
+  if (kind !== 'conflict' && kind !== 'reserved') return answer({ kind: 'outdated' })
+
+  // A session does not store a refusal, and these two can end. A delayed duplicate of the command could then still apply.
+  const isChained = command.writes.some(({ guards }) => guards.follows !== undefined)
+  for (const { frame, sending } of frames)
+    sending.mayHaveApplied ||= Boolean(frame.keys?.tag) && (isChained || kind === 'reserved')
+  // The command before a chained one is the usual cause of its refusal. That needs no pause and no lookup, and ends the chain.
+  if (kind === 'conflict' && isChained) {
+    for (const queued of frames) queued.isStrict = true
+    return queue.repeat(frames)
+  }
+  const { clock, random } = queue.sources
+  if (kind === 'reserved')
+    await sleep(clock, PAUSE_MS.min + random.next() * Math.min(PAUSE_MS.max, frames[0]?.waitedMs ?? 0))
+  await Promise.all(
+    frames.map((queued) =>
+      afterConflict(queue, queued, kind === 'conflict' && command.refusesRetries).catch(queued.reply.reject),
+    ),
+  )
+}
+
+/** Answers a frame from the receipts of an earlier attempt, or else runs it again. */
+async function afterConflict(queue: RoundOwner, queued: QueuedFrame, mayBeRetry: boolean): Promise<void> {
+  const { frame, reply } = queued
+  if (mayBeRetry) {
+    const receipts = await Promise.all(
+      frame.shards.map((one) => findReceipt(queue.sources.router, one.shard, one.receipts)),
+    )
+    if (receipts.some((receipt) => receipt !== null))
+      return reply.resolve({ kind: 'repeated', receipts, replies: [] })
+  }
+  // The gateway forwards its next attempt to the new leader.
+  if (queue.hasRemoteLeader) return reply.resolve({ kind: 'outdated' })
+  if (queued.waitedMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
+  queued.refusals += 1
+  queued.isStrict = true
+  queue.repeat([queued])
+}
+
+/** Gives each frame a command of its own, so that only the one at fault fails. */
+function separate(queue: RoundOwner, frames: readonly QueuedFrame[]): void {
+  for (const queued of frames) queued.isSeparate = true
+  queue.repeat(frames)
+}
+
+export function conflictTimeout(): StorageError {
+  return storageError('overloaded', {
+    message: `the write conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
+    hint: 'Retry, or reduce the number of clients that write these rows at the same time.',
+  })
+}

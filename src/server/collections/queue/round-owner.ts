@@ -1,0 +1,31 @@
+/** What the rounds of a commit queue use of their queue and of the node. */
+
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
+import type { MemoryLeases } from '../../../base/memory-lease.ts'
+import type { CollectionParts } from '../service/call.ts'
+import type { Holds } from './holds.ts'
+import type { QueuedFrame } from './queued-frame.ts'
+import type { ShardStates } from './shard-states.ts'
+
+export type QueueSources = Pick<
+  CollectionParts,
+  'clock' | 'random' | 'catalog' | 'reader' | 'router' | 'feeds' | 'clusterVersion'
+> & {
+  readonly workingMemory: MemoryLeases
+  /** The other node that leads the group, if frames can be forwarded to it. */
+  readonly remoteLeaderOf: (group: GroupId) => ReplicaId | null
+}
+
+/** The queue, as its rounds see it. */
+export interface RoundOwner {
+  readonly sources: QueueSources
+  readonly states: ShardStates
+  readonly holds: Holds
+  readonly isLeader: boolean
+  readonly hasRemoteLeader: boolean
+  readonly mayChain: boolean
+  repeat(frames: readonly QueuedFrame[]): void
+  repeatAfterHold(frame: QueuedFrame): void
+  /** Call when a shard may have become free. */
+  advance(): void
+}
