@@ -7,7 +7,6 @@
  * runs the frame in its own queue, whose commands wait for the next leader like any other write.
  */
 
-import type { ByteReader } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { ErrorName } from '../../../base/errors/error-catalogue.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
@@ -30,6 +29,7 @@ import { GatewayStore } from '../statements/gateway-store.ts'
 import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
 import { CommitQueue } from './commit-queue.ts'
 import type { Frame, FrameReply } from './frame.ts'
+import { readFrame, writeFrame } from './frame-codec.ts'
 import type { Sending } from './queued-frame.ts'
 import type { QueueSources } from './round-owner.ts'
 
@@ -64,7 +64,7 @@ export class CommitQueues {
     this.session = new GatewaySession(sources.clock, sources.random)
     sources.transport.handle(
       RequestKind.commitFrame,
-      (_from, body, respond) => void this.#serve(body, respond),
+      (_from, body, respond) => void this.#serve(readFrame(body), respond),
     )
   }
 
@@ -152,7 +152,7 @@ export class CommitQueues {
     transport.request(
       RequestKind.commitFrame,
       leader,
-      (writer) => withEncoding(frame, (bytes, length) => writer.bytes(bytes.subarray(0, length))),
+      (writer) => writeFrame(frame, writer),
       (body) => resolve(body === null ? null : (decodeValue(body.bytes()) as Answer)),
     )
     let checks = 0
@@ -170,14 +170,12 @@ export class CommitQueues {
     return promise.finally(() => timer.cancel())
   }
 
-  async #serve(body: ByteReader, respond: Respond): Promise<void> {
+  async #serve(frame: Frame, respond: Respond): Promise<void> {
     const { catalog, router, workingMemory, logger } = this.#sources
-    const encoded = body.bytes()
     const lease = workingMemory.open(MEMORY_COSTS.embedded)
     const sending = { mayHaveApplied: false }
     let answer: Omit<Answer, keyof Sending> = {}
     try {
-      const frame = decodeValue(encoded) as Frame
       if (frame.bytes > UNLEASED_BYTES_MAX) await lease.hold(frame, frame.bytes * FORWARDED_COST)
       if (catalog.known.version < frame.catalogVersion) await catalog.read()
       const group = this.#groupOf(frame)
