@@ -33,7 +33,8 @@ let attempts = 0
 const countAttempt = Reflect.get(HostPool.prototype, 'countAttempt')
 HostPool.prototype.countAttempt = function (host, operation, change): void {
   countAttempt.call(this, host, operation, change)
-  if (change === 1 && (operation === 'count' || operation === 'delete')) attempts += 1
+  // Up to release 0.11, a delete is an operation of its own.
+  if (change === 1 && ['count', 'rowCommits', 'delete'].includes(operation)) attempts += 1
 }
 
 /** Up to release 0.11, `delete` takes the conditions. */

@@ -1,9 +1,9 @@
 /** Fuzzes what `connect()` and a node read from each other: encoded values, call headers and RESP replies. */
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../../sim/world/random.ts'
-import { HoldfastError } from '../../../src/api/holdfast-error.ts'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../src/base/bytes.ts'
 import { NotRespError, ReplyParser, type RespReply } from '../../../src/client/resp-parser.ts'
+import { RequestError } from '../../../src/collections/request/request-error.ts'
 import { decodeValue, encodeValue } from '../../../src/collections/values/value-codec.ts'
 import type { Reply } from '../../../src/kv/reply.ts'
 import { parseCall } from '../../../src/redis/commands/holdfast-call.ts'
@@ -52,7 +52,7 @@ function checkValue(input: ByteString): boolean {
   try {
     value = decodeValue(bytesToBuffer(input))
   } catch (error) {
-    if (error instanceof HoldfastError && error.code === 'parameterInvalid') return false
+    if (error instanceof RequestError && error.kind === 'parameterInvalid') return false
     throw error
   }
   assertPlain(value)

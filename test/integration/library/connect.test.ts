@@ -11,7 +11,7 @@ import { type ConnectOptions, connect, type HoldfastError } from '../../../src/i
 import { CA, CA_FILE, pairOf, WRONG_CA } from '../../support/certificates/client-tls.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
-import { sampleCalls, withUncheckedCalls } from '../operation-samples.ts'
+import { allSamples, withUncheckedCalls } from '../operation-samples.ts'
 import { ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
 import { PASSWORD, startTlsNode } from '../tls-node.ts'
 
@@ -220,7 +220,7 @@ function replacements(value: unknown, odd: unknown): unknown[] {
 async function checkOddArguments(url: string): Promise<void> {
   const failures = new Map<string, string>()
   await withUncheckedCalls(url, async (call) => {
-    for (const [name, args] of Object.entries(sampleCalls('odd', 'odd'))) {
+    for (const [name, args] of allSamples('odd', 'odd')) {
       const calls = ODD_VALUES.flatMap((odd) => replacements(args, odd))
       // Skip `wait` calls whose second argument is not true, because they would block forever.
       const isEndless = (given: unknown[]): boolean =>

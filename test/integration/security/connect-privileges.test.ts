@@ -3,13 +3,14 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Redis } from 'ioredis'
+import type { MemberAnswer } from '../../../src/api/operations/commit-operations.ts'
 import { OPERATIONS } from '../../../src/api/operations/table.ts'
 import { connect, type Database, type HoldfastError, type Transaction } from '../../../src/index.ts'
 import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
 import { METHOD_PRIVILEGES } from '../../../src/server/collections/service/method-privileges.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
-import { sampleCalls, withRawCalls } from '../operation-samples.ts'
+import { sampleCalls, sampleFrames, withRawCalls } from '../operation-samples.ts'
 import { addUser, type GrantSpec, ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
 
 type Fixture = {
@@ -37,16 +38,21 @@ const grantsOn = (collection: string): GrantSpec[] => [['CollectionAdmin', 'defa
 /** Whether the call was denied. Any other result counts as allowed. */
 async function isDenied(call: Promise<unknown>): Promise<boolean> {
   const result = await call.catch((error: unknown) => error)
+  const { answers } = (result ?? {}) as { readonly answers?: readonly MemberAnswer[] }
+  return answers === undefined ? isDenial(result) : answers.every(([, answer]) => isDenial(answer))
+}
+
+function isDenial(result: unknown): boolean {
   const { code, message, text } = (result ?? {}) as Partial<HoldfastError> & { readonly text?: string }
   return code === 'permissionDenied' || code === 'NOPERM' || (text ?? message ?? '').startsWith('NOPERM')
 }
 
-/** The operations of the table that are not denied. */
 /** A batch leaves a denied read unanswered. */
 async function answersNothing(batch: Promise<unknown>): Promise<boolean> {
   return ((await batch) as unknown[]).every((result) => result === null)
 }
 
+/** The operations of the table that are not denied. */
 async function allowedOperations(url: string, key: string, collection: string): Promise<string[]> {
   const samples = sampleCalls(key, collection)
   assert.deepEqual(Object.keys(samples).sort(), Object.keys(OPERATIONS).sort())
@@ -56,6 +62,24 @@ async function allowedOperations(url: string, key: string, collection: string): 
       if (!(await (name === 'readBatch' ? answersNothing : isDenied)(call(name, args)))) allowed.push(name)
   })
   return allowed.sort()
+}
+
+/** The kinds of `sampleFrames` of which a frame is not denied. */
+async function allowedFrames(url: string, key: string, collection: string): Promise<string[]> {
+  const allowed = new Set<string>()
+  await withRawCalls(url, async (call) => {
+    for (const [kind, frames] of Object.entries(sampleFrames(key, collection)))
+      for (const frame of frames) {
+        const sent = call('rowCommits', [frame])
+        // A node refuses a whole frame for one denied command. The handle then sends each member alone.
+        const isSplit = await sent.then(
+          () => false,
+          ({ message }: HoldfastError) => message.includes('invalid or denied command'),
+        )
+        if (!isSplit && !(await isDenied(sent))) allowed.add(kind)
+      }
+  })
+  return [...allowed]
 }
 
 function operationsWhere(
@@ -130,6 +154,9 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   for (const collection of ['theirs', 'shortcut', 'missing'])
     assert.deepEqual(await allowedOperations(app, 'secret', collection), LISTINGS)
   assert.deepEqual(await allowedOperations(`${app}/other`, 'secret', 'mine'), LISTINGS)
+  assert.deepEqual(await allowedFrames(app, 'app:q', 'theirs'), [])
+  assert.deepEqual(await allowedFrames(app, 'secret', 'mine'), ['rowsOnly'])
+  assert.deepEqual(await allowedFrames(app, 'app:q', 'mine'), ['withKeys', 'rowsOnly'])
   assert.deepEqual(await root.tables.get('theirs').get([1]), [{ id: 1, vector: [3, 4] }])
   assert.equal(await root.keys.has('secret'), false)
   await withRawCalls(app, async (call) =>
@@ -151,6 +178,7 @@ async function checkTable({ root, user }: Fixture): Promise<void> {
   const reader = await user('reader', '+@read ~*', [['CollectionReadOnly', 'default', 'mine']])
   for (const name of await allowedOperations(reader, 'app:q', 'mine'))
     if (name !== 'create') assert.equal(OPERATIONS[name as 'list'].retry, 'read', name)
+  assert.deepEqual(await allowedFrames(reader, 'app:q', 'mine'), [])
   const almostAdmin = await user('almost', `${ALL_COMMANDS} ~*`, [['All', '*', '*']])
   assert.deepEqual(
     await allowedOperations(almostAdmin, 'q', 'scratch'),
@@ -291,12 +319,9 @@ async function checkTransactions(t: TestContext, { root, user }: Fixture): Promi
       ['Query', 'inbox', 'count', [{}]],
       ['Delete', 'inbox', [1]],
     ])
-      assert(await isDenied(call('transact', [[], [], [[statement, { digest: '' }]], {}])))
-    assert(
-      await isDenied(
-        call('transactGroup', [[[[], [[['Update', 'inbox', [1], [], { changes: { n: 2 } }], 'staged']]]]]),
-      ),
-    )
+      assert(await isDenied(call('rowCommits', [[['transact', [], [], [[statement, { digest: '' }]], {}]]])))
+    const update = ['transact', [], [], [[['Update', 'inbox', [1], [], { changes: { n: 2 } }], 'staged']], {}]
+    assert(await isDenied(call('rowCommits', [[update, update]])))
   })
   assert.equal(await rows.count(), 0)
   await insertAnd((tx) => tx.keys.increment('app:sent'))

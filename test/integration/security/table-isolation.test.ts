@@ -7,16 +7,16 @@ import { test } from 'node:test'
 import { inspect } from 'node:util'
 import { Redis } from 'ioredis'
 import { CREATE_OPTIONS } from '../../../src/api/arguments.ts'
-import { OPERATIONS, type Operations } from '../../../src/api/operations/table.ts'
+import { type NodeOperations, OPERATIONS } from '../../../src/api/operations/table.ts'
 import { connect, type Database, type HoldfastError } from '../../../src/index.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { connectMilvus, succeeded } from '../milvus-client.ts'
-import { type RawCall, sampleCalls, withRawCalls } from '../operation-samples.ts'
+import { allSamples, type RawCall, sampleCalls, withRawCalls } from '../operation-samples.ts'
 import { addUser, denied, type GrantSpec, ROOT_PASSWORD, startRbacNode, tokenOf } from '../rbac-node.ts'
 
 type Attempt = {
-  [Name in keyof Operations]: readonly [Name, ...Parameters<Operations[Name]>]
-}[keyof Operations]
+  [Name in keyof NodeOperations]: readonly [Name, ...Parameters<NodeOperations[Name]>]
+}[keyof NodeOperations]
 
 const OPTIONS = { dimension: 2, schema: { role: 'string?', until: 'date?', since: 'date?' } } as const
 const ROWS = [
@@ -31,7 +31,7 @@ const OTHER_GRANTS: readonly GrantSpec[] = [
   ['CollectionAdmin', 'default', 'unused'],
 ]
 
-const SERVED: readonly (keyof Operations)[] = [
+const SERVED: readonly (keyof NodeOperations)[] = [
   // These name no table.
   ...([
     'command',
@@ -74,6 +74,7 @@ function attemptsOn(name: string): Attempt[] {
   const samples = sampleCalls(`{${name}}`, name)
   assert.deepEqual(Object.keys(samples).sort(), Object.keys(OPERATIONS).sort())
   assert.deepEqual(Object.keys(CHANGED_OPTIONS).sort(), Object.keys(CREATE_OPTIONS).sort())
+  const deletes = ['mine', name].map((table) => ['Delete', table, [1]] as const)
   return [
     ...Object.entries(CHANGED_OPTIONS).map(
       ([option, value]): Attempt => ['create', name, { ...OPTIONS, [option]: value }],
@@ -87,17 +88,9 @@ function attemptsOn(name: string): Attempt[] {
     ['addReference', 'mine', { from: 'id', table: name }],
     ['rename', name, 'unused'],
     ['setAlias', 'unused', name],
-    [
-      'commit',
-      [],
-      [],
-      [
-        ['Delete', 'mine', [1]],
-        ['Delete', name, [1]],
-      ],
-    ],
+    ['rowCommits', [['commit', [], [], deletes]]],
     ['command', ['flushall']],
-    ...Object.entries(samples).map(([operation, args]) => [operation, ...args] as unknown as Attempt),
+    ...allSamples(`{${name}}`, name).map(([operation, args]) => [operation, ...args] as unknown as Attempt),
   ]
 }
 
