@@ -82,7 +82,7 @@ export type RoundOutput = {
 }
 
 /** Keeps one member of a shared round from delaying the others. Returns null to decline the member. */
-export type MemberLimits = <Result>(task: Task<Result>) => Task<Result | null>
+export type MemberLimits = <Result>(task: Task<Result>, member: Member) => Task<Result | null>
 
 const DECLINED: MemberOutcome = { kind: 'deferred', reason: 'declined' }
 const NO_FIELD = (): boolean => false
@@ -104,7 +104,7 @@ export function* executeRound(
       if (frame.isOrdered && last?.kind === 'deferred') results.push(last)
       else {
         const task = runMember(member, own, holds, frame.waitedMs)
-        results.push((yield* limits?.(task) ?? task) ?? DECLINED)
+        results.push((yield* limits?.(task, member) ?? task) ?? DECLINED)
       }
     }
     outcomes.push(results)

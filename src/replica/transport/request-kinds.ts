@@ -32,6 +32,7 @@ export const RequestKind = {
   filesOffer: 33,
   filesPoll: 34,
   commitFrame: 35,
+  cancelFrame: 36,
   discover: 20,
   processes: 21,
   gateway: 40,

@@ -94,8 +94,9 @@ export class SplitWrite {
     const parts = await Promise.all(groups.map((own) => this.#prepare(own)))
     const areRejected = parts.length > 1 ? await Promise.all(parts.map((part) => this.#isRejected(part))) : []
     // Send the rejected parts first. Each throws, unless its shards have the receipts of an earlier attempt that succeeded.
-    await ofAllShards(this.#startAll(parts.filter((_, at) => areRejected[at] === true)))
-    await ofAllShards(this.#startAll(parts.filter((_, at) => areRejected[at] !== true)))
+    const first = this.#startAll(parts.filter((_, at) => areRejected[at] === true))
+    await ofAllShards(first)
+    await ofAllShards([...first, ...this.#startAll(parts.filter((_, at) => areRejected[at] !== true))])
   }
 
   #partsOf(numbers: readonly number[], isRetry: boolean): Promise<Part[]> {

@@ -15,7 +15,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import type { ReadContext } from '../statements/shard-attempt.ts'
-import type { Frame, FrameReply } from './frame.ts'
+import type { Frame, FrameReply, FrameShard } from './frame.ts'
 import { Holds } from './holds.ts'
 import { QueuedFrame, type Sending } from './queued-frame.ts'
 import { Round } from './round.ts'
@@ -94,7 +94,7 @@ export class CommitQueue implements RoundOwner {
   readonly #startRounds = (): void => {
     this.#isScheduled = false
     const { states } = this
-    const roundsMax = this.mayChain && this.sources.router.hasPeers ? PIPELINED_ROUNDS_MAX : 1
+    const isPipelined = this.mayChain && this.sources.router.hasPeers
     const started: Round[] = []
     const shared = new Map<ByteString, Round>()
     const awaited = new Set<ByteString>()
@@ -106,7 +106,9 @@ export class CommitQueue implements RoundOwner {
       const open = queued.isAlone ? undefined : shared.get(kind)
       const round = open?.hasSpaceFor(queued) === true ? open : undefined
       const busy = frame.shards.filter(
-        (one) => awaited.has(one.shard) || !states.admits(one, round, queued.isStrict ? 1 : roundsMax),
+        (one) =>
+          awaited.has(one.shard) ||
+          !states.admits(one, round, isPipelined && !queued.isStrict ? this.#roundsMaxOn(one) : 1),
       )
       if (busy.length === 0) {
         const joined = round ?? new Round(this)
@@ -115,13 +117,27 @@ export class CommitQueue implements RoundOwner {
         return void joined.add(queued)
       }
       if (this.#mustSplit(frame)) return void reply.resolve({ kind: 'split' })
-      queued.awaited ??= new Set()
-      for (const { shard } of busy) queued.awaited.add(shard)
+      // While it waits for a slow round, it lets other frames use its other shards, so that the delay does not spread to them.
+      const slow = busy.filter(this.#isSlowOn)
+      if (queued.awaited === null || slow.length > 0) queued.awaited = new Set()
+      for (const { shard } of slow.length > 0 ? slow : busy) queued.awaited.add(shard)
       for (const shard of queued.awaited) awaited.add(shard)
       return true
     })
     for (const round of started) round.start()
   }
+
+  /**
+   * A round that follows others needs a view with every write before theirs. It must not wait for that view, because a write that
+   * they have assumed may never be applied.
+   */
+  #roundsMaxOn({ shard }: FrameShard): number {
+    const sequence = this.states.pendingOn(shard).find((write) => write.sequence !== null)?.sequence ?? 1
+    return this.sources.feeds.feedOf(shard)?.hasReached(sequence) === true ? PIPELINED_ROUNDS_MAX : 1
+  }
+
+  readonly #isSlowOn = ({ shard }: FrameShard): boolean =>
+    (this.states.executingOn(shard) as Round | null)?.isSlow === true
 
   /** The frames whose views are ready on this node share rounds. Any other may wait for a peer, and shares them only within its table. */
   #kindOf({ shards }: Frame): ByteString {
@@ -136,6 +152,6 @@ export class CommitQueue implements RoundOwner {
   /** Whether a slow round delays only some of the frame's members. Its client then sends them separately. */
   #mustSplit({ kind, members, shards }: Frame): boolean {
     if (kind !== 'unordered' || members.length === 1 || shards.length === 1) return false
-    return shards.some(({ shard }) => (this.states.executingOn(shard) as Round | null)?.isSlow === true)
+    return shards.some(this.#isSlowOn)
   }
 }

@@ -8,6 +8,7 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import { Cancellation, type CancelSignal } from '../../../base/cancellation.ts'
 import type { ErrorName } from '../../../base/errors/error-catalogue.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
@@ -57,15 +58,21 @@ export class CommitQueues {
   readonly session: GatewaySession
   readonly #sources: CommitQueuesSources
   readonly #queues = new Map<GroupId | null, CommitQueue>()
+  /** The frames that this node is running for others, by gateway and ID. */
+  readonly #serving = new Map<string, Cancellation>()
+  #lastId = 0
   #isStopped = false
 
   constructor(sources: CommitQueuesSources) {
     this.#sources = sources
     this.session = new GatewaySession(sources.clock, sources.random)
-    sources.transport.handle(
-      RequestKind.commitFrame,
-      (_from, body, respond) => void this.#serve(readFrame(body), respond),
-    )
+    sources.transport.handle(RequestKind.commitFrame, (from, body, respond) => {
+      void this.#serve(readFrame(body), `${from} ${body.varint()}`, respond)
+    })
+    sources.transport.handle(RequestKind.cancelFrame, (from, body, respond) => {
+      this.#serving.get(`${from} ${body.varint()}`)?.abort()
+      respond(() => {})
+    })
   }
 
   /** Whether a frame of this shard would be forwarded now, and so needs a receipt or a session. */
@@ -84,7 +91,7 @@ export class CommitQueues {
       const leader = this.#remoteLeaderOf(group)
       if (leader === null || leader === tried) break
       tried = leader
-      const answer = await this.#forward(frame, group, leader)
+      const answer = await this.#forward(frame, group, leader, context.signal)
       sending.mayHaveApplied ||= answer === null ? writes(frame) : answer.mayHaveApplied
       if (answer?.error !== undefined) throw errorOf(answer.error)
       if (answer?.reply !== undefined) return answer.reply
@@ -145,16 +152,33 @@ export class CommitQueues {
     })
   }
 
-  /** Resolves with null if the connection fails or the leader changes before the answer. */
-  #forward(frame: Frame, group: GroupId, leader: ReplicaId): Promise<Answer | null> {
+  /** Resolves with null if the connection fails or the leader changes before the answer. Once `signal` aborts, the leader drops the frame if it can. */
+  #forward(
+    frame: Frame,
+    group: GroupId,
+    leader: ReplicaId,
+    signal: CancelSignal | undefined,
+  ): Promise<Answer | null> {
     const { clock, transport, reader } = this.#sources
     const { promise, resolve } = Promise.withResolvers<Answer | null>()
+    const id = ++this.#lastId
     transport.request(
       RequestKind.commitFrame,
       leader,
-      (writer) => writeFrame(frame, writer),
+      (writer) => {
+        writeFrame(frame, writer)
+        writer.varint(id)
+      },
       (body) => resolve(body === null ? null : (decodeValue(body.bytes()) as Answer)),
     )
+    const cancel = (): void =>
+      transport.request(
+        RequestKind.cancelFrame,
+        leader,
+        (writer) => writer.varint(id),
+        () => {},
+      )
+    signal?.addEventListener('abort', cancel)
     let checks = 0
     const check = (): void => {
       if (this.#isStopped || this.#remoteLeaderOf(group) !== leader) return resolve(null)
@@ -167,32 +191,42 @@ export class CommitQueues {
         )
     }
     let timer = clock.setTimer(LEADER_CHECK_MS, check)
-    return promise.finally(() => timer.cancel())
+    return promise.finally(() => {
+      timer.cancel()
+      signal?.removeEventListener('abort', cancel)
+    })
   }
 
-  async #serve(frame: Frame, respond: Respond): Promise<void> {
+  async #serve(frame: Frame, name: string, respond: Respond): Promise<void> {
     const { catalog, router, workingMemory, logger } = this.#sources
     const lease = workingMemory.open(MEMORY_COSTS.embedded)
     const sending = { mayHaveApplied: false }
+    const signal = new Cancellation()
+    this.#serving.set(name, signal)
     let answer: Omit<Answer, keyof Sending> = {}
     try {
       if (frame.bytes > UNLEASED_BYTES_MAX) await lease.hold(frame, frame.bytes * FORWARDED_COST)
       if (catalog.known.version < frame.catalogVersion) await catalog.read()
       const group = this.#groupOf(frame)
       if (group !== null && group !== 'several' && router.leaderTerm(group) !== null)
-        answer = { reply: await this.#add(frame, group, readContextOf(this.#sources, lease), sending) }
+        answer = {
+          reply: await this.#add(frame, group, { ...readContextOf(this.#sources, lease), signal }, sending),
+        }
     } catch (error) {
-      if (!(error instanceof StorageError || error instanceof RequestError))
+      const isCancelled = signal.aborted && error === signal.reason
+      const stored = error instanceof StorageError ? error.name : null
+      if (!isCancelled && stored === null && !(error instanceof RequestError))
         logger.error('rows could not be written for another node', { error })
-      // The gateway's own queue finds the next leader.
-      if (!(error instanceof StorageError && ['nodeDraining', 'outcomeUnknown'].includes(error.name)))
+      sending.mayHaveApplied ||= stored === 'outcomeUnknown'
+      // Without an answer, the gateway's own queue finds the next leader, or drops a cancelled frame.
+      if (!isCancelled && stored !== 'nodeDraining' && stored !== 'outcomeUnknown')
         answer = { error: remoteErrorOf(error) }
-      else sending.mayHaveApplied ||= error.name === 'outcomeUnknown'
     }
+    this.#serving.delete(name)
+    lease.release()
     respond((writer) =>
       withEncoding({ ...answer, ...sending }, (bytes, length) => writer.bytes(bytes.subarray(0, length))),
     )
-    lease.release()
   }
 }
 

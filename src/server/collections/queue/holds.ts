@@ -19,6 +19,9 @@ export const LEASE_MS_MAX = 5_000
 /** The lease of a transaction that needs longer may last this long, which is within the default deadline of clients. */
 const SLOW_LEASE_MS_MAX = 10_000
 
+/** Every round carries the holds on its shards, so only this many transactions have one. The others get theirs as these commit. */
+const HOLDERS_MAX = 256
+
 const NO_HOLDS: readonly Hold[] = []
 
 /** The lease for the next run of a callback. 0 if no lease would last long enough, so that writers do not wait in vain. */
@@ -49,7 +52,7 @@ export class Holds {
     if (outcome.kind === 'deferred') return
     this.#end(owner)
     const leaseMs = leaseFor(attemptMs)
-    if (outcome.kind !== 'stale' || leaseMs === 0) return
+    if (outcome.kind !== 'stale' || leaseMs === 0 || this.#byOwner.size >= HOLDERS_MAX) return
     const shards = new Map<ByteString, Hold>()
     for (const [at, { shard, mayHold }] of used.entries()) {
       const reads = outcome.reads?.[at]

@@ -51,7 +51,7 @@ type Shard = RoundShard & {
 export class Round {
   isSlow = false
   readonly #queue: RoundOwner
-  /** The frames of each command. */
+  /** The frames of each command that has not been proposed. */
   #commands: QueuedFrame[][] = []
   readonly #locked = new Set<ByteString>()
   #frameCount = 0
@@ -96,7 +96,7 @@ export class Round {
     const timer = reads || !isShared ? clock.setTimer(SLOW_MS, this.#onSlow) : null
     const executed = first === undefined ? Promise.resolve() : this.#run(frames, context, isShared)
     void executed
-      .catch((error: unknown) => this.#onExecutionFailed(frames, error))
+      .catch((error: unknown) => this.#onExecutionFailed(error))
       .then(() => {
         timer?.cancel()
         lease?.release()
@@ -157,6 +157,7 @@ export class Round {
       bytes: this.#bytes,
       isShared,
       reader: isShared ? sources.reader : context.reader,
+      signal: context.signal,
     })
     if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
     else this.#propose(output, shards, round.shards)
@@ -234,10 +235,10 @@ export class Round {
     if (kind === 'committed') this.#reserve = reserve
   }
 
-  #onExecutionFailed(frames: readonly QueuedFrame[], error: unknown): void {
+  #onExecutionFailed(error: unknown): void {
     // Every frame would meet the same outage again.
     const isOutage = error instanceof StorageError && !OWN_ERRORS.includes(error.name)
-    for (const queued of frames) {
+    for (const queued of this.#commands.flat()) {
       // The rows may have caused the error, so it counts only if they were current.
       const isConfirmed = queued.isAlone && (queued.isStrict || !(error instanceof RequestError))
       if (isOutage || isConfirmed) queued.reply.reject(error)
@@ -258,7 +259,8 @@ export class Round {
     const all = [...shards.values()]
     const newId = (): string => randomHex(sources.random, 8)
     let next = 0
-    for (const [position, planned] of this.#commands.entries()) {
+    for (let position = 0; this.#commands.length > 0; position++, this.#commands.shift()) {
+      const planned = this.#commands[0] as QueuedFrame[]
       const results = planned.map((queued) => ({
         queued,
         outcomes: output.frames[next++] as readonly MemberOutcome[],
@@ -272,14 +274,12 @@ export class Round {
         for (const [at, { priority }] of frame.members.entries())
           if (priority !== undefined) holds.update(priority, outcomes[at] as MemberOutcome, frame.shards)
 
-      const id =
-        mayChain && (sources.router.hasPeers || position < this.#commands.length - 1) ? newId() : undefined
+      const id = mayChain && (sources.router.hasPeers || this.#commands.length > 1) ? newId() : undefined
       const written = new Map(
         (output.commands[position] ?? []).map(([store, batches]) => [all[store] as Shard, batches]),
       )
       const pending = Array.from(written, ([{ shard, sequence, revision }, batches]) => {
         const write = { round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) }
-        states.addWrite(shard, write)
         return { shard, write }
       })
       const frames = kept.map(({ queued }) => queued)
@@ -292,12 +292,9 @@ export class Round {
         outcomes,
         shards: frame.shards.map(({ shard }) => shards.get(shard) as Shard),
       }))
-      void confirmCommand(
-        this.#queue,
-        buildCommand(executed, written, { id, newId, reservation }),
-        frames,
-        pending,
-      )
+      const command = buildCommand(executed, written, { id, newId, reservation })
+      for (const { shard, write } of pending) states.addWrite(shard, write)
+      void confirmCommand(this.#queue, command, frames, pending)
     }
   }
 

@@ -6,12 +6,14 @@
  * Failure model: writes nothing. An error of a member rejects only a round that is not shared.
  */
 
+import type { CancelSignal } from '../../../base/cancellation.ts'
 import {
   executeRound,
   type MemberLimits,
   type Round,
   type RoundOutput,
 } from '../../../collections/executor/execute-round.ts'
+import type { RowOperation } from '../../../collections/executor/program.ts'
 import { FilterError } from '../../../collections/filter/filter-error.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
@@ -31,6 +33,8 @@ export type RoundRun = {
   readonly isShared: boolean
   /** Sends a request to this node's views. */
   readonly reader: Pick<ReadContext['reader'], 'run'>
+  /** Stops a round that is not shared, once its caller has given up. */
+  readonly signal: CancelSignal | undefined
 }
 
 /** The memory that the rows of a shared round may take without a lease. */
@@ -44,6 +48,7 @@ export async function runRound({
   bytes,
   isShared,
   reader,
+  signal,
 }: RoundRun): Promise<RoundOutput | null> {
   const { clock } = (attempts[0] as ShardAttempt<ReadContext>).call
   if (read.length > 0 && bytes <= VIEW_BYTES_MAX / 2) {
@@ -57,12 +62,14 @@ export async function runRound({
       clockOffsetMs: clockOffsetOf(clock),
       resultBytesMax: isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
     }
-    const reply = await reader.run(request, attempts)
+    const reply = await reader.run(request, attempts, signal)
     if (reply?.kind === 'written') return reply.output
   }
   const stores = attempts.map((attempt) => new GatewayStore(attempt))
+  // A filter is evaluated by some replica, without a limit. It must not hold the shards of other callers' tables meanwhile.
+  const limits = attempts.length > 1 && round.frames.length > 1 ? declineFilters : declineInvalid
   const execute = (): Promise<RoundOutput> =>
-    runOnGateway(executeRound(round, stores, isShared ? declineInvalid : null), stores)
+    runOnGateway(executeRound(round, stores, isShared ? limits : null), stores)
   if (read.length === 0) return execute()
   const operations = round.frames.flatMap(({ members, stores: positions }) =>
     members.flatMap(({ statements }) =>
@@ -86,4 +93,19 @@ const declineInvalid: MemberLimits = function* (task) {
     if (error instanceof RequestError || error instanceof FilterError) return null
     throw error
   }
+}
+
+const declineFilters: MemberLimits = function* (task, member) {
+  const hasFilter = member.statements.some(({ operations }) => operations.some(scansRows))
+  return hasFilter ? null : yield* declineInvalid(task, member)
+}
+
+function scansRows(operation: RowOperation): boolean {
+  const { kind } = operation
+  return (
+    kind === 'query' ||
+    kind === 'count' ||
+    kind === 'aggregate' ||
+    ('selection' in operation && 'expression' in operation.selection)
+  )
 }

@@ -75,7 +75,8 @@ export class ShardStates {
       const at = state.pending.indexOf(write)
       if (at >= 0 && isApplied && write.sequence !== null) state.pending.splice(0, at + 1)
       else if (at >= 0) state.pending.splice(at, 1)
-      state.isBroken = state.pending.length > 0 && (state.isBroken || !isApplied)
+      // A round that is executing has assumed the failed write too.
+      state.isBroken ||= !isApplied
     })
   }
 
