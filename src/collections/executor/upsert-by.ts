@@ -1,7 +1,6 @@
 /**
  * Executes an upsert with `by`: each given row updates the row that has the same values in those fields, or else is
- * inserted. Two concurrent upserts of one value must not both insert, so the draft watches the values as well as the
- * matched rows.
+ * inserted.
  */
 
 import type { UniqueRule } from '../catalog/collections.ts'

@@ -1,4 +1,4 @@
-/** Derives from a filter a predicate that every match passes, so that a transaction conflicts only with rows that can affect it. */
+/** Derives from a filter a predicate that every match passes, so that a hold defers only the writes that can affect its transaction. */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Schema } from '../schema.ts'
@@ -7,7 +7,7 @@ import { casesOf } from '../values/case-folding.ts'
 import type { Condition } from './plan.ts'
 import { textsOf, wideValuesOf } from './value-sets.ts'
 
-/** Replicas compare each written row with each value. */
+/** A hold compares each written row with each value. */
 const VALUES_MAX = 64
 const SPELLING_LENGTH_MAX = 64
 

@@ -1,5 +1,6 @@
 /**
  * The leases of starving transactions on what they have read of a shard (docs/internals/formats/collections.md, "Claims"). Pure.
+ * Only releases up to 0.11 take claims, but their log entries must still apply unchanged.
  * A write waits only for the claims of older transactions, so none can deadlock and the oldest commits. Correctness needs no claim.
  */
 import type { ByteString } from '../../base/bytes.ts'

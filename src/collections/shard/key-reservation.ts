@@ -1,5 +1,5 @@
 /**
- * A lease on some keys of a shard. A read-modify-write that keeps losing conflicts takes it, and other guarded writes to those keys
+ * A lease on some keys of a shard. A writer that keeps losing conflicts takes it, and other guarded writes to those keys
  * wait. It only prevents starvation: conflict detection alone ensures correctness, so a lease may expire or be ignored at any time.
  */
 import { Buffer } from 'node:buffer'

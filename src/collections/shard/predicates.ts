@@ -1,5 +1,5 @@
 /**
- * Conditions that replicas test on written rows, for the filters that a hash of values cannot describe
+ * Conditions that holds and the guards of older logs test on written rows, for the filters that a hash of values cannot describe
  * (docs/internals/formats/collections.md, "Conflicts"). Pure, and independent of the schema and of Unicode tables.
  */
 import { Buffer } from 'node:buffer'

@@ -1,6 +1,8 @@
 /**
- * Describes what a guarded write has read, so that replicas detect a conflict without a schema or a filter
- * (docs/internals/formats/collections.md, "Guarded writes"). Pure. A hash collision causes a needless retry, and nothing else.
+ * Describes reads by the hashes of their values, so that a written row can be tested without a schema or a filter. Previews and holds
+ * use watches, and so do the log entries of releases up to 0.11 (docs/internals/formats/collections.md, "Conflicts").
+ *
+ * Pure. A hash collision causes a needless wait or retry, and nothing else.
  */
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { hashOfText, hashOfValue } from '../spread.ts'

@@ -137,7 +137,7 @@ export function valuesBytes(values: Values): number {
   return total
 }
 
-/** Equals the hash that a replica computes from the column (shard/watches.ts). */
+/** Equals the hash that a watch computes from the column (shard/watches.ts). */
 export function hashOfCell({ type }: Field, cell: Key): number {
   if (typeof cell === 'string') return hashOfText(cell)
   // Adding 0 turns -0 into 0.

@@ -1,6 +1,6 @@
 /**
- * Reserves a position in a connection's command order for a request that is not built yet, such as an atomic commit whose
- * collections must be resolved. Later requests wait here until the position is released.
+ * Reserves a position in a connection's command order for a request that is not built yet, such as an atomic commit of
+ * keys that is still being checked. Later requests wait here until the position is released.
  */
 import { Queue } from '../../base/containers/queue.ts'
 import type { Reply } from '../../kv/reply.ts'
