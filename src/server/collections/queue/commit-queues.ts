@@ -1,6 +1,6 @@
 /**
  * The commit queues of a node, and both ends of a frame's way to the queue of its group's leader
- * (docs/internals/formats/peer-messages.md). Queues on several nodes would make the shards refuse each other's commands, so a
+ * (docs/internals/formats/peer-frames.md). Queues on several nodes would make the shards refuse each other's commands, so a
  * gateway forwards its frames.
  *
  * Failure model: a forwarded frame has receipts or a session, so it can be sent again. If the leader does not answer, the gateway

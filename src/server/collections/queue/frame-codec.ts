@@ -1,5 +1,5 @@
 /**
- * Encodes a frame for the peer request that forwards it to the leader (docs/internals/formats/peer-messages.md).
+ * Encodes a frame for the peer request that forwards it to the leader (docs/internals/formats/peer-frames.md).
  *
  * Failure model: `readFrame` throws `MalformedBytes`. It validates what the queue reads while it schedules the frames of all
  * callers. An invalid operation fails in the executor, which rejects only its own frame.
