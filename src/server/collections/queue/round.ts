@@ -22,7 +22,7 @@ import { randomHex } from '../../../env/random.ts'
 import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
 import { confirmCommand, OWN_ERRORS } from './confirm-command.ts'
 import { isPlannedFor } from './frame.ts'
-import { LEASE_MS_MAX } from './holds.ts'
+import { LEASE_MS_MAX, leaseFor } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
 import { buildCommand, type RoundShard } from './round-command.ts'
 import type { RoundOwner } from './round-owner.ts'
@@ -38,7 +38,7 @@ const BYTES_MAX = 1024 * 1024
 const SLOW_MS = 100
 /** A frame that other writers have caused to be refused this often reserves the shards that it reads. */
 const OPTIMISTIC_ATTEMPTS = 2
-const RESERVATION_MS = 1_000
+const RESERVATION_MS_MIN = 1_000
 
 type Shard = RoundShard & {
   readonly position: number
@@ -74,10 +74,14 @@ export class Round {
       this.#locked.add(shard)
       this.#queue.states.beginExecution(shard, this)
     }
-    // The commands with keys come last. One that fails makes the shards refuse those after it, which then run again.
-    const firstWithKeys =
-      queued.frame.keys === null ? this.#commands.findIndex(([first]) => first?.frame.keys !== null) : -1
-    const end = firstWithKeys < 0 ? this.#commands.length : firstWithKeys
+    // A command whose keys fail makes the shards refuse those after it, which then run again. A frame without keys therefore
+    // overtakes such commands. It keeps its place behind an atomic commit without checks, whose caller may have sent both.
+    const staysAhead = ([first]: readonly QueuedFrame[]): boolean => {
+      const { kind, keys } = (first as QueuedFrame).frame
+      return keys === null || (kind === 'ordered' && keys.checks.length === 0)
+    }
+    const end =
+      queued.frame.keys === null ? this.#commands.findLastIndex(staysAhead) + 1 : this.#commands.length
     const last = this.#commands[end - 1]
     if (last !== undefined && queued.canJoin(last)) last.push(queued)
     else this.#commands.splice(end, 0, [queued])
@@ -127,7 +131,8 @@ export class Round {
     const shards = this.#shardsOf(frames, context)
     const all = [...shards.values()]
     const read = all.filter(({ isRead }) => isRead)
-    if (frames.some(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)) await this.#reserveShards(read)
+    const starving = frames.find(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)
+    if (starving !== undefined) await this.#reserveShards(read, starving)
     const unknown = this.#assumeSequences(
       all,
       frames.some(({ isStrict }) => isStrict),
@@ -214,10 +219,12 @@ export class Round {
    * Makes other writers wait until this round has been applied. They exist while a cluster has the previous release's version,
    * because each of its gateways then proposes its own writes.
    */
-  async #reserveShards(shards: readonly Shard[]): Promise<void> {
+  async #reserveShards(shards: readonly Shard[], { waitedMs, refusals }: QueuedFrame): Promise<void> {
     if (shards.length === 0) return
     const { random, router } = this.#queue.sources
-    const reserve = { owner: random.u32(), leaseMs: RESERVATION_MS }
+    // The reservation must outlast the round, which takes about as long as the frame's earlier ones.
+    const leaseMs = Math.max(RESERVATION_MS_MIN, leaseFor(waitedMs / refusals))
+    const reserve = { owner: random.u32(), leaseMs }
     const steps = shards.map(({ shard, attempt }) =>
       stepOf({ shard, batches: [], guards: { keyField: attempt.table.key.id, reserve, holds: 'all' } }),
     )
