@@ -43,11 +43,11 @@ const CASES: Readonly<Record<string, Case>> = {
     move: (all) => all.setAlias('second', 'c'),
     counters: { a: 1, b: 1, c: 0 },
   },
-  // A drop deletes the table's receipts with its rows, so the retry applies to the new target.
+  // A drop deletes the table's receipts with its rows, but the second table still has one.
   'its first table is replaced and dropped': {
     names: ALIASES,
     move: (all) => all.setAlias('first', 'c').then(() => all.drop('a')),
-    counters: { b: 1, c: 1 },
+    counters: { b: 1, c: 0 },
   },
 }
 

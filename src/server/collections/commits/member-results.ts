@@ -118,8 +118,13 @@ function outputsOf(
     let planned = statements[member]?.[position]
     // An earlier attempt may have written the table to which the name referred then.
     const id = sources?.[at]?.collection
-    if (id !== undefined && id !== planned?.collection.id)
-      planned = statementOf(call, collectionWithId(call.catalog.known, id) ?? refuseDropped(), request)
+    if (id !== undefined && id !== planned?.collection.id) {
+      const written = collectionWithId(call.catalog.known, id)
+      if (written !== null) planned = statementOf(call, written, request)
+      // The count or the IDs of one shard mean the same in any table. Returned rows need the schema of the dropped one.
+      else if (own.length > 1 || planned?.shards.length !== 1 || request.compared !== undefined)
+        refuseDropped()
+    }
     const { collection, plan } = planned as PlannedStatement
     outputs[position] = request.output(collection, plan.summarize(own.map(decodedEffect)))
   }
